@@ -3,8 +3,9 @@ import type { Token } from 'node-llama-cpp';
 import type { GenerationRequest } from '#actors/contract/generation.ts';
 
 import type { LoadedModel } from './engine.ts';
+import { readOverlong } from './overlong.ts';
 import { plainText, type ShownText, thoughtfulText } from './shown-text.ts';
-import { createTextDecoder } from './text-decoder.ts';
+import { createTextDecoder, REPLACEMENT } from './text-decoder.ts';
 import type { Place } from './thoughts.ts';
 
 /** An answer's text as it is reported, out of its tokens. Whoever writes it and whoever audits it read it alike. */
@@ -15,14 +16,18 @@ export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
 }
 
 export interface AnswerTextOptions {
-  readonly loaded: Pick<LoadedModel, 'model' | 'template'>;
-  readonly request: Pick<GenerationRequest, 'sampling' | 'thinking'>;
+  readonly loaded: Pick<LoadedModel, 'model' | 'template' | 'bytesOf'>;
+  readonly request: Pick<GenerationRequest, 'sampling' | 'thinking' | 'grammar'>;
   /** Where the prompt left the model. */
   readonly place: Place;
 }
 
-export function createAnswerText({ loaded: { model, template }, request, place }: AnswerTextOptions): AnswerText {
-  const decoder = createTextDecoder((ids, after) => model.detokenize(ids as Token[], false, after as Token[]));
+export function createAnswerText({ loaded: { model, template, bytesOf }, request, place }: AnswerTextOptions): AnswerText {
+  const decoder = createTextDecoder((ids, after) => {
+    const text = model.detokenize(ids as Token[], false, after as Token[]);
+    if (request.grammar === undefined || !text.includes(REPLACEMENT)) return text;
+    return readOverlong(Buffer.concat(ids.map((id) => bytesOf(id as Token)))) ?? text;
+  });
   const options = { stop: request.sampling.stop, turnEnds: template.stopTexts };
   const thoughts = request.thinking === undefined ? null : template.thoughts;
   const shown = request.thinking === undefined ? plainText(options) : thoughtfulText(options, thoughts?.form.translate(place), place);

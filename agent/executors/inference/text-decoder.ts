@@ -5,7 +5,7 @@
  * bytes that are wrong for good. An unfinished sequence is always one U+FFFD at the very end, and all before it is settled;
  * so everything but a last U+FFFD is handed out, and that one waits for the next token or the end.
  */
-const REPLACEMENT = '\uFFFD';
+export const REPLACEMENT = '\uFFFD';
 
 /** An unfinished sequence spans at most this many tokens: it has three bytes at most, and a token one at least. */
 const TAIL = 4;

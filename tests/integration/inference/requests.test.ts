@@ -3,8 +3,10 @@ import { randomUUID } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 
 import type { GenerationRequest, TokenLogprob } from '#actors/contract/generation.ts';
+import { jsonSchemaGrammar } from '#actors/gateway/openai/grammar/json-schema.ts';
 import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
+import { FIRST_BYTE_TOKEN } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';
 
@@ -92,6 +94,24 @@ describe('what a request may ask of the engine', () => {
     const rest = await answer(model, { sampling: { ...HOT, seed: 99, maxTokens: 60 }, grammar, resume: { tokens: before, textLength: 0 } });
     expect(JSON.parse(rest.text)).toEqual({ n: expect.any(Number) });
     expect(await answer(model, { grammar: 'root ::= (' })).toMatchObject({ end: { outcome: 'failed', code: 'GRAMMAR', retryable: false } });
+  });
+
+  it('reads single bytes in a string as its grammar does: strings outgrew maxLength, and some of Hangul could not be written', async () => {
+    const { model } = await modelOnTrial();
+    await model.load();
+    const grammar = jsonSchemaGrammar({ type: 'string', maxLength: 1 });
+    const behind = (...bytes: number[]): Promise<Answer> => {
+      const tokens = [0x22, ...bytes].map((byte) => FIRST_BYTE_TOKEN + byte);
+      return answer(model, { sampling: HOT, grammar, resume: { tokens, textLength: 0 } });
+    };
+    for (const character of ['é', '한', '😀', '\u{10FFFF}'])
+      expect.soft((await behind(...Buffer.from(character))).text).toBe(`"${character}"`);
+    // In more bytes than they need.
+    expect.soft((await behind(0xe0, 0x83, 0xa9)).text).toBe('"é"');
+    expect.soft((await behind(0xf0, 0x8d, 0x95, 0x9c)).text).toBe('"한"');
+    // A surrogate, two beyond Unicode, and the beginning of a quotation mark in three bytes.
+    for (const bytes of [[0xed, 0xa0], [0xf4, 0x90], [0xf8], [0xe0, 0x80]])
+      expect.soft((await behind(...bytes)).end.outcome).toBe('failed');
   });
 
   it('tells how likely each token was, and the likeliest others', async () => {

@@ -11,7 +11,7 @@ import { BEGIN_TOKEN, END_TOKEN, FIRST_BYTE_TOKEN, FIRST_PIECE_TOKEN, spell, tin
  * Two kinds. Without `recite` it babbles words and never ends by itself. With `recite` it says that text: each token's
  * embedding is written into the output row of the token that follows it, and the layers are too quiet to disturb that.
  *
- * How control tokens and parts of characters are kept out: dimension 0 of the hidden state is 1 for every token and no layer writes to it, so an
+ * How control tokens are kept out: dimension 0 of the hidden state is 1 for every token and no layer writes to it, so an
  * output row that is strongly negative there is never sampled.
  */
 export interface TinyLlamaOptions {
@@ -62,10 +62,7 @@ export function embeddings(options: TinyLlamaOptions): { input: Float32Array; ou
   const output = randomWeights(vocabulary * WIDTH, random, options.recite === undefined ? 0.3 : 0.02);
   for (let token = 0; token < vocabulary; token++) {
     input[token * WIDTH] = 1;
-    const isControl = token < FIRST_BYTE_TOKEN;
-    // Trained models do not break off in the middle of a character; the engine's grammars count what is left of it otherwise than JSON's readers.
-    const isPartOfCharacter = token >= FIRST_BYTE_TOKEN + 0x80 && token < FIRST_PIECE_TOKEN;
-    output[token * WIDTH] = isControl || isPartOfCharacter ? -100 : token < FIRST_PIECE_TOKEN ? -8 : 0;
+    output[token * WIDTH] = token < FIRST_BYTE_TOKEN ? -100 : token < FIRST_PIECE_TOKEN ? -8 : 0;
   }
   const pairs = successors(options);
   for (const [, to] of pairs) output.fill(0, to * WIDTH, (to + 1) * WIDTH);

@@ -42,8 +42,9 @@ const IMPLIED = ['object', 'array', 'string', 'number'] as const;
 const MOST_REPEATS = 2_000;
 const MOST_DEPTH = 64;
 
-// Bytes that spell a surrogate or something beyond Unicode are no text: each would be read as several characters.
-const CHAR = String.raw`[^"\\\x7F\x00-\x1F\uD800-\uDFFF\U00110000-\U001FFFFF] | "\\" ["\\/bfnrt]`;
+// Bytes that spell a surrogate or something beyond Unicode are no text: each would be read as several characters. The set names what
+// may stand: with a negated one the engine refuses every first byte that might begin a surrogate, and a sixth of Hangul with it.
+const CHAR = String.raw`[\x20\x21\x23-\x5B\x5D-\x7E\x80-\uD7FF\uE000-\U0010FFFF] | "\\" ["\\/bfnrt]`;
 const NUMBER = '"-"? ("0" | [1-9] [0-9]{0,14}) ("." [0-9]{1,15})? ([eE] [-+]? [0-9]{1,2})?';
 
 interface Place {

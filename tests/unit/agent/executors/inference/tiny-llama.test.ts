@@ -17,9 +17,9 @@ const hashOf = (options?: TinyLlamaOptions): string =>
 
 describe('the tiny model', () => {
   it('has the same bytes on every machine and every day', () => {
-    expect(hashOf()).toBe('6dd8351d65ab891ce32d572124af6c8bd4ee67fdd6cdf01c7e76171ea447cbd1');
+    expect(hashOf()).toBe('87f6b0dd095f843224450e8ca0698e8eafd85398fa0df3679c40be810ffd86c1');
     expect(hashOf({ recite: ' one day the little fox', ends: true })).toBe(
-      'a415024bae3f904422a1222ab802801cccc999764d4b48c5175cebd2fb7eac4c',
+      '8b3a9a6e2bcf179068fcd94355995c4e6a53fca6c2c9e215b2dcaddd8f1e8581',
     );
   });
 
