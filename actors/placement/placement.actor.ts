@@ -250,8 +250,8 @@ export const placementActor = defineActor({
         }
         claim();
       },
-      condition({ vitals, load, memoryFreeBytes, ...session }) {
-        const node = nodeOf(session);
+      condition({ device, sessionEpoch, vitals, load, memoryFreeBytes }) {
+        const node = nodeOf({ device, sessionEpoch });
         if (node === undefined) return;
         node.heardAt = context.clock.now();
         readLoad(node, { load, memoryFreeBytes });

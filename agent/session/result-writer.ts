@@ -24,7 +24,7 @@ type Written = 'kept' | 'failed' | 'stopped';
  */
 export interface ResultWriter {
   /** Of those that are not written yet. */
-  readonly fences: readonly Fence[];
+  fences(): readonly Fence[];
   write(result: FinishedAttempt, then: (written: Written) => void): void;
   /** Nobody wants this one any more. False when it is not among them. */
   stop(fence: Fence): boolean;
@@ -51,9 +51,7 @@ export function createResultWriter({ journal, log, pipe, dropped }: ResultWriter
   }
 
   return {
-    get fences() {
-      return [...fences.values()];
-    },
+    fences: () => [...fences.values()],
     write(result, then) {
       const { fence } = result.vote;
       fences.set(fenceText(fence), fence);

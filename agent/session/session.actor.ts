@@ -188,7 +188,7 @@ export const sessionActor = defineActor({
 
     /** Of attempts that are done. */
     function unsettled(): Fence[] {
-      return [...writer.fences, ...journal.pending().map((vote) => vote.fence)];
+      return [...writer.fences(), ...journal.pending().map((vote) => vote.fence)];
     }
 
     /** What we still hold: the grid compares it with what it leased us. */

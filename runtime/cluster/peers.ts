@@ -141,7 +141,7 @@ export function createPeers(options: PeersOptions): Peers {
         if (reason === 'silent') options.onSilent(peer.node);
       },
       onUnreachable() {
-        if (link.state === 'suspended') options.onSilent(peer.node);
+        if (link.state() === 'suspended') options.onSilent(peer.node);
       },
       onLost: (messages) => options.onLost(node.id, messages),
       onRoom: hasRoom,
@@ -174,7 +174,7 @@ export function createPeers(options: PeersOptions): Peers {
       for (const peer of dialled.values()) {
         const now = wanted.get(peer.node.id);
         // A closed link was refused for good: as a life that was declared over, and perhaps is followed by a new one.
-        if (now === undefined || now.address !== peer.node.address || peer.link.state === 'closed') hangUp(peer);
+        if (now === undefined || now.address !== peer.node.address || peer.link.state() === 'closed') hangUp(peer);
         else if (now.incarnation !== peer.node.incarnation) peer.node = now;
       }
       for (const node of wanted.values()) if (!dialled.has(node.id)) dialled.set(node.id, dial(node));
@@ -188,12 +188,12 @@ export function createPeers(options: PeersOptions): Peers {
       for (const { link } of dialled.values()) link.send(message);
     },
     isUp(node) {
-      const state = dialled.get(node)?.link.state;
+      const state = dialled.get(node)?.link.state();
       return state === 'open' || state === 'connecting';
     },
-    answers: (node) => dialled.get(node)?.link.state === 'open',
+    answers: (node) => dialled.get(node)?.link.state() === 'open',
     get isSending() {
-      return [...dialled.values()].some(({ link }) => link.state === 'open' && link.unacknowledged > 0);
+      return [...dialled.values()].some(({ link }) => link.state() === 'open' && link.unacknowledged() > 0);
     },
     get ids() {
       return [...dialled.keys()];

@@ -57,11 +57,11 @@ export interface ChannelLane {
   readonly inbox: Inbox;
 }
 
-/** The session as its socket sees it. */
+/** The session as its socket sees it. No getters: V8 keeps an object literal that has one as a hash table, and each frame comes by here. */
 export interface ChannelPort {
   readonly lanes: PerLane<ChannelLane>;
   /** The owner waits for nothing. */
-  readonly resting: boolean;
+  isResting(): boolean;
   /** The peer has consumed everything up to this number. Throws `LinkViolation` when that cannot be. */
   acknowledged(lane: Lane, seq: number): void;
   /** Messages arrived. Answers how many of them are consumed. Throws what `decode` or the numbering objects to. */
@@ -231,7 +231,7 @@ export function createChannel({ host, limits, socket, version, generation, port 
 
   /** Who rests will hardly say anything that an acknowledgement could travel with. */
   const ackIsDue = (): boolean =>
-    owedMessages >= limits.ackAfterMessages || owedBytes >= limits.ackAfterBytes || (port.resting && owedMessages > 0);
+    owedMessages >= limits.ackAfterMessages || owedBytes >= limits.ackAfterBytes || (port.isResting() && owedMessages > 0);
 
   function owe(messages: number, bytes: number): void {
     owedMessages += messages;
@@ -296,7 +296,7 @@ export function createChannel({ host, limits, socket, version, generation, port 
     }
   }
 
-  const rests = (): boolean => port.resting && control.outbox.size + data.outbox.size === 0;
+  const rests = (): boolean => port.isResting() && control.outbox.size + data.outbox.size === 0;
 
   function checkSilence(): void {
     const now = host.clock.now();

@@ -36,9 +36,9 @@ export interface LinkClient<Out> {
   rest(on: boolean): void;
   /** Sends what waits, ends the session, and resolves when the socket is closed, at the latest after `farewellMs`. */
   close(): Promise<void>;
-  readonly state: LinkState;
+  state(): LinkState;
   /** Messages that the server has not acknowledged. */
-  readonly unacknowledged: number;
+  unacknowledged(): number;
 }
 
 export type LinkState = 'connecting' | 'open' | 'suspended' | 'closed';
@@ -252,11 +252,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     send: (message) => (state === 'closed' ? 'closed' : conversation.send(message)),
     rest: (on) => conversation.rest(on),
     close: () => (closing ??= shut()),
-    get state() {
-      return state;
-    },
-    get unacknowledged() {
-      return conversation.unacknowledged;
-    },
+    state: () => state,
+    unacknowledged: () => conversation.unacknowledged(),
   };
 }

@@ -18,7 +18,7 @@ export interface Conversation<Out> {
   /** Throws `GridError` for what the link cannot carry: see `messageSize`. */
   send(message: Out): Admission;
   /** Messages that the peer has not acknowledged. */
-  readonly unacknowledged: number;
+  unacknowledged(): number;
   /** How far the peer's messages have come here. */
   position(): PerLane<LanePosition>;
   /** Whether a peer that has come so far can go on with this conversation in that version. */
@@ -152,9 +152,7 @@ export function createConversation<In, Out>(options: ConversationOptions<In, Out
       channel?.requestFlush();
       return 'accepted';
     },
-    get unacknowledged() {
-      return lanes.control.outbox.size + lanes.data.outbox.size;
-    },
+    unacknowledged: () => lanes.control.outbox.size + lanes.data.outbox.size,
     position: () => ({ control: lanes.control.inbox.position, data: lanes.data.inbox.position }),
     canResume: (spoken, { control, data }) =>
       spoken === version && lanes.control.outbox.canResume(control) && lanes.data.outbox.canResume(data),
@@ -178,9 +176,7 @@ export function createConversation<In, Out>(options: ConversationOptions<In, Out
         generation: terms.generation,
         port: {
           lanes,
-          get resting() {
-            return resting;
-          },
+          isResting: () => resting,
           acknowledged,
           arrived: (name, messages) => arrived(next, lanes[name], messages),
           down(cause) {

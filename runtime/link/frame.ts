@@ -121,7 +121,7 @@ function open(data: Uint8Array, headerBytes: number, maxBody: number): { view: B
   if (data.length < headerBytes) throw new LinkViolation(`A frame of ${data.length} bytes is too short.`);
   if (data.length > headerBytes + maxBody)
     throw new LinkViolation(`A frame of ${data.length} bytes is over the limit of ${headerBytes + maxBody}.`);
-  const view = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+  const view = Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.byteLength);
   const kind = view.readUInt8(0);
   if (!isKind(kind)) throw new LinkViolation(`There is no frame of kind ${kind}.`);
   return { view, kind };

@@ -102,7 +102,6 @@ export function createSession<In, Out>({
   let deliver = (_message: In): void | Promise<void> => {
     throw new Error('The session has no onMessage: set it in the turn of onSession.');
   };
-  let current = payload;
   let generation = 0;
   let over = false;
   let expiry: Cancellable | undefined;
@@ -134,24 +133,24 @@ export function createSession<In, Out>({
     closed.emit(reason, conversation.restart());
   }
 
-  return {
-    facade: {
-      id,
-      peer,
-      get hello() {
-        return current;
-      },
-      send: (message) => (over ? 'closed' : conversation.send(message)),
-      onMessage(callback) {
-        deliver = callback;
-      },
-      onSuspended: (callback) => suspended.listen(callback),
-      onResumed: (callback) => resumed.listen(callback),
-      onClosed: (callback) => closed.listen(callback),
-      onRoom: (callback) => room.listen(callback),
-      rest: (on) => conversation.rest(on),
-      close: end,
+  const facade: LinkSession<In, Out> & { hello: unknown } = {
+    id,
+    peer,
+    hello: payload,
+    send: (message) => (over ? 'closed' : conversation.send(message)),
+    onMessage(callback) {
+      deliver = callback;
     },
+    onSuspended: (callback) => suspended.listen(callback),
+    onResumed: (callback) => resumed.listen(callback),
+    onClosed: (callback) => closed.listen(callback),
+    onRoom: (callback) => room.listen(callback),
+    rest: (on) => conversation.rest(on),
+    close: end,
+  };
+
+  return {
+    facade,
     get generation() {
       return generation;
     },
@@ -163,7 +162,7 @@ export function createSession<In, Out>({
       return conversation.attach(socket, terms);
     },
     resumed(again) {
-      current = again;
+      facade.hello = again;
       resumed.emit();
     },
     end,

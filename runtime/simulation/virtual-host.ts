@@ -9,6 +9,10 @@ const TICKS = 1_024;
 /** So many rounds without an end mean actors that keep each other busy for ever. */
 const ENDLESS = 100_000;
 
+const SETTLED = Promise.resolve();
+/** In the same queue as `queueMicrotask`, without the async resource that Node makes for each of those. */
+const microtask = (run: () => void): void => void SETTLED.then(run);
+
 interface VirtualTimer {
   readonly due: number;
   /** Of two that are due at once the one that was set first fires first. */
@@ -111,12 +115,12 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
             now = Math.max(now, next.due);
             next.run();
           }
-          queueMicrotask(askAgain);
+          microtask(askAgain);
         } catch (error) {
           reject(error);
         }
       }
-      queueMicrotask(askAgain);
+      microtask(askAgain);
     });
 
   const settle = (): Promise<void> => play(-Infinity);
@@ -136,9 +140,7 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
   return {
     clock: { now: () => now, wall: () => Math.floor(now + wallOffset) },
     scheduler: {
-      microtask: (run) => {
-        queueMicrotask(run);
-      },
+      microtask,
       yieldThen: (run) => {
         yields.push(run);
       },

@@ -29,24 +29,23 @@ const SHARES = 1_024;
 
 /** `drift`: by which share of the time its monotonic clock goes ahead of the world's; negative: it falls behind. */
 export function virtualProcess(world: VirtualHost, name: string, drift = 0): VirtualProcess {
+  const { clock, scheduler, random } = world;
   const rate = 1 + Math.round(drift * SHARES) / SHARES;
-  const born = world.clock.now();
-  let state: VirtualProcess['state'] = 'running';
+  const born = clock.now();
   let backlog: (() => void)[] = [];
   let skew = 0;
 
   const enter = (run: () => void): void => {
-    if (state === 'running') run();
-    else if (state === 'frozen') backlog.push(run);
+    if (process.state === 'running') run();
+    else if (process.state === 'frozen') backlog.push(run);
   };
-  const { scheduler } = world;
 
-  return {
+  const process: Omit<VirtualProcess, 'state'> & { state: VirtualProcess['state'] } = {
     name,
     host: {
       clock: {
-        now: () => (rate === 1 ? world.clock.now() : born + (world.clock.now() - born) * rate),
-        wall: () => world.clock.wall() + skew,
+        now: () => (rate === 1 ? clock.now() : born + (clock.now() - born) * rate),
+        wall: () => clock.wall() + skew,
       },
       scheduler: {
         microtask: (run) => scheduler.microtask(() => enter(run)),
@@ -62,29 +61,28 @@ export function virtualProcess(world: VirtualHost, name: string, drift = 0): Vir
           };
         },
       },
-      random: () => world.random(),
+      random,
     },
-    get state() {
-      return state;
-    },
+    state: 'running',
     enter,
-    running: () => (state === 'running' ? Promise.resolve() : new Promise((resolve) => enter(resolve))),
+    running: () => (process.state === 'running' ? Promise.resolve() : new Promise((resolve) => enter(resolve))),
     freeze() {
-      if (state === 'running') state = 'frozen';
+      if (process.state === 'running') process.state = 'frozen';
     },
     thaw() {
-      if (state !== 'frozen') return;
-      state = 'running';
+      if (process.state !== 'frozen') return;
+      process.state = 'running';
       const late = backlog;
       backlog = [];
       for (const run of late) enter(run);
     },
     kill() {
-      state = 'dead';
+      process.state = 'dead';
       backlog = [];
     },
     skewWall(ms) {
       skew += ms;
     },
   };
+  return process;
 }

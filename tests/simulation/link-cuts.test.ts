@@ -125,7 +125,7 @@ describe('a link that is cut', () => {
         const pair = openStormy(seed);
         const sent = await storm(pair, seed);
         const context = `seed ${seed}`;
-        expect([pair.sessions.length, pair.client.state, pair.lost, pair.faults], context).toEqual([1, 'open', [], []]);
+        expect([pair.sessions.length, pair.client.state(), pair.lost, pair.faults], context).toEqual([1, 'open', [], []]);
         const { received, events } = pair.session();
         for (const lane of ['control', 'data'] as const) {
           expect(inLane(received, lane), context).toEqual(inLane(sent.client, lane));

@@ -82,7 +82,7 @@ export class SimulatedNetwork {
     this.#later(arrive);
     return {
       ...socket,
-      send: (data) => (connection === undefined ? void early.push(new Uint8Array(data)) : socket.send(data)),
+      send: (data) => (connection === undefined ? void early.push(Buffer.from(data)) : socket.send(data)),
       bufferedBytes: 0,
     };
   }

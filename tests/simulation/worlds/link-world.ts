@@ -134,7 +134,7 @@ export const linkWorld: World = async (seed, { keep = 0 } = {}) => {
   up.end();
   down.end();
   if (pair.sessions.length !== 1) violations.add(`${pair.sessions.length} sessions where one was to be resumed`);
-  if (pair.client.state !== 'open') violations.add(`the link is ${pair.client.state} at the end`);
+  if (pair.client.state() !== 'open') violations.add(`the link is ${pair.client.state()} at the end`);
   for (const fault of pair.faults) violations.add(`an owner was troubled: ${String(fault)}`);
   if (pair.lost.length > 0) violations.add(`${pair.lost.length} messages were given up`);
   await pair.close().catch((error: unknown) => violations.add(String(error)));

@@ -150,7 +150,7 @@ export async function openScene({
           else told.push(message);
           return 'accepted';
         };
-        return { send, rest: () => undefined, close: async () => undefined, state: 'open' as const, unacknowledged: 0 };
+        return { send, rest: () => undefined, close: async () => undefined, state: () => 'open' as const, unacknowledged: () => 0 };
       },
       onRefused: () => undefined,
       onState: () => undefined,

@@ -37,7 +37,7 @@ describe('the client at the door', () => {
     expect(new Set(pair.events)).toEqual(new Set(['refused wrong-server']));
     expect(pair.wires.length).toBeGreaterThan(3);
     for (const wire of pair.wires) expect(wire.sent.filter((frame) => frame.from === 'client')).toEqual([]);
-    expect(pair.client.state).toBe('connecting');
+    expect(pair.client.state()).toBe('connecting');
   });
 
   it('sends nothing but the hello to a server that shows the right key and does not have it', async () => {
@@ -65,7 +65,7 @@ describe('the client at the door', () => {
     });
     await pair.host.advance(30_000);
     expect(new Set(pair.events)).toEqual(new Set(['unreachable']));
-    expect(pair.client.state).toBe('connecting');
+    expect(pair.client.state()).toBe('connecting');
   });
 
   it('does not believe a welcome that was recorded', async () => {
@@ -91,7 +91,7 @@ describe('the client at the door', () => {
     await pair.host.advance(60_000);
     expect(pair.events).toEqual([...Array.from({ length: 4 }, () => 'refused unauthenticated'), 'refused unauthenticated for good']);
     expect(pair.wires).toHaveLength(5);
-    expect(pair.client.state).toBe('closed');
+    expect(pair.client.state()).toBe('closed');
     expect(pair.client.send({ n: 2 })).toBe('closed');
     expect(pair.lost).toEqual([{ n: 1 }]);
   });
@@ -105,7 +105,7 @@ describe('the client at the door', () => {
     for (let round = 1; round <= 3; round++) {
       while (refused() < round * 3) await pair.host.advance(20);
       known = true;
-      while (pair.client.state !== 'open') await pair.host.advance(20);
+      while (pair.client.state() !== 'open') await pair.host.advance(20);
       known = false;
       pair.wire().cut();
       await pair.host.advance(5);

@@ -64,7 +64,7 @@ function setUp(changes: Partial<LinkLimits> = {}, version = 1): Bench {
     generation: 4,
     port: {
       lanes,
-      resting: false,
+      isResting: () => false,
       acknowledged(_lane, seq) {
         if (seq > 0) throw new LinkViolation('nothing was sent');
       },

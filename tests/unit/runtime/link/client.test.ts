@@ -17,6 +17,6 @@ it('stays closed when the last of what waits cannot be sent: it dialled again', 
   await pair.host.advance(10_000);
   await closed;
   expect(pair.faults).toEqual([new Error('cannot be encoded')]);
-  expect([pair.client.state, pair.events, pair.wires.length]).toEqual(['closed', ['open'], 1]);
+  expect([pair.client.state(), pair.events, pair.wires.length]).toEqual(['closed', ['open'], 1]);
   await pair.close();
 });

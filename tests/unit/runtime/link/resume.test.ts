@@ -67,11 +67,11 @@ describe('a link in a storm', () => {
     for (let seed = 1; seed <= SEEDS; seed++) {
       const pair = weatherPair(seed);
       await pair.host.advance(100);
-      expect(pair.client.state).toBe('open');
+      expect(pair.client.state()).toBe('open');
       const weather = await storm(pair, seed, CUTS_PER_SEED);
       const context = `seed ${seed}`;
       expect(pair.sessions.length, context).toBe(1);
-      expect(pair.client.state, context).toBe('open');
+      expect(pair.client.state(), context).toBe('open');
       expect(numbers(pair.session().received), context).toEqual(numbers(weather.sent.client));
       expect(numbers(pair.received), context).toEqual(numbers(weather.sent.server.flat()));
       expect(sizes(pair.session().received), context).toEqual(sizes(weather.sent.client));

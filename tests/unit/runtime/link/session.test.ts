@@ -32,7 +32,7 @@ describe('an open session', () => {
   it('carries messages both ways, in order', async () => {
     const pair = await openPair();
     expect(pair.events).toEqual(['open']);
-    expect(pair.client.state).toBe('open');
+    expect(pair.client.state()).toBe('open');
     expect(pair.session().session.peer).toBe('agent');
     expect(pair.session().session.hello).toEqual({ greeting: 0 });
     for (const note of notes(1, 500)) {
@@ -57,7 +57,7 @@ describe('an open session', () => {
   it('keeps what is sent before the first welcome', async () => {
     const pair = openPairUnchecked();
     pairs.push(pair);
-    expect(pair.client.state).toBe('connecting');
+    expect(pair.client.state()).toBe('connecting');
     expect(pair.client.send({ n: 1 })).toBe('accepted');
     await pair.host.advance(10);
     expect(numbers(pair.session().received)).toEqual([1]);
@@ -164,7 +164,7 @@ describe('a lost socket', () => {
     pair.client.send({ n: 1 });
     pair.session().session.send({ n: 1 });
     await pair.host.advance(5);
-    expect(pair.client.state).toBe('suspended');
+    expect(pair.client.state()).toBe('suspended');
     expect(pair.session().events).toEqual(['suspended']);
     pair.client.send({ n: 2 });
     pair.session().session.send({ n: 2 });
@@ -183,11 +183,11 @@ describe('a lost socket', () => {
     const pair = await openPair();
     pair.wire().freeze();
     await pair.host.advance(DEFAULT_LIMITS.deadAfterMs - 50);
-    expect(pair.client.state).toBe('open');
+    expect(pair.client.state()).toBe('open');
     await pair.host.advance(100);
     expect(pair.events).toContain('suspended silent');
     await pair.host.advance(1_000);
-    expect(pair.client.state).toBe('open');
+    expect(pair.client.state()).toBe('open');
     expect(pair.session().events).toEqual(['suspended', 'resumed']);
   });
 
@@ -198,7 +198,7 @@ describe('a lost socket', () => {
       await pair.host.advance(DEFAULT_LIMITS.deadAfterMs + 100);
       expect([...pair.events, ...pair.session().events].filter((event) => event.startsWith('suspended'))).not.toEqual([]);
       await pair.host.advance(5_000);
-      expect(pair.client.state).toBe('open');
+      expect(pair.client.state()).toBe('open');
       expect(pair.sessions).toHaveLength(1);
       expect(pair.wires).toHaveLength(2);
     }
@@ -272,9 +272,9 @@ describe('a newer session of the same peer', () => {
     await pair.host.advance(100);
     expect(older.events).toEqual(['closed superseded']);
     expect(pair.events).toEqual(['open', 'refused superseded for good']);
-    expect(pair.client.state).toBe('closed');
+    expect(pair.client.state()).toBe('closed');
     expect(pair.client.send({ n: 1 })).toBe('closed');
-    expect(twin.client.state).toBe('open');
+    expect(twin.client.state()).toBe('open');
     twin.client.send({ n: 7 });
     await pair.host.advance(100);
     expect(numbers(pair.session().received)).toEqual([7]);
@@ -337,7 +337,7 @@ describe('what breaks a session', () => {
     await pair.host.advance(1_000);
     expect(pair.sessions[0]?.events).toEqual(['closed crashed']);
     expect(pair.faults).toEqual([new Error('a defect')]);
-    expect(pair.client.state).toBe('open');
+    expect(pair.client.state()).toBe('open');
   });
 
   it('a client whose handler throws', async () => {
@@ -421,7 +421,7 @@ describe('goodbye', () => {
     await closed;
     expect(numbers(pair.session().received)).toEqual(numbers(notes(1, 10)));
     expect(pair.session().events).toEqual(['closed peer: closed']);
-    expect(pair.client.state).toBe('closed');
+    expect(pair.client.state()).toBe('closed');
     expect(pair.wires).toHaveLength(1);
   });
 
@@ -434,7 +434,7 @@ describe('goodbye', () => {
       const closed = pair.client.close();
       await pair.host.advance(2_000);
       await closed;
-      expect(pair.client.state).toBe('closed');
+      expect(pair.client.state()).toBe('closed');
       expect(pair.lost.length + pair.session().received.length).toBeGreaterThan(0);
     }
   });

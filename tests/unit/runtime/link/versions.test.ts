@@ -217,7 +217,7 @@ describe('the version', () => {
     expect(pair.refusals[0]).toBe(`the socket closed: ${both}`);
     await pair.host.advance(5_000);
     // Not for good: whichever end is older may be upgraded meanwhile.
-    expect(pair.client.state).toBe('connecting');
+    expect(pair.client.state()).toBe('connecting');
     expect(pair.wires.length).toBeGreaterThan(3);
   });
 
