@@ -3,7 +3,7 @@ import type { Host } from '#runtime/kernel/host.ts';
 /** A host for an actor system, and the place to hang something on the start of each of the dispatcher's slices. */
 export interface SlicedHost {
   readonly host: Host;
-  /** Called at the start of each slice, that is at least once in 2,048 turns or 2 ms of work. One listener. */
+  /** Called at the start of each slice, that is at least once in 65,536 messages or 2 ms of work. One listener. */
   onSlice(listener: () => void): void;
 }
 

@@ -49,7 +49,8 @@ export interface Timekeeper {
  *
  * The first one that becomes ready kicks the drain as a microtask. The drain goes on until nobody is ready, but yields to the event
  * loop after 2 ms or 65,536 messages, whichever comes first. Only a full yield lets sockets and timers through; microtasks and message ports
- * would starve them.
+ * would starve them. A slice lasts until the event loop has gone round, however many drains there are in it: async handlers and whoever
+ * asks in a loop end one drain and kick the next, all in microtasks.
  *
  * The clock is read between stretches. The first stretch of a drain is one message. The next one has as many as take 50 µs if they are like
  * those before, at most twice as many, and never more than 1,024. So slow handlers cannot overrun the slice by more than one stretch, and where they
@@ -80,6 +81,8 @@ export class Dispatcher {
   private draining = false;
   /** Until then each stretch is one message. */
   private suspiciousUntil = -Infinity;
+  /** The event loop has not gone round since the slice began. */
+  private inSlice = false;
   /** Of the slice that runs: when it is over, and how many messages it had before this stretch. */
   private sliceEnd = 0;
   private messages = 0;
@@ -130,27 +133,41 @@ export class Dispatcher {
   }
 
   private readonly kicked = (): void => {
-    this.timekeeper.began();
-    this.beginSlice(this.host.clock.now());
-    this.drain();
-    this.timekeeper.ended();
+    const now = this.host.clock.now();
+    if (!this.inSlice) this.beginSlice(now);
+    if (this.isSpent(now)) this.host.scheduler.yieldThen(this.resumed);
+    else this.work(now);
   };
 
   private readonly resumed = (): void => {
     const now = this.host.clock.now();
     this.timekeeper.resumed(now);
-    this.timekeeper.began();
     this.beginSlice(now);
-    this.drain();
-    this.timekeeper.ended();
+    this.work(now);
   };
 
   private beginSlice(now: number): void {
+    this.inSlice = true;
     this.sliceEnd = now + SLICE_MS;
+    this.messages = 0;
+    this.host.scheduler.yieldThen(this.endSlice);
+  }
+
+  private readonly endSlice = (): void => {
+    this.inSlice = false;
+  };
+
+  private isSpent(now: number): boolean {
+    return this.messages >= MESSAGES_PER_SLICE || now > this.sliceEnd;
+  }
+
+  private work(now: number): void {
     this.before = now;
     this.interruptedSince = now;
-    this.messages = 0;
     this.stretch = 1;
+    this.timekeeper.began();
+    this.drain();
+    this.timekeeper.ended();
   }
 
   private drain(): void {
@@ -192,7 +209,7 @@ export class Dispatcher {
       this.suspiciousUntil = now + SUSPICION_MS;
       this.timekeeper.slow(ran, took, this.latest);
     }
-    if ((this.messages >= MESSAGES_PER_SLICE || now > this.sliceEnd) && this.first !== null) {
+    if (this.isSpent(now) && this.first !== null) {
       this.host.scheduler.yieldThen(this.resumed);
       return 0;
     }

@@ -4,7 +4,7 @@ import { isMainThread, parentPort, Worker, workerData } from 'node:worker_thread
 
 import { realHost } from '#runtime/host.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
+import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 import { createSystem } from '#runtime/kernel/system.ts';
 
@@ -17,8 +17,11 @@ import { bare, cpuMs } from './actors/bare.mjs';
  * writes to the socket, each time with the moment at which it did.
  */
 
-/** quiet: no load. cheap: 50 pairs of actors that do nothing else. costly: handlers of 0.3 ms. crowd: a mailbox that is never empty. */
-export type FairnessColumn = 'quiet' | 'cheap' | 'costly' | 'crowd' | 'starved';
+/**
+ * quiet: no load. cheap: 50 pairs of actors that do nothing else. costly: handlers of 0.3 ms. crowd: a mailbox that is never empty.
+ * async: as cheap, with handlers that wait for a promise. asked: each actor is asked in a loop.
+ */
+export type FairnessColumn = 'quiet' | 'cheap' | 'costly' | 'crowd' | 'async' | 'asked' | 'starved';
 
 export interface Lateness {
   readonly timers: number;
@@ -39,7 +42,7 @@ const COSTLY_MS = 0.3;
 /** A moment and how long the main thread had waited for a core by then: two 64-bit counts of nanoseconds. */
 const STAMP_BYTES = 16;
 
-const Volley = protocol('volley', { hit: tell(), burst: tell() });
+const Volley = protocol('volley', { hit: tell(), burst: tell(), lob: tell(), count: ask<void, number>() });
 
 const schedstat = fs.openSync(`/proc/${process.pid}/schedstat`, 'r');
 const buffer = Buffer.alloc(64);
@@ -79,6 +82,12 @@ function flood(column: FairnessColumn): void {
           if (column === 'costly') spin(COSTLY_MS);
           refs[partner]?.hit();
         },
+        lob: async () => {
+          handled++;
+          await Promise.resolve();
+          refs[partner]?.lob();
+        },
+        count: () => ++handled,
         burst: () => {
           handled++;
           for (let n = 0; n < 1_000; n++) refs[partner]?.hit();
@@ -89,8 +98,13 @@ function flood(column: FairnessColumn): void {
   }
   for (const [i, ref] of refs.entries()) {
     if (column === 'crowd') ref.burst();
-    else if (i % 2 === 0) ref.hit();
+    else if (column === 'asked') void askForEver(ref);
+    else if (i % 2 === 0) ref[column === 'async' ? 'lob' : 'hit']();
   }
+}
+
+async function askForEver(ref: Ref<typeof Volley>): Promise<never> {
+  for (;;) await ref.count(undefined, { timeoutMs: 10_000 });
 }
 
 function quantile(values: number[], share: number): number {

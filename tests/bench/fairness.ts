@@ -11,7 +11,7 @@ const CELL = path.join(import.meta.dirname, 'fairness-cell.ts');
 const SLICE_MS = 2;
 /** The latest of all; collections of garbage are among them. */
 const STARVED_MS = 50;
-const LOADS: readonly FairnessColumn[] = ['cheap', 'costly', 'crowd'];
+const LOADS: readonly FairnessColumn[] = ['cheap', 'costly', 'crowd', 'async', 'asked'];
 
 /**
  * How late timers and sockets are while actors flood each other with messages. Beside it the same probes in a thread that has nothing
@@ -34,11 +34,11 @@ export const fairness: Benchmark = {
         timers: of((one) => one.timers),
         timerP50Ms: of((one) => one.timerP50Ms),
         timerP99Ms: of((one) => one.timerP99Ms),
-        timerWorstMs: of((one) => one.timerWorstMs),
+        timerWorstMs: rounded(Math.max(...all.map((one) => one.timerWorstMs))),
         reads: of((one) => one.reads),
         readP50Ms: of((one) => one.readP50Ms),
         readP99Ms: of((one) => one.readP99Ms),
-        readWorstMs: of((one) => one.readWorstMs),
+        readWorstMs: rounded(Math.max(...all.map((one) => one.readWorstMs))),
         millionsPerS: of((one) => one.millionsPerS),
       };
     };

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { Dispatcher, type Runnable, type Timekeeper } from '#runtime/kernel/dispatcher.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
-/** A host whose scheduling is done by hand. */
-function byHand(): { host: Host; time: { now: number; reads: number }; microtasks: (() => void)[]; yields: (() => void)[] } {
+/** A host whose scheduling is done by hand. `goRound` is one round of its event loop. */
+function byHand(): { host: Host; time: { now: number; reads: number }; microtasks: (() => void)[]; goRound: () => void } {
   const time = { now: 0, reads: 0 };
   const microtasks: (() => void)[] = [];
   const yields: (() => void)[] = [];
@@ -26,7 +26,7 @@ function byHand(): { host: Host; time: { now: number; reads: number }; microtask
       after: () => ({ cancel: () => undefined }),
     },
   };
-  return { host, time, microtasks, yields };
+  return { host, time, microtasks, goRound: () => yields.splice(0).forEach((run) => run()) };
 }
 
 const UNTIMED: Timekeeper = { began: () => undefined, ended: () => undefined, resumed: () => undefined, slow: () => undefined };
@@ -38,7 +38,7 @@ function runnable(turn: (most: number) => number | undefined | void): Runnable {
 
 describe('the dispatcher', () => {
   it('is kicked once, by a microtask, and runs in order of readiness', () => {
-    const { host, microtasks, yields } = byHand();
+    const { host, microtasks } = byHand();
     const dispatcher = new Dispatcher(host, UNTIMED);
     const ran: number[] = [];
     for (let i = 0; i < 1_500; i++) dispatcher.ready(runnable(() => void ran.push(i)));
@@ -46,13 +46,12 @@ describe('the dispatcher', () => {
     expect(microtasks).toHaveLength(1);
     microtasks[0]?.();
     expect(ran).toEqual(Array.from({ length: 1_500 }, (_, i) => i));
-    expect(yields).toHaveLength(0);
     dispatcher.ready(runnable(() => void ran.push(-1)));
     expect(microtasks).toHaveLength(2);
   });
 
   it('yields after 65,536 messages and tells the time then', () => {
-    const { host, time, microtasks, yields } = byHand();
+    const { host, time, microtasks, goRound } = byHand();
     const resumed: number[] = [];
     const dispatcher = new Dispatcher(host, { ...UNTIMED, resumed: (now) => resumed.push(now) });
     let handled = 0;
@@ -66,12 +65,11 @@ describe('the dispatcher', () => {
     // The last stretch is finished.
     expect(handled).toBeGreaterThanOrEqual(65_536);
     expect(handled).toBeLessThan(65_536 + 1_024);
-    expect(yields).toHaveLength(1);
     time.now = 77;
-    yields[0]?.();
+    goRound();
     expect(resumed).toEqual([77]);
+    expect(handled).toBeGreaterThanOrEqual(2 * 65_536);
     expect(handled).toBeLessThan(2 * (65_536 + 1_024));
-    expect(yields).toHaveLength(2);
     expect(microtasks).toHaveLength(1);
   });
 
@@ -115,7 +113,7 @@ describe('the dispatcher', () => {
   });
 
   it('yields after each message that takes longer than the slice, and tells of those over 50 ms', () => {
-    const { host, time, microtasks, yields } = byHand();
+    const { host, time, microtasks, goRound } = byHand();
     const told: [number, number][] = [];
     const dispatcher = new Dispatcher(host, { ...UNTIMED, slow: (messages, ms) => told.push([messages, ms]) });
     let turns = 0;
@@ -127,9 +125,8 @@ describe('the dispatcher', () => {
     dispatcher.ready(slow);
     microtasks[0]?.();
     expect(turns).toBe(1);
-    for (let i = 0; i < 3; i++) yields[i]?.();
+    for (let i = 0; i < 3; i++) goRound();
     expect(turns).toBe(4);
-    expect(yields).toHaveLength(4);
     expect(told).toEqual([
       [1, 60],
       [1, 80],
@@ -137,7 +134,7 @@ describe('the dispatcher', () => {
   });
 
   it('goes message by message again once a stretch was slow', () => {
-    const { host, time, microtasks, yields } = byHand();
+    const { host, time, microtasks } = byHand();
     const dispatcher = new Dispatcher(host, UNTIMED);
     const stretches: number[] = [];
     const growing = runnable((most) => {
@@ -148,12 +145,11 @@ describe('the dispatcher', () => {
     });
     dispatcher.ready(growing);
     microtasks[0]?.();
-    expect(yields).toHaveLength(0);
     expect(stretches).toEqual([1, 2, 4, 8, 1, 1, 1, 1]);
   });
 
   it('times messages one by one for five minutes after a slow stretch, to find the culprit', () => {
-    const { host, time, microtasks } = byHand();
+    const { host, time, microtasks, goRound } = byHand();
     const told: number[] = [];
     const dispatcher = new Dispatcher(host, { ...UNTIMED, slow: (messages) => told.push(messages) });
     let turns = 0;
@@ -166,6 +162,7 @@ describe('the dispatcher', () => {
     });
     const play = (): number[] => {
       stretches = [];
+      goRound();
       dispatcher.ready(busy);
       microtasks.shift()?.();
       return stretches;
@@ -178,8 +175,30 @@ describe('the dispatcher', () => {
     expect(told).toEqual([4]);
   });
 
+  it.each<[string, ms: number, inSlice: number]>([
+    ['2 ms', 0.75, 3],
+    ['65,536 messages', 0, 65_536],
+  ])('yields after %s of drains that kick each other: async handlers starved timers and sockets', (_after, ms, inSlice) => {
+    const { host, time, microtasks, goRound } = byHand();
+    const dispatcher = new Dispatcher(host, UNTIMED);
+    let turns = 0;
+    const goOn = (): void => {
+      time.now += ms;
+      dispatcher.ready(awaiting);
+    };
+    const awaiting = runnable(() => {
+      if (++turns < 3 * inSlice) microtasks.push(goOn);
+    });
+    dispatcher.ready(awaiting);
+    for (const slices of [1, 2]) {
+      while (microtasks.length > 0) microtasks.shift()?.();
+      expect(turns).toBe(slices * inSlice);
+      goRound();
+    }
+  });
+
   it('does not need a second kick for what becomes ready while it yields', () => {
-    const { host, microtasks, yields } = byHand();
+    const { host, microtasks, goRound } = byHand();
     const dispatcher = new Dispatcher(host, UNTIMED);
     let ran = false;
     let turns = 0;
@@ -191,7 +210,7 @@ describe('the dispatcher', () => {
     microtasks[0]?.();
     dispatcher.ready(runnable(() => void (ran = true)));
     expect(microtasks).toHaveLength(1);
-    yields[0]?.();
+    goRound();
     expect(ran).toBe(true);
   });
 });
