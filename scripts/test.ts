@@ -30,8 +30,17 @@ const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
 const missing = missingTools();
 for (const { name, without } of missing) process.stdout.write(`left out for want of ${name}: ${without}\n`);
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
+const excluded = missing.flatMap(({ files = [] }) => files.map((file) => `--exclude=${file}`));
 
-const args = [vitest, 'run', '--reporter=default', '--reporter=json', `--outputFile.json=${reportFile}`, ...process.argv.slice(2)];
+const args = [
+  vitest,
+  'run',
+  '--reporter=default',
+  '--reporter=json',
+  `--outputFile.json=${reportFile}`,
+  ...excluded,
+  ...process.argv.slice(2),
+];
 const child = spawn(process.execPath, args, { cwd: ROOT, stdio: 'inherit' });
 const code = await new Promise<number>((resolve) => child.once('exit', (exit) => resolve(exit ?? 1)));
 

@@ -9,15 +9,30 @@ export interface Tool {
   readonly args: readonly string[];
   /** What does not run without it. */
   readonly without: string;
+  /** Test files that cannot even begin without it. Single tests skip themselves. */
+  readonly files?: readonly string[];
 }
 
+const GIVEN_SERVERS = 'tests/integration/given-servers.test.ts';
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
   { name: 'bubblewrap', command: 'bwrap', args: ['--version'], without: 'the sandbox of attempts (tests/unit/agent)' },
   { name: 'script', command: 'script', args: ['--version'], without: 'Ctrl-C in a real terminal (tests/integration)' },
-  { name: 'redis-server', command: 'redis-server', args: ['--version'], without: 'presence on a real Redis (tests/contract)' },
-  { name: 'radosgw', command: 'radosgw', args: ['--version'], without: 'objects on a real S3 (tests/contract, tests/integration)' },
+  {
+    name: 'redis-server',
+    command: 'redis-server',
+    args: ['--version'],
+    without: 'presence on a real Redis (tests/contract, tests/integration, tests/faults)',
+    files: ['tests/contract/presence-redis.test.ts', 'tests/contract/node-presence.test.ts', GIVEN_SERVERS],
+  },
+  {
+    name: 'radosgw',
+    command: 'radosgw',
+    args: ['--version'],
+    without: 'objects on a real S3 (tests/contract, tests/integration)',
+    files: ['tests/contract/objects-s3.test.ts', GIVEN_SERVERS],
+  },
   {
     name: 'webgpu',
     command: process.execPath,
@@ -34,7 +49,8 @@ const TOOLS: readonly Tool[] = [
     name: 'postgresql-15',
     command: '/usr/lib/postgresql/15/bin/postgres',
     args: ['--version'],
-    without: 'the oldest PostgreSQL that is supported (tests/integration)',
+    without: 'the oldest PostgreSQL that is supported (tests/contract, tests/integration)',
+    files: ['tests/contract/store-postgres-15.test.ts', GIVEN_SERVERS],
   },
 ];
 

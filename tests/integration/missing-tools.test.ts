@@ -1,0 +1,26 @@
+import { spawnSync } from 'node:child_process';
+import path from 'node:path';
+
+import { describe, expect, it } from 'vitest';
+
+const ROOT = path.join(import.meta.dirname, '../..');
+/** Three that need a server, and one that needs nothing. */
+const FILES = ['presence-redis.test', 'node-presence.test', 'objects-s3.test', 'guarantees.test'];
+
+function testWithoutTools(required: string) {
+  const env = { ...process.env, PATH: path.join(ROOT, 'nowhere'), CORPGRID_REQUIRE: required };
+  return spawnSync(process.execPath, [path.join(ROOT, 'scripts/test.ts'), ...FILES], { env, encoding: 'utf8' });
+}
+
+describe('npm test on a machine without servers', () => {
+  it('leaves out what it says that it leaves out: those tests ran, and failed', () => {
+    const { status, stdout } = testWithoutTools('');
+    expect(stdout).toContain('left out for want of redis-server');
+    expect(stdout).toMatch(/\n[1-9]\d* passed, 0 failed\n$/);
+    expect(status).toBe(0);
+  });
+
+  it('fails where one of them is required', () => {
+    expect(testWithoutTools('radosgw')).toMatchObject({ status: 1, stdout: expect.stringContaining('FAILED: radosgw is required') });
+  });
+});
