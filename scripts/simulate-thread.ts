@@ -39,7 +39,10 @@ async function play({ worlds, from, to, keep }: Task): Promise<Tally> {
     for (const name of worlds) {
       const world = ALL_WORLDS[name];
       if (world === undefined) throw new Error(`there is no world '${name}'`);
-      const { hash, steps, virtualMs, violations, recent } = await world(seed, { keep });
+      const { hash, steps, virtualMs, violations, recent } = await world(seed, { keep }).catch((cause: unknown) => {
+        // Not a violation: a mutation that only makes a world throw has not been noticed by any of its promises.
+        throw new Error(`seed ${seed} of the world '${name}' could not be played to its end`, { cause });
+      });
       tally.plays += 1;
       tally.steps += steps;
       tally.virtualMs += virtualMs;

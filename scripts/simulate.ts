@@ -10,12 +10,15 @@ import { WORLDS } from '#tests/simulation/worlds/worlds.ts';
  *
  * Plays every seed of the range in every world (or in the one that is named). Ends with exit 1 when a promise was broken; what
  * was broken, the hash of what happened, and the command that plays it again are printed as soon as it is known. `--hour` plays one
- * calm hour of a grid with 100 devices, on one thread, and says how long that took.
+ * calm hour of a grid with 100 devices, on one thread, and ends with exit 1 when that took 2 s or more. The last line is JSON, and with
+ * `--json` the only one. Exit 2: wrong usage.
  */
 
 const PROGRESS_MS = 5_000;
 /** Happenings that are told of a play that is looked at closely. */
 const TRACE = 200;
+/** What the calm hour may take. */
+const HOUR_SECONDS = 2;
 const USAGE = `npm run simulate -- --seeds A..B [--world ${Object.keys(WORLDS).join('|')}] [--threads N] [--trace N] [--json]
 npm run simulate -- --hour [--json]`;
 
@@ -65,14 +68,20 @@ function wholeNumber(name: string, text: string | undefined): number | undefined
   return Number(text);
 }
 
-function tell({ world, seed, hash, violations, recent }: Played): void {
+function replayOf({ world, seed }: Played): string {
+  return `npm run simulate -- ${world === 'hour' ? '--hour' : `--world ${world} --seeds ${seed} --trace ${TRACE}`}`;
+}
+
+function tell(played: Played): void {
+  const { world, seed, hash, violations, recent } = played;
   const lines = violations.map((violation) => `  ${violation}`);
   process.stdout.write(`${violations.length > 0 ? 'BROKEN' : 'kept'}: ${world}, seed ${seed}, hash ${hash}\n`);
   for (const line of [...recent, ...lines]) process.stdout.write(`${line}\n`);
-  if (violations.length > 0) process.stdout.write(`  again: npm run simulate -- --world ${world} --seeds ${seed} --trace ${TRACE}\n`);
+  if (violations.length > 0) process.stdout.write(`  again: ${replayOf(played)}\n`);
 }
 
-async function main({ from, to, worlds, threads, keep, json }: Wish): Promise<void> {
+/** Answers the exit code. */
+async function play({ from, to, worlds, threads, keep, json }: Wish): Promise<number> {
   const started = performance.now();
   const plays = (to - from + 1) * worlds.length;
   let toldAt = started;
@@ -86,23 +95,33 @@ async function main({ from, to, worlds, threads, keep, json }: Wish): Promise<vo
   // Of a single thread without its start.
   const seconds = (threads === 1 ? tally.tookMs : performance.now() - started) / 1_000;
   const broken = tally.told.filter(({ violations }) => violations.length > 0);
-  if (json) {
-    const { steps, virtualMs, told } = tally;
-    process.stdout.write(`${JSON.stringify({ worlds, from, to, plays, steps, virtualHours: virtualMs / 3_600_000, seconds, told })}\n`);
-  } else {
+  const virtualHours = tally.virtualMs / 3_600_000;
+  const missed = worlds.includes('hour') && seconds >= HOUR_SECONDS ? [`an hour in under ${HOUR_SECONDS} s`] : [];
+  if (!json) {
     process.stdout.write(
       `${plays} plays (seeds ${from}..${to} in ${worlds.join(', ')}): ${broken.length} broken; ` +
-        `${(tally.virtualMs / 3_600_000).toFixed(1)} simulated hours in ${seconds.toFixed(1)} s, ${(plays / seconds).toFixed(0)} plays/s\n`,
+        `${virtualHours.toFixed(1)} simulated hours in ${seconds.toFixed(1)} s, ${(plays / seconds).toFixed(0)} plays/s\n`,
     );
   }
-  if (broken.length > 0) process.exitCode = 1;
+  const violations = broken.flatMap((played) =>
+    played.violations.map((what) => ({ world: played.world, seed: played.seed, what, replay: replayOf(played) })),
+  );
+  const report = { schedules: tally.plays, violations, missed, worlds, from, to, steps: tally.steps, virtualHours, seconds };
+  process.stdout.write(`${JSON.stringify(json ? { ...report, told: tally.told } : report)}\n`);
+  return violations.length + missed.length > 0 ? 1 : 0;
 }
 
-try {
-  const wish = readWish(process.argv.slice(2));
-  if (wish === null) process.stdout.write(`${USAGE}\n`);
-  else await main(wish);
-} catch (error) {
-  process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n${USAGE}\n`);
-  process.exitCode = 1;
+async function main(args: readonly string[]): Promise<number> {
+  let wish: Wish | null;
+  try {
+    wish = readWish(args);
+  } catch (error) {
+    process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n${USAGE}\n`);
+    return 2;
+  }
+  if (wish !== null) return play(wish);
+  process.stdout.write(`${USAGE}\n`);
+  return 0;
 }
+
+process.exitCode = await main(process.argv.slice(2));
