@@ -75,8 +75,8 @@ export const actors: Benchmark = {
     else targets['askMillionsPerS'] = { atLeast: 1.5 };
     figures['idleActorBytes'] = rounded(await medianOf('ours', 'idle', 1, 1));
     targets['idleActorBytes'] = { atMost: 400 };
-    figures['millionActorsMiB'] = rounded(await medianOf('ours', 'million', 1, 1));
-    targets['millionActorsMiB'] = { atMost: 600 };
+    figures['millionActorsMB'] = rounded(await medianOf('ours', 'million', 1, 1));
+    targets['millionActorsMB'] = { atMost: 600 };
     note(`ask ${figures['askMillionsPerS']} M/s, ${figures['idleActorBytes']} bytes per idle actor`);
 
     try {

@@ -21,7 +21,7 @@ import { createSystem } from '#runtime/kernel/system.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { BENCH_PARTITIONS } from '#tests/bench/bench-partitions.ts';
-import { counterActor, type Counted, CounterProtocol, ReportProtocol } from '#tests/support/counter-entity.ts';
+import { counterActor, type Counted, CounterProtocol, readCounter, ReportProtocol } from '#tests/support/counter-entity.ts';
 
 export type Order = { readonly order: 'load'; readonly ids: readonly string[] } | { readonly order: 'owned' } | { readonly order: 'times' };
 
@@ -71,13 +71,18 @@ const cluster = createCluster({
     return wsSocket(ws);
   },
 });
+const entityStore = createPostgresEntityStore(orm.em.fork().getKysely<unknown>());
 hosts.set(
   'counter',
   hostEntities({
     system,
     kind: 'counter',
     actor: counterActor(),
-    store: createPostgresEntityStore(orm.em.fork().getKysely<unknown>()),
+    store: {
+      ...entityStore,
+      // A state names the epoch of its writer: the database's audit must not depend on the fence that it checks.
+      write: (key, at, state) => entityStore.write(key, at, Buffer.from(JSON.stringify({ ...readCounter(state), epoch: at.epoch }))),
+    },
     timersOf: () => ({ set: async () => null, cancel: async () => false }),
     partitions: BENCH_PARTITIONS,
     idleMs: 60_000,

@@ -12,7 +12,7 @@ import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { connectSql, type SqlClient } from '#runtime/database/sql-client.ts';
 import { readCounter } from '#tests/support/counter-entity.ts';
 
-import { type Benchmark, rounded } from './benchmark.ts';
+import { type Benchmark, rounded, type Target } from './benchmark.ts';
 import { BENCH_PARTITIONS } from './bench-partitions.ts';
 import type { Order, Report } from './cluster-process.ts';
 
@@ -37,6 +37,9 @@ const SCENARIOS: readonly Scenario[] = [
   { name: 'freezeOfThree', nodes: 3, end: 'freeze', watchMs: 6_000, targetMs: 3_000 },
   { name: 'freezeOfTwo', nodes: 2, end: 'freeze', watchMs: 9_000, targetMs: 7_000 },
 ];
+
+/** One for each way to end. */
+const QUICK = new Set(['stopOfTwo', 'killOfTwo', 'freezeOfThree']);
 
 /** A node's process. */
 class Node {
@@ -100,17 +103,22 @@ function percentile(values: readonly number[], share: number): number {
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.POSITIVE_INFINITY;
 }
 
-/** Every write of an entity that the database took, in its order: the epochs must never fall. */
+/** Every write of an entity that the database took: with the epoch of its writer, and that of the entity's owner then. */
 const AUDIT = `
-  create table bench_writes (n bigserial primary key, id text, epoch bigint, version bigint);
-  create function bench_audit() returns trigger language plpgsql as $$
-    begin insert into bench_writes (id, epoch, version) values (new.id, new.epoch, new.version); return new; end $$;
+  create table bench_writes (writer bigint not null, owner bigint not null);
+  create function bench_audit() returns trigger language plpgsql as $$ begin
+    insert into bench_writes values ((convert_from(new.state, 'utf8')::jsonb ->> 'epoch')::bigint, old.epoch); return new;
+  end $$;
   create trigger bench_audit after update of state on cluster_entities for each row execute function bench_audit();`;
-const STALE = `
-  select count(*)::int as stale from (
-    select epoch, version, lag(epoch) over w as epoch_before, lag(version) over w as version_before
-    from bench_writes window w as (partition by id order by n)
-  ) pairs where epoch < epoch_before or version <> version_before + 1`;
+const STALE = 'select count(*)::int as stale from bench_writes where writer <> owner';
+/**
+ * A node seldom has a write in hand in the moment of its end, so one is made up for each entity that it had: at the epoch before, and with the
+ * right version, so that nothing but the fence can refuse it.
+ */
+const lateWritesTo = (ids: readonly string[]): string => `
+  select cluster_write(kind, id, epoch - 1, version,
+    convert_to((convert_from(state, 'utf8')::jsonb || jsonb_build_object('epoch', epoch - 1))::text, 'utf8'))
+  from cluster_entities where id = any('{${ids.join(',')}}') and state is not null`;
 
 async function staleWrites(sql: SqlClient): Promise<number> {
   const [row] = await sql.query<{ stale: number }>(STALE);
@@ -130,8 +138,9 @@ export const failover: Benchmark = {
     const nodes = new Set<Node>();
     let started = 0;
     const figures: Record<string, number> = {};
-    const targets: Record<string, { atMost: number }> = {};
+    const targets: Record<string, Target> = {};
     let lostAcknowledged = 0;
+    let lateWrites = 0;
 
     async function startNode(): Promise<Node> {
       const node = new Node(`node-${(started += 1)}-${process.pid}`, server.url);
@@ -164,13 +173,14 @@ export const failover: Benchmark = {
       note(`${name}: ${victims.length} entities, p50 ${percentile(gone, 0.5).toFixed(0)} ms, max ${Math.max(...gone).toFixed(0)} ms`);
       await Promise.all(alive.map((node) => node.end('SIGKILL')));
       for (const node of alive) nodes.delete(node);
+      lateWrites += (await sql.query(lateWritesTo(victims))).length;
       const rows = await sql.query<{ id: string; state: Buffer | null }>('select id, state from cluster_entities');
       for (const { id, state } of rows) if ((readCounter(state).last[observer.id] ?? 0) < (counted[id] ?? 0)) lostAcknowledged += 1;
       return gone;
     }
 
     try {
-      for (const scenario of SCENARIOS) {
+      for (const scenario of SCENARIOS.filter(({ name }) => !quick || QUICK.has(name))) {
         const gone: number[] = [];
         for (let n = 0; n < (quick ? 1 : 5); n++) gone.push(...(await round(scenario)));
         figures[`${scenario.name}P50Ms`] = rounded(percentile(gone, 0.5));
@@ -181,6 +191,8 @@ export const failover: Benchmark = {
       figures['writes'] = writes?.n ?? 0;
       figures['staleWrites'] = await staleWrites(sql);
       figures['lostAcknowledgedWrites'] = lostAcknowledged;
+      figures['staleWritesTried'] = lateWrites;
+      targets['staleWritesTried'] = { atLeast: 1 };
       targets['staleWrites'] = { atMost: 0 };
       targets['lostAcknowledgedWrites'] = { atMost: 0 };
     } finally {

@@ -1,19 +1,30 @@
+import { randomUUID } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
+import { partitionOf } from '#actors/store/partition.ts';
 import { createGridClient } from '#bin/client/grid-client.ts';
 import { openDatabase, type Database } from '#runtime/database/open-database.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
 import { paintAlone, submitPicture, untilMidJob, type Painted, type Picture } from '#tests/support/fault-job.ts';
 import type { Grid } from '#tests/support/grid.ts';
+import { hasRedis, startRedis } from '#tests/support/redis-server.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { expectRight } from './evidence.ts';
 import { startTestGrid, untilPresent } from './grid-under-test.ts';
 
 const PICTURE: Picture = { side: 160, tile: 48, samples: 128 };
+
+interface Two {
+  readonly grid: Grid;
+  readonly second: Awaited<ReturnType<Grid['joinCoordinator']>>;
+  readonly devices: readonly string[];
+  /** The partitions that the second one owns now. */
+  readonly ofSecond: () => Promise<number[]>;
+}
 
 describe('two coordinators on one database', () => {
   let painted: Painted;
@@ -40,21 +51,35 @@ describe('two coordinators on one database', () => {
     return url.href;
   }
 
-  async function ownersOf(databaseUrl: string): Promise<number[]> {
+  /** Of the coordinator at that address. */
+  async function partitionsOf(databaseUrl: string, url: string): Promise<number[]> {
     const client = await connectSql(databaseUrl, 30_000);
     try {
-      const rows = await client.query<{ n: string }>('select count(*) as n from partitions group by coordinator order by 1');
-      return rows.map(({ n }) => Number(n));
+      const rows = await client.query<{ id: number; address: string }>(
+        'select p.id, n.address from partitions p join cluster_nodes n on n.id = p.coordinator',
+      );
+      return rows.filter(({ address }) => new URL(address).port === new URL(url).port).map(({ id }) => id);
     } finally {
       await client.close();
     }
   }
 
-  async function startTwo(): Promise<{ grid: Grid; second: Awaited<ReturnType<Grid['joinCoordinator']>>; devices: string[] }> {
+  /** A job that the second one owns, when it is under way. */
+  async function startJobOfSecond({ grid, ofSecond }: Two): Promise<string> {
+    const partitions = await ofSecond();
+    expect(partitions).not.toEqual([]);
+    let job = randomUUID();
+    while (!partitions.includes(partitionOf(job))) job = randomUUID();
+    await untilMidJob(grid.client, await submitPicture(grid.client, PICTURE, job));
+    return job;
+  }
+
+  async function startTwo(environment: Record<string, string> = {}): Promise<Two> {
     const databaseUrl = await emptyDatabase();
-    const grid = await startTestGrid({ environment: { DATABASE_URL: databaseUrl } });
+    const grid = await startTestGrid({ environment: { ...environment, DATABASE_URL: databaseUrl } });
     const second = await grid.joinCoordinator();
-    await waitUntil('both own partitions', async () => (await ownersOf(databaseUrl)).length === 2);
+    const ofSecond = (): Promise<number[]> => partitionsOf(databaseUrl, second.url);
+    await waitUntil('the second one owns partitions', async () => (await ofSecond()).length > 0);
     const devices: string[] = [];
     // Some machines come in by one door and some by the other; each knows both.
     for (const [n, name] of ['a', 'b', 'c'].entries()) {
@@ -62,7 +87,7 @@ describe('two coordinators on one database', () => {
       devices.push((await grid.startAgent(name, { url: urls })).device);
     }
     await untilPresent(grid, devices);
-    return { grid, second, devices };
+    return { grid, second, devices, ofSecond };
   }
 
   it('one answers for the jobs and devices of the other, and results are the same bytes', async () => {
@@ -86,19 +111,28 @@ describe('two coordinators on one database', () => {
   });
 
   it('kill -9 of one in the middle of its jobs: the other goes on, and results are the same bytes', async () => {
-    const { grid, second } = await startTwo();
-    const jobs = [];
-    for (let n = 0; n < 2; n++) jobs.push(await submitPicture(grid.client, PICTURE));
-    await untilMidJob(grid.client, jobs[0] ?? '');
-    await second.kill();
-    for (const job of jobs) await expectRight(grid, job, painted);
+    const two = await startTwo();
+    const jobs = [await startJobOfSecond(two), await submitPicture(two.grid.client, PICTURE)];
+    await two.second.kill();
+    for (const job of jobs) await expectRight(two.grid, job, painted);
   });
 
   it('one that is stopped hands its jobs over', async () => {
-    const { grid, second } = await startTwo();
-    const job = await submitPicture(grid.client, PICTURE);
-    await untilMidJob(grid.client, job);
-    await second.stop();
-    await expectRight(grid, job, painted);
+    const two = await startTwo();
+    const job = await startJobOfSecond(two);
+    await two.second.stop();
+    await expectRight(two.grid, job, painted);
+  });
+
+  it.runIf(hasRedis)('one that is frozen loses its jobs, and does them no harm when it thaws', async () => {
+    const redis = await startRedis();
+    onTestFinished(() => redis.end());
+    const two = await startTwo({ REDIS_URL: redis.url });
+    const job = await startJobOfSecond(two);
+    two.second.freeze();
+    await waitUntil('the first one has taken over', async () => (await two.ofSecond()).length === 0);
+    two.second.thaw();
+    await waitUntil('the second one has joined again', async () => (await two.ofSecond()).length > 0);
+    await expectRight(two.grid, job, painted);
   });
 });

@@ -52,10 +52,10 @@ async function specOf({ side, tile, samples, quorum = 2 }: Picture): Promise<Job
   });
 }
 
-export async function submitPicture(client: GridClient, picture: Picture): Promise<string> {
+export async function submitPicture(client: GridClient, picture: Picture, id: string = randomUUID()): Promise<string> {
   const spec = await specOf(picture);
   await client.upload(spec.module, { file: MODULE });
-  return (await client.submit({ id: randomUUID(), spec })).id;
+  return (await client.submit({ id, spec })).id;
 }
 
 /** The same work without a grid: each shard once, in this process's own executor, nobody to fail. */

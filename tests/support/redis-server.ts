@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process';
+import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -7,6 +7,8 @@ import { createInterface } from 'node:readline';
 
 import { choosePort } from '#runtime/database/embedded/free-port.ts';
 import { realHost } from '#runtime/host.ts';
+
+export const hasRedis = spawnSync('redis-server', ['--version']).status === 0;
 
 /** A real Redis. Unless it is durable it keeps nothing on disk. */
 export interface RedisServer {

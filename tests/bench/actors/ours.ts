@@ -385,10 +385,10 @@ export async function bytesPerIdleActor(scale: number): Promise<number> {
   return bytes;
 }
 
-/** Resident MiB of a process with a million live actors. */
+/** Resident MB of a process with a million live actors. */
 export async function millionActors(scale: number): Promise<number> {
   const system = await idleActors(Math.round(1_000_000 * scale));
-  const mebibytes = process.memoryUsage().rss / 2 ** 20;
+  const megabytes = process.memoryUsage().rss / 1e6;
   await system.shutdown();
-  return mebibytes;
+  return megabytes;
 }
