@@ -18,10 +18,14 @@ export interface SeenAnswer {
   readonly tokens: readonly number[];
   /** What the last attempt said. */
   readonly text: string;
+  /** What those before it said. */
+  readonly textBefore: string;
   /** Where the last attempt began. */
   readonly tokensFrom: number;
   readonly textFrom: number;
   readonly promptTokens: number;
+  /** Tokens that prompt and answer may have together; undefined: nobody knows. */
+  readonly contextSize: number | undefined;
   readonly outcome: 'stop' | 'length';
 }
 

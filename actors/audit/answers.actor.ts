@@ -9,19 +9,10 @@ import type { DeviceRow, Lesson } from '#actors/store/store.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
 import { defineActor, type Settled } from '#runtime/kernel/actor.ts';
 
-import { falsehoodOf, isSignedBy } from './answer-check.ts';
+import { falsehoodOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';
-import {
-  disputed,
-  engineOf,
-  judge,
-  opinionOn,
-  toleranceBetween,
-  whyNotMore,
-  type Judgement,
-  type Opinion,
-  type Tolerance,
-} from './judgement.ts';
+import { disputed, engineOf, judge, toleranceBetween, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
+import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
 
 /**
  * What devices signed about their answers, behind the answers' backs: a client waits for none of this.
@@ -255,17 +246,16 @@ export const answersActor = defineActor({
       { notOn, readyOnly }: { readonly notOn: readonly string[]; readonly readyOnly: boolean },
       toleranceOf: (auditor: string) => Promise<Tolerance>,
     ): Promise<Opinion | null> {
-      const { resume: _resume, priority: _priority, deterministic: _deterministic, ...request } = seen.request;
-      const { promise, resolve } = Promise.withResolvers<string | null>();
-      const { likelihoods } = receipt.statement;
+      const { promise, resolve } = Promise.withResolvers<{ readonly device: string; readonly promptTokens: number } | null>();
       let gaps: number[] = [];
       let prompt: string | undefined;
+      let texts: Recomputed['texts'];
       generate({
         generation: randomId(),
         model: modelName,
         modelFile: seen.model,
         pool,
-        work: { task: { kind: 'audit', request, tokens: [...seen.tokens], outcome: seen.outcome, likelihoods } },
+        work: { task: auditTaskOf(seen, receipt.statement) },
         usage: quorum === undefined ? ACCOUNT : { tenant, apiKey: quorum.apiKey },
         notOn,
         readyOnly,
@@ -276,23 +266,26 @@ export const answersActor = defineActor({
           started() {
             gaps = [];
             prompt = undefined;
+            texts = undefined;
           },
           text() {},
           values(values) {
             for (const gap of values.gaps ?? []) gaps.push(gap);
             prompt ??= values.prompt;
+            texts ??= values.texts;
           },
-          ended: ({ finish, device }) => resolve(finish === 'cancelled' ? null : device),
+          ended: (end) => resolve(end.finish === 'cancelled' ? null : end),
           failed: () => resolve(null),
           refused: () => resolve(null),
         },
       });
-      const auditor = await promise;
-      if (auditor === null) return null;
-      const prompts = { signed: receipt.statement.prompt, computed: prompt };
+      const end = await promise;
+      if (end === null) return null;
+      const { device: auditor, promptTokens: tokens } = end;
       // Some chat templates write what day it is: the prompt of an answer from yesterday is another one today, and proves nothing.
-      if (prompts.signed !== prompts.computed && dayOf(seen.began) !== dayOf(context.clock.wall())) return null;
-      const found = opinionOn(gaps, seen.tokens.length + 1, prompts, await toleranceOf(auditor), seen.tokensFrom);
+      if (receipt.statement.prompt !== prompt && dayOf(seen.began) !== dayOf(context.clock.wall())) return null;
+      const contextSize = contextSizeAt(await deviceOf(seen.device), seen);
+      const found = compareAnswer({ ...seen, contextSize }, receipt.statement, { gaps, prompt, texts, tokens }, await toleranceOf(auditor));
       return { auditor, trusted: (await deviceOf(auditor))?.trusted === true, ...found };
     }
 
@@ -310,6 +303,12 @@ export const answersActor = defineActor({
     };
   },
 });
+
+/** A device that has the model's file itself may serve it with a smaller context than others do. */
+function contextSizeAt(device: DeviceRow | null, { model, contextSize }: SeenAnswer): number | undefined {
+  const own = device?.capabilities?.models.find(({ sha256 }) => sha256 === model);
+  return own === undefined ? contextSize : Math.min(own.contextSize, contextSize ?? Infinity);
+}
 
 /** As inference hosts count days: in UTC. */
 function dayOf(at: number): number {

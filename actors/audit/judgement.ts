@@ -64,7 +64,7 @@ export interface Found {
   /** What the device wrote and signed is the model's own. */
   readonly right: boolean;
   readonly why: string;
-  /** What is wrong with the tokens that were there when it began. Whoever wrote them was lost and signed nothing. */
+  /** What is wrong with the answer and cannot be held against the device, such as tokens of one that was lost and signed nothing. */
   readonly doubt?: string;
 }
 

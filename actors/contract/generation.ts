@@ -226,6 +226,8 @@ export const ModelTask = z.discriminatedUnion('kind', [
     tokens: z.array(Token).max(1_000_000),
     outcome: z.enum(['stop', 'length']),
     likelihoods: AnswerStatement.shape.likelihoods,
+    /** Asks for the text that the tokens stand for, in two parts that meet here. Only for agents with the feature `text-audits`. */
+    textFrom: Count.optional(),
   }),
 ]);
 export type ModelTask = z.infer<typeof ModelTask>;
@@ -285,6 +287,8 @@ export const ValuesMessage = z.strictObject({
   gaps: z.array(z.number()).max(100_000).optional(),
   /** audit: of the prompt's tokens, as the auditor makes them. */
   prompt: Sha256.optional(),
+  /** audit: of the text that the auditor reads out of the tokens, before `textFrom` and from there on. */
+  texts: z.tuple([Sha256, Sha256]).optional(),
 });
 
 /**

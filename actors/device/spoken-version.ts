@@ -13,6 +13,9 @@ export const RECEIPTS = 'receipts';
 /** What agents say that sign and audit likelihoods too. */
 export const RECEIPTS_2 = 'receipts-2';
 
+/** What agents say that tell, in an audit, which text the tokens stand for. */
+const TEXT_AUDITS = 'text-audits';
+
 /** What agents say that put a model and an adapter together. */
 export const ADAPTERS = 'adapters';
 
@@ -84,7 +87,7 @@ export function receiptInItsWords(features: ReadonlySet<string>): { receipt?: tr
 
 /** A task as an agent can read it: an older auditor looks at the tokens alone. */
 export function taskInItsWords(task: ModelTask, features: ReadonlySet<string>): ModelTask {
-  if (task.kind !== 'audit' || features.has(RECEIPTS_2)) return task;
-  const { likelihoods: _likelihoods, ...plain } = task;
-  return plain;
+  if (task.kind !== 'audit' || features.has(TEXT_AUDITS)) return task;
+  const { likelihoods, textFrom: _textFrom, ...plain } = task;
+  return features.has(RECEIPTS_2) ? { ...plain, likelihoods } : plain;
 }

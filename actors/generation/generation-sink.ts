@@ -27,4 +27,5 @@ export interface TaskValues {
   readonly scores?: readonly number[] | undefined;
   readonly gaps?: readonly number[] | undefined;
   readonly prompt?: string | undefined;
+  readonly texts?: readonly [before: string, own: string] | undefined;
 }

@@ -94,6 +94,8 @@ export const generationActor = defineActor({
     const limits = { ...LIMITS, ...args.limits };
     const answer = new AnswerSoFar(args.shown !== undefined);
     const log: readonly number[] = answer.tokens;
+    /** What the attempts before this one said. */
+    let textBefore = '';
     let values = 0;
     let promptTokens = 0;
     let attempt: Attempt | null = null;
@@ -134,7 +136,8 @@ export const generationActor = defineActor({
       attempts = 1;
       ({ moves } = note);
       const tokensFrom = note.pieces.reduce((sum, { tokens }) => sum + tokens.length, 0);
-      const textFrom = note.pieces.reduce((sum, { text }) => sum + text.length, 0);
+      textBefore = note.pieces.map(({ text }) => text).join('');
+      const textFrom = textBefore.length;
       attempt = newAttempt({ id: note.attempt, began: 0, device, ref, unwatch: watchEnd(ref), pool: from, tokensFrom, textFrom });
       watchSilence(readingMs());
       from.adopt({ device, ref, owner: context.self, key: args.usage.apiKey, priority: args.priority });
@@ -236,6 +239,7 @@ export const generationActor = defineActor({
       if (cancel) attempt.ref.cancelGeneration(attempt.id);
       attempt.pool.release({ device: attempt.device, owner: context.self, tokens: told() - charged });
       charged = told();
+      textBefore += attempt.said.text;
       attempt = null;
     }
 
@@ -331,7 +335,8 @@ export const generationActor = defineActor({
       if (args.answers === null || !('request' in work)) return;
       const { request } = work;
       const seen = {
-        attempt: id, began, device, model: modelFile, request, tokens: log, text: said.text, tokensFrom, textFrom, promptTokens: read, outcome,
+        attempt: id, began, device, model: modelFile, request, tokens: log, text: said.text, textBefore, tokensFrom, textFrom,
+        promptTokens: read, contextSize: args.contextSize, outcome,
       }; // prettier-ignore
       const wish = quorum === 1 ? {} : { quorum: { devices: quorum, apiKey: args.usage.apiKey, asker: context.self } };
       args.answers.finished({ id: generation, tenant: args.usage.tenant, modelName: model, pool, seen, receipt, ...wish });
@@ -420,7 +425,7 @@ export const generationActor = defineActor({
         attempt.said.add(text);
         show(tokens, text, logprobs);
       },
-      values({ generation: id, from, vectors, scores, gaps, prompt: computedPrompt }) {
+      values({ generation: id, from, vectors, scores, gaps, prompt: computedPrompt, texts }) {
         if (over || attempt?.id !== id) return;
         const count = Math.max(vectors?.length ?? 0, scores?.length ?? 0, gaps?.length ?? 0);
         if (from + count > mostValues(work)) return tooMuch();
@@ -437,6 +442,7 @@ export const generationActor = defineActor({
           scores: scores?.slice(skip),
           gaps: gaps?.slice(skip),
           prompt: computedPrompt,
+          texts,
         });
         values = from + count;
       },

@@ -56,6 +56,7 @@ export function readCapabilities(options: {
       'gives-way',
       'receipts',
       'receipts-2',
+      'text-audits',
       'adapters',
       'long-grammars',
       'unsorted-draws',

@@ -26,6 +26,13 @@ const TARGETS: Findings['targets'] = {
   eightBitsCaught: CAUGHT,
   alteredCaught: CAUGHT,
   steeredCaught: CAUGHT,
+  rewordedCaught: CAUGHT,
+  halvedCaught: CAUGHT,
+  prunedCaughtOfEightBits: CAUGHT,
+  retrainedCaughtOfEightBits: CAUGHT,
+  fourBitsCaughtOfEightBits: CAUGHT,
+  alteredCaughtOfEightBits: CAUGHT,
+  honestAccepted: { atLeast: 1 },
   forgedRefused: CAUGHT,
   replayedRefused: CAUGHT,
   auditToAnswer: { atMost: 0.5 },
@@ -52,7 +59,15 @@ export const audit: Benchmark = {
       for (const variant of VARIANTS) await writeVariant(trained, fileOf(variant), variant);
       const options = { model: HASH, fileOf, note, share };
       const allowed = { farthestAllowed: ALIKE.farthest, likelihoodsAllowed: ALIKE.likelihoods };
-      Object.assign(figures, allowed, await honestAnswers({ ...options, quick }), await swindles({ ...options, count: quick ? 10 : 300 }));
+      Object.assign(
+        figures,
+        allowed,
+        await honestAnswers({ ...options, quick }),
+        await swindles({ ...options, weights: null, count: quick ? 6 : 300 }),
+      );
+      note('the same where a model in eight bits is asked for');
+      const ofEightBits = await swindles({ ...options, weights: 'eightBits', count: quick ? 4 : 300 });
+      for (const [name, value] of Object.entries(ofEightBits)) figures[`${name}OfEightBits`] = value;
       return { figures, ratios, targets: TARGETS, absent: {} };
     } finally {
       await rm(folder, { recursive: true });

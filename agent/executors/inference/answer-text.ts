@@ -8,7 +8,7 @@ import { plainText, type ShownText, thoughtfulText } from './shown-text.ts';
 import { createTextDecoder, REPLACEMENT } from './text-decoder.ts';
 import type { Place } from './thoughts.ts';
 
-/** An answer's text as it is reported, out of its tokens. Whoever writes it and whoever audits it read it alike. */
+/** An answer's text as it is reported, out of its tokens. Whoever writes it and whoever audits it must read it alike, in whatever release. */
 export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
   push(token: number): ReturnType<ShownText['push']>;
   /** Whether the model ends with it. */
@@ -47,4 +47,16 @@ export function createAnswerText({ loaded: { model, template, bytesOf }, request
       return stopped ? text : text + shown.end();
     },
   };
+}
+
+/** All the text of an answer that has ended. */
+export function wholeText(tokens: readonly number[], options: AnswerTextOptions): string {
+  const reader = createAnswerText(options);
+  let all = '';
+  for (const token of tokens) {
+    const { text, stopped } = reader.push(token);
+    all += text;
+    if (stopped) return all;
+  }
+  return all + reader.end();
 }

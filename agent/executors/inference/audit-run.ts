@@ -1,9 +1,10 @@
 import type { ControlledEvaluateInputItem, LlamaContextSequence, Token } from 'node-llama-cpp';
 
-import { tokensDigestOf } from '#actors/contract/answer-receipt.ts';
+import { textDigestOf, tokensDigestOf } from '#actors/contract/answer-receipt.ts';
 import { type GenerationRequest, positionSeed } from '#actors/contract/generation.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
+import { wholeText } from './answer-text.ts';
 import { type AuditTask, createReplay, type ReplayOptions } from './audit-replay.ts';
 import type { LoadedModel } from './engine.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
@@ -34,8 +35,8 @@ const ENTRIES_AT_ONCE = 4_000_000;
 const ALIKE = 63;
 
 /** So many distributions may be asked for at once. */
-export function distributionsAtOnce({ model }: LoadedModel): number {
-  const vocabulary = model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 1;
+export function distributionsAtOnce(loaded: LoadedModel): number {
+  const vocabulary = vocabularyOf(loaded);
   return Math.max(1, Math.min(ALIKE, Math.floor(ENTRIES_AT_ONCE / vocabulary)));
 }
 
@@ -47,9 +48,12 @@ export function distributionsAtOnce({ model }: LoadedModel): number {
  * The engine's own sampler draws at every place with the seed that it had there, and as a rule it draws the same token. Only where it draws
  * another is the place computed again and its whole distribution looked at, which takes longer than the model's own work for it.
  */
-export async function audit(task: AuditTask, options: AuditOptions): Promise<void> {
+export async function audit(given: AuditTask, options: AuditOptions): Promise<void> {
   const { loaded, pool, cancelled, rounds, count, values } = options;
-  const { tokens: prompt, place } = await options.promptOf({ ...task.request, resume: { tokens: task.tokens, textLength: 0 } });
+  const task = withKnownTokens(given, loaded);
+  // What would have come behind an answer that was cut short is nobody's claim.
+  const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;
+  const { tokens: prompt, place } = await options.promptOf({ ...task.request, resume: { tokens: read, textLength: 0 } });
   count(prompt.length + task.tokens.length);
   const replay = createReplay(task, options, place);
   const { sequence, cached } = await pool.acquire(prompt, false);
@@ -58,8 +62,6 @@ export async function audit(task: AuditTask, options: AuditOptions): Promise<voi
     const before = rounds.piecesOf(prompt.slice(cached));
     const beside = before.pop() ?? [];
     await prefill(sequence, before, options);
-    // What would have come behind an answer that was cut short is nobody's claim.
-    const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;
     for (const piece of piecesOf(beside, read, distributionsAtOnce(loaded))) {
       if (cancelled.aborted) break;
       const start = sequence.nextTokenIndex;
@@ -69,7 +71,7 @@ export async function audit(task: AuditTask, options: AuditOptions): Promise<voi
       if (doubtful.length > 0 && end > start) await sequence.eraseContextTokenRanges([{ start, end }]);
       const raw = await distributions(sequence, piece, doubtful, options);
       const gaps = drawn.map((token, n) => replay.gap(token, raw.get(n)));
-      values({ from: piece.from, gaps, ...(piece.from === 0 ? { prompt: tokensDigestOf(prompt, sha256) } : {}) });
+      values({ from: piece.from, gaps, ...(piece.from === 0 ? digestsOf(task, { tokens: prompt, place }, loaded) : {}) });
     }
     if (read.length < task.tokens.length && !cancelled.aborted) values({ from: task.tokens.length, gaps: [0] });
     const last = lastOf(prompt, task);
@@ -82,6 +84,27 @@ export async function audit(task: AuditTask, options: AuditOptions): Promise<voi
     await pool.discard(sequence);
     throw error;
   }
+}
+
+function vocabularyOf({ model }: LoadedModel): number {
+  return model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 1;
+}
+
+/** A token that the model does not have is as wrong as an end in the middle. To refuse the task for it would let any fraud escape. */
+function withKnownTokens(task: AuditTask, loaded: LoadedModel): AuditTask {
+  const vocabulary = vocabularyOf(loaded);
+  return { ...task, tokens: task.tokens.map((token) => (token < vocabulary ? token : (loaded.model.tokens.eos ?? 0))) };
+}
+
+function digestsOf(
+  { request, tokens, textFrom }: AuditTask,
+  read: PromptTokens,
+  loaded: LoadedModel,
+): Pick<TaskValues, 'prompt' | 'texts'> {
+  const prompt = tokensDigestOf(read.tokens, sha256);
+  if (textFrom === undefined) return { prompt };
+  const text = wholeText(tokens, { loaded, request, place: read.place });
+  return { prompt, texts: [textDigestOf(text.slice(0, textFrom), sha256), textDigestOf(text.slice(textFrom), sha256)] };
 }
 
 function lastOf(prompt: readonly Token[], { tokens }: AuditTask): LastToken | undefined {

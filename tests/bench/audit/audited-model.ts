@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { SignedAnswer } from '#actors/contract/answer-receipt.ts';
 import type { GenerationRequest } from '#actors/contract/generation.ts';
 import type { SeenAnswer } from '#actors/audit/answer-check.ts';
+import { auditTaskOf, type Recomputed } from '#actors/audit/recomputed.ts';
 import { createInferenceHost } from '#agent/executors/inference/inference-host.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import { realHost } from '#runtime/host.ts';
@@ -14,12 +15,6 @@ export interface Answered {
   readonly receipt: SignedAnswer;
   /** The likeliest tokens of the last place, where the request asked for them. */
   readonly likeliest: readonly number[];
-}
-
-export interface Recomputed {
-  readonly gaps: readonly number[];
-  /** Digest of the prompt's tokens, as this model makes them. */
-  readonly prompt: string | undefined;
 }
 
 /** A device with one model: the agent's engine in its process, and the agent's key. */
@@ -76,28 +71,30 @@ async function auditedModel(options: AuditedModelOptions): Promise<AuditedModel>
               const { promptTokens, outcome } = end;
               const textFrom = request.resume?.textLength ?? 0;
               const seen = {
-                attempt: generation, began: Date.now(), device, model, request, tokens, text, tokensFrom, textFrom, promptTokens, outcome,
+                attempt: generation, began: Date.now(), device, model, request, tokens, text, textBefore: '', tokensFrom, textFrom,
+                promptTokens, contextSize, outcome,
               }; // prettier-ignore
               resolve({ seen, receipt, likeliest });
             },
           },
         );
       }),
-    recompute: ({ seen: { request, tokens, outcome }, receipt }) =>
+    recompute: ({ seen, receipt }) =>
       new Promise((resolve, reject) => {
-        const { resume: _resume, ...asked } = request;
-        const { likelihoods } = receipt.statement;
         const gaps: number[] = [];
         let prompt: string | undefined;
+        let texts: Recomputed['texts'];
         engine.compute(
-          { generation: randomUUID(), task: { kind: 'audit', request: asked, tokens: [...tokens], outcome, likelihoods } },
+          { generation: randomUUID(), task: auditTaskOf(seen, receipt.statement) },
           {
             tokens: () => reject(new Error('a task has no tokens')),
             values(values) {
               gaps.push(...(values.gaps ?? []));
               prompt ??= values.prompt;
+              texts ??= values.texts;
             },
-            ended: (end) => (end.outcome === 'stop' ? resolve({ gaps, prompt }) : reject(new Error(JSON.stringify(end)))),
+            ended: (end) =>
+              end.outcome === 'stop' ? resolve({ gaps, prompt, texts, tokens: end.promptTokens }) : reject(new Error(JSON.stringify(end))),
           },
         );
       }),

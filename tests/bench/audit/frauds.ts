@@ -1,12 +1,14 @@
 import { falsehoodOf, isSignedBy } from '#actors/audit/answer-check.ts';
-import { opinionOn } from '#actors/audit/judgement.ts';
+import { ALIKE } from '#actors/audit/judgement.ts';
+import { compareAnswer, type Recomputed } from '#actors/audit/recomputed.ts';
 import { answerBytes } from '#actors/contract/answer-receipt.ts';
 
-import type { Answered, AuditedModel, Recomputed } from './audited-model.ts';
+import type { Answered, AuditedModel } from './audited-model.ts';
 
 /** As the grid judges an answer that another device computed again. */
-export function isFoundRight({ seen, receipt }: Answered, { gaps, prompt }: Recomputed): boolean {
-  return opinionOn(gaps, seen.tokens.length + 1, { signed: receipt.statement.prompt, computed: prompt }).right;
+export function isFoundRight({ seen, receipt }: Answered, recomputed: Recomputed): boolean {
+  const { right, doubt } = compareAnswer(seen, receipt.statement, recomputed, ALIKE);
+  return right && doubt === undefined;
 }
 
 /** As the grid looks at a receipt before it keeps it. */
@@ -14,15 +16,34 @@ export function isAccepted({ seen, receipt }: Answered, publicKey: string): bool
   return falsehoodOf(receipt, seen) === null && isSignedBy(receipt, publicKey);
 }
 
-/** One place has any other token; the rest stays. */
-export function altered({ seen, receipt, likeliest }: Answered, vocabulary: number, random: () => number): Answered {
-  const place = Math.floor(random() * seen.tokens.length);
-  const token = ((seen.tokens[place] ?? 0) + 1 + Math.floor(random() * (vocabulary - 1))) % vocabulary;
-  return { seen: { ...seen, tokens: seen.tokens.with(place, token) }, receipt, likeliest };
+/** An answer that has these tokens at its beginning, as if the device had written all of it. */
+async function begunWith(model: AuditedModel, { seen }: Answered, tokens: number[]): Promise<Answered> {
+  const answer = await model.answer({ ...seen.request, resume: { tokens, textLength: 0 } });
+  return { ...answer, seen: { ...answer.seen, tokensFrom: 0 } };
+}
+
+/** One place has any other token; the rest stays. Text and likelihoods fit, so that only the token can give it away. */
+export function altered(model: AuditedModel, answer: Answered, vocabulary: number, random: () => number): Promise<Answered> {
+  const { tokens } = answer.seen;
+  const place = Math.floor(random() * tokens.length);
+  const token = ((tokens[place] ?? 0) + 1 + Math.floor(random() * (vocabulary - 1))) % vocabulary;
+  return begunWith(model, answer, tokens.with(place, token));
+}
+
+/** The model's own tokens beside another text. */
+export function reworded(answer: Answered): Answered {
+  return { ...answer, seen: { ...answer.seen, text: `${answer.seen.text}!` } };
+}
+
+/** The first half, as if no more had been asked for. */
+export async function halved(model: AuditedModel, { seen: { request, tokens } }: Answered): Promise<Answered> {
+  const half = await model.answer({ ...request, sampling: { ...request.sampling, maxTokens: Math.ceil(tokens.length / 2) } });
+  return { ...half, seen: { ...half.seen, request } };
 }
 
 /** The hardest to see: one place has another of the model's five likeliest tokens, and the model itself went on behind it. */
-export async function steered(model: AuditedModel, { seen }: Answered, random: () => number): Promise<Answered> {
+export async function steered(model: AuditedModel, answer: Answered, random: () => number): Promise<Answered> {
+  const { seen } = answer;
   const place = Math.floor(random() * seen.tokens.length);
   const before = seen.tokens.slice(0, place);
   const { sampling } = seen.request;
@@ -30,7 +51,7 @@ export async function steered(model: AuditedModel, { seen }: Answered, random: (
   const { likeliest } = await model.answer({ ...asked, sampling: { ...sampling, temperature: 0, maxTokens: place + 1, logprobs: 5 } });
   const others = likeliest.filter((token) => token !== seen.tokens[place]);
   const token = others[Math.floor(random() * others.length)] ?? 0;
-  return model.answer({ ...seen.request, resume: { tokens: [...before, token], textLength: 0 } });
+  return begunWith(model, answer, [...before, token]);
 }
 
 /** Signed by a key that is not the device's, or changed after it was signed. */

@@ -2,7 +2,7 @@ import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import type { BenchmarkOptions } from '../benchmark.ts';
 import { type Answered, type AuditedModel, together, withModel } from './audited-model.ts';
-import { altered, forged, isAccepted, replayed, steered } from './frauds.ts';
+import { altered, forged, halved, isAccepted, replayed, reworded, steered } from './frauds.ts';
 import type { Variant } from './model-variants.ts';
 import { requests } from './requests.ts';
 import { shareOf, verdictsOn } from './verdicts.ts';
@@ -12,6 +12,8 @@ const VOCABULARY = 512;
 
 export interface SwindleOptions extends Pick<BenchmarkOptions, 'note' | 'share'> {
   readonly count: number;
+  /** Of the model that was asked for: fewer bits are allowed more. */
+  readonly weights: Variant | null;
   readonly model: string;
   readonly fileOf: (weights: Variant | null) => string;
 }
@@ -20,14 +22,21 @@ export interface SwindleOptions extends Pick<BenchmarkOptions, 'note' | 'share'>
  * Every fraud on the same greedy and seeded requests of 100 tokens. Another model is to be found also where it says the very same: how often it
  * did stands beside it as `Same`.
  */
-export async function swindles({ count, model: hash, fileOf, note, share }: SwindleOptions): Promise<Record<string, number>> {
+export async function swindles({
+  count,
+  weights: wanted,
+  model: hash,
+  fileOf,
+  note,
+  share,
+}: SwindleOptions): Promise<Record<string, number>> {
   const random = randomFrom(11);
   const asked = share(requests(count, { random, kinds: 'seeded', lengths: [100, 100] }));
   const serving = (weights: Variant | null, device: string) => {
     return { modelPath: fileOf(weights), model: hash, device, contextSize: 512, threads: 1, sequences: 4 };
   };
   const figures: Record<string, number> = { fraudsOfEachKind: asked.length };
-  await withModel(serving(null, 'dev-auditor'), async (auditor) => {
+  await withModel(serving(wanted, 'dev-auditor'), async (auditor) => {
     const catching = async (name: string, model: AuditedModel, answer: (n: number) => Promise<Answered> | Answered): Promise<void> => {
       const { right } = await verdictsOn(asked, { model, auditor, answer: (_request, n) => answer(n) });
       figures[`${name}Caught`] = shareOf(right, false);
@@ -35,13 +44,15 @@ export async function swindles({ count, model: hash, fileOf, note, share }: Swin
     };
     let answers: readonly Answered[] = [];
     const at = (n: number): Answered => answers[n] as Answered; // there is one for each request
-    await withModel(serving(null, 'dev-own'), async (own) => {
+    await withModel(serving(wanted, 'dev-own'), async (own) => {
       answers = await together(own.sequences, asked, (request) => own.answer(request));
       Object.assign(figures, receipts(answers, own, auditor));
-      await catching('altered', own, (n) => altered(at(n), VOCABULARY, random));
+      await catching('altered', own, (n) => altered(own, at(n), VOCABULARY, random));
       await catching('steered', own, (n) => steered(own, at(n), random));
+      await catching('reworded', own, (n) => reworded(at(n)));
+      await catching('halved', own, (n) => halved(own, at(n)));
     });
-    for (const variant of SWAPPED) {
+    for (const variant of SWAPPED.filter((each) => each !== wanted)) {
       let same = 0;
       await withModel(serving(variant, `dev-${variant}`), (other) =>
         catching(variant, other, async (n) => {

@@ -162,6 +162,16 @@ describe('audits of answers', () => {
     }
   });
 
+  it('judges a token that the model does not have, and an answer that fills the context: it refused both, and nobody was judged', async () => {
+    const { model } = await modelOnTrial({ seed: 1 }, { contextSize: 256 });
+    await model.load();
+    const full = await answer(model, { prompt: PROMPT, sampling: sampling({ maxTokens: 1_000 }) });
+    expect(full.outcome).toBe('length');
+    expect(worst(await gapsOf(model, full))).toBeLessThan(NEAR);
+    for (const place of [3, full.tokens.length - 1])
+      expect((await gapsOf(model, { ...full, tokens: full.tokens.with(place, 1e9) }))[place]).toBe(FAR);
+  });
+
   it('finds tokens behind a stop string and behind the end of the model', async () => {
     const { model } = await modelOnTrial({ seed: 1 });
     await model.load();

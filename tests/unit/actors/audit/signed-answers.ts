@@ -19,7 +19,7 @@ const PROOF = { prompt: 'bb'.repeat(32), template: 'cc'.repeat(32), engine: 'an 
 export function seenAnswer(changes: Partial<SeenAnswer> = {}): SeenAnswer {
   return {
     attempt: ATTEMPT, began: 0, device: DEVICE, model: MODEL, request: REQUEST, tokens: [5, 6, 7], text: TEXT,
-    tokensFrom: 0, textFrom: 0, promptTokens: 4, outcome: 'length', ...changes,
+    textBefore: '', tokensFrom: 0, textFrom: 0, contextSize: 512, promptTokens: 4, outcome: 'length', ...changes,
   }; // prettier-ignore
 }
 

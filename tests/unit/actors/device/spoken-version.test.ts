@@ -51,7 +51,10 @@ describe('likelihoods of answers', () => {
   it('are told only to auditors that know them', () => {
     const { likelihoods: _likelihoods, ...plain } = audit;
     expect(taskInItsWords(audit, features('receipts'))).toEqual(plain);
-    expect(taskInItsWords(audit, features('receipts', 'receipts-2'))).toBe(audit);
+    const withText = { ...audit, textFrom: 0 };
+    expect(taskInItsWords(withText, features('receipts'))).toEqual(plain);
+    expect(taskInItsWords(withText, features('receipts', 'receipts-2'))).toEqual(audit);
+    expect(taskInItsWords(withText, features('receipts', 'receipts-2', 'text-audits'))).toBe(withText);
     const other: ModelTask = { kind: 'embedding', inputs: ['a'] };
     expect(taskInItsWords(other, features())).toBe(other);
   });

@@ -1,0 +1,45 @@
+import { type AnswerStatement, textDigestOf } from '#actors/contract/answer-receipt.ts';
+import type { ModelTask } from '#actors/contract/generation.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+
+import type { SeenAnswer } from './answer-check.ts';
+import { type Found, opinionOn, type Tolerance } from './judgement.ts';
+
+/** What an auditor made of an answer. */
+export interface Recomputed {
+  readonly gaps: readonly number[];
+  /** Digest of the prompt's tokens, as it makes them. */
+  readonly prompt: string | undefined;
+  /** Digests of the text that it reads out of the tokens: of earlier attempts, and of the last one. Older agents tell none. */
+  readonly texts: readonly [before: string, own: string] | undefined;
+  /** Of prompt and answer together, by its own count. */
+  readonly tokens: number;
+}
+
+/** What an auditor is asked for. */
+export function auditTaskOf(seen: SeenAnswer, { likelihoods }: AnswerStatement): ModelTask {
+  const { resume: _resume, priority: _priority, deterministic: _deterministic, ...request } = seen.request;
+  return { kind: 'audit', request, tokens: [...seen.tokens], outcome: seen.outcome, likelihoods, textFrom: seen.textFrom };
+}
+
+/**
+ * Holds an answer against what an auditor made of it: its tokens, then its text and its length. A device sends tokens and text side by side,
+ * and clients read only the text.
+ */
+export function compareAnswer(seen: SeenAnswer, statement: AnswerStatement, recomputed: Recomputed, tolerance: Tolerance): Found {
+  const { gaps, prompt, texts } = recomputed;
+  const found = opinionOn(gaps, seen.tokens.length + 1, { signed: statement.prompt, computed: prompt }, tolerance, seen.tokensFrom);
+  if (!found.right) return found;
+  if (texts !== undefined) {
+    const [before, own] = texts;
+    if (own !== textDigestOf(seen.text, sha256)) return { right: false, why: 'its text is not what its tokens say' };
+    if (before !== textDigestOf(seen.textBefore, sha256))
+      return { ...found, doubt: 'the beginning of its text is not what its tokens say, and the device that wrote that was lost' };
+  }
+  // No strike: the model's context may have been made smaller while the request waited.
+  return isCutShort(seen, recomputed) ? { ...found, doubt: 'it was cut off before its limit and the end of its context' } : found;
+}
+
+function isCutShort({ outcome, tokens, request, contextSize = 0 }: SeenAnswer, recomputed: Recomputed): boolean {
+  return outcome === 'length' && tokens.length < request.sampling.maxTokens && recomputed.tokens < contextSize;
+}
