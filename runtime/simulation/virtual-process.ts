@@ -29,7 +29,7 @@ const SHARES = 1_024;
 
 /** `drift`: by which share of the time its monotonic clock goes ahead of the world's; negative: it falls behind. */
 export function virtualProcess(world: VirtualHost, name: string, drift = 0): VirtualProcess {
-  const { clock, scheduler, random } = world;
+  const { clock, scheduler } = world;
   const rate = 1 + Math.round(drift * SHARES) / SHARES;
   const born = clock.now();
   let backlog: (() => void)[] = [];
@@ -61,7 +61,7 @@ export function virtualProcess(world: VirtualHost, name: string, drift = 0): Vir
           };
         },
       },
-      random,
+      random: () => world.random(),
     },
     state: 'running',
     enter,

@@ -150,15 +150,13 @@ interface Delays {
   readonly idle: readonly number[];
   readonly busy: readonly number[];
   readonly bare: readonly number[];
-  /** For each turn what the slowest but one in a hundred took longer beside bodies than on a socket of its own. */
-  readonly addedMs: readonly number[];
   readonly bodies: number;
 }
 
-/** A second of each in turn, so that whatever else the machine does meets all of them alike. */
-/** Of the turns' differences the middle: a turn in which the machine was taken away from one of the two does not move it. */
-const added = ({ addedMs }: Delays): number => median(addedMs);
+/** What all but one in a hundred take longer beside bodies than on a link without any. */
+const added = ({ busy, idle }: Delays): number => percentile(busy, 0.99) - percentile(idle, 0.99);
 
+/** A second of each in turn, so that whatever else the machine does meets all of them alike. */
 async function measureDelays(peer: Peer, end: End, bare: BareEnd, direction: 'up' | 'down', turns: number): Promise<Delays> {
   const ms = 1_000;
   const take = async (withBodies: boolean): Promise<{ delaysMs: readonly number[]; bodies: number }> => {
@@ -179,15 +177,13 @@ async function measureDelays(peer: Peer, end: End, bare: BareEnd, direction: 'up
   };
   await take(true);
   await takeBare();
-  const delays = { idle: [] as number[], busy: [] as number[], bare: [] as number[], addedMs: [] as number[], bodies: 0 };
+  const delays = { idle: [] as number[], busy: [] as number[], bare: [] as number[], bodies: 0 };
   for (let turn = 0; turn < turns; turn++) {
     delays.idle.push(...(await take(false)).delaysMs);
     const busy = await take(true);
     delays.busy.push(...busy.delaysMs);
     delays.bodies += busy.bodies;
-    const plain = await takeBare();
-    delays.bare.push(...plain);
-    delays.addedMs.push(percentile(busy.delaysMs, 0.99) - percentile(plain, 0.99));
+    delays.bare.push(...(await takeBare()));
   }
   return delays;
 }
@@ -273,7 +269,6 @@ export const link: Benchmark = {
       bareWireBytesPerMessage: bareBytes,
       bodiesUp: delays.up.bodies,
       bodiesDown: delays.down.bodies,
-      /** What all but one in a hundred wait longer than those that share no socket with the bodies: two busy event loops are in both. */
       delayUpMs: added(delays.up),
       delayDownMs: added(delays.down),
       controlIdleP50Ms: percentile([...delays.up.idle, ...delays.down.idle], 0.5),

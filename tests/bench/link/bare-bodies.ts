@@ -1,6 +1,6 @@
 import { type RawData, WebSocket } from 'ws';
 
-import { BODY_BYTES, URGENT_EVERY_MS } from './end.ts';
+import { BODY_BYTES, whenUrgent } from './end.ts';
 import { monotonicMs } from './envelope.ts';
 
 /**
@@ -44,8 +44,8 @@ export function createBareEnd(bodies: WebSocket, urgent: WebSocket): BareEnd {
 
   return {
     async urge(ms) {
-      const urging = setInterval(() => urgent.send(String(monotonicMs())), URGENT_EVERY_MS);
       const whole = Buffer.alloc(BODY_BYTES, 7);
+      const urging = whenUrgent((dueMs) => urgent.send(String(dueMs)));
       for (const end = performance.now() + ms; performance.now() < end;) {
         for (let at = 0; at < BODY_BYTES; at += PIECE_BYTES) {
           while (flight.pieces === PIECES_UNDER_WAY) await hearing();

@@ -7,10 +7,20 @@ import { cpuSince, envelope, type Message, monotonicMs } from './envelope.ts';
 export const laneOf = (message: Message): Lane => ('sentMs' in message ? 'control' : 'data');
 
 export const BODY_BYTES = 8 * 1024 * 1024 - 1024;
-export const URGENT_EVERY_MS = 5;
+const URGENT_EVERY_MS = 5;
 /** How often a slow owner takes something. */
 const SLOW_TICK_MS = 10;
 const SAMPLE_EVERY_MS = 250;
+
+/** Tells when each urgent message was due, not when its timer ran: a sender that a body keeps busy delays it too. */
+export function whenUrgent(send: (dueMs: number) => void): NodeJS.Timeout {
+  let last = monotonicMs();
+  return setInterval(() => {
+    const now = monotonicMs();
+    send(Math.min(now, last + URGENT_EVERY_MS));
+    last = now;
+  }, URGENT_EVERY_MS);
+}
 
 /** One end of the link, as the measurements use it; the same code runs in both processes. */
 export interface End {
@@ -89,8 +99,10 @@ export function createEnd(send: (message: Message) => Admission): End {
     },
     async urge(ms, withBodies) {
       let sent = 0;
-      const urging = setInterval(() => send({ sentMs: monotonicMs() }), URGENT_EVERY_MS);
       const bytes = new Uint8Array(BODY_BYTES).fill(7);
+      const urging = whenUrgent((sentMs) => {
+        if (send({ sentMs }) !== 'accepted') throw new Error('the link refused a control message');
+      });
       for (const end = performance.now() + ms; performance.now() < end;) {
         if (!withBodies) await new Promise((resolve) => setTimeout(resolve, SLOW_TICK_MS));
         else if (send({ bytes }) === 'accepted') sent += 1;
