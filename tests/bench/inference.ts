@@ -5,30 +5,39 @@ import path from 'node:path';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
-import { bareLibrary, type Contender, llamaServer, ourHost, SEQUENCES } from './inference/contenders.ts';
-import { VOCABULARY, writeRandomModel } from './inference/random-model.ts';
+import { MODEL } from './inference/completions-client.ts';
+import { bareLibrary, type Contender, llamaServer, ourGrid, ourHost, SEQUENCES } from './inference/contenders.ts';
+import { FIRST_WORD, VOCABULARY, writeRandomModel } from './inference/random-model.ts';
 
 const STREAMS = [1, 4, SEQUENCES];
 const PROMPT_TOKENS = 8;
 const LONG_PROMPT = 256;
 /** Of llama-server's, by the number of streams. */
 const AT_LEAST: Readonly<Record<number, number>> = { 1: 0.95, 4: 0.9, 8: 0.9 };
+/** The first has the targets. The others say which layer costs what it lacks: the grid around the host, the host, or the library. */
+const RATIOS = {
+  gridToServer: ['grid', 'server'],
+  gridToHost: ['grid', 'host'],
+  hostToBare: ['host', 'bare'],
+  bareToServer: ['bare', 'server'],
+} as const;
 const PROGRAM = process.env['CORPGRID_LLAMA_SERVER'] ?? 'llama-server';
 
 /**
- * Tokens per second of a model made on the spot: our host with its process and its scheduler, the bare library, and llama-server of the
+ * Tokens per second of a model made on the spot: a real grid through its door, its host alone, the bare library, and llama-server of the
  * same release where CORPGRID_LLAMA_SERVER names one. One thread each, in turn, so that a busy machine disturbs all alike.
  */
 export const inference: Benchmark = {
-  about: 'tokens per second at 1, 4 and 8 streams, beside the bare library and llama-server',
+  about: 'tokens per second of a grid at 1, 4 and 8 streams, beside its host alone, the bare library and llama-server',
   async run({ quick, note }) {
     const folder = await mkdtemp(path.join(os.tmpdir(), 'corpgrid-inference-'));
     const contenders = new Map<string, Contender>();
     const absent: Record<string, string> = {};
     try {
-      const model = path.join(folder, 'random.gguf');
-      writeRandomModel(model);
-      contenders.set('ours', await ourHost(model));
+      const model = path.join(folder, `${MODEL}.gguf`);
+      writeRandomModel(model, { wordsOnly: true });
+      contenders.set('grid', await ourGrid(model));
+      contenders.set('host', await ourHost(model));
       contenders.set('bare', await bareLibrary(model));
       try {
         contenders.set('server', await llamaServer(model, PROGRAM));
@@ -52,7 +61,10 @@ interface Settings {
 
 async function measure(contenders: ReadonlyMap<string, Contender>, { rounds, answer, note }: Settings): Promise<Map<string, number[]>> {
   const random = randomFrom(5);
-  const prompt = (length: number): number[] => Array.from({ length }, () => 400 + Math.floor(random() * (VOCABULARY - 400)));
+  const word = (): number => FIRST_WORD + Math.floor(random() * (VOCABULARY - FIRST_WORD));
+  // No two begin alike, so nobody has any of a prompt computed already.
+  let opening = FIRST_WORD;
+  const prompt = (length: number): number[] => [opening++, ...Array.from({ length: length - 1 }, word)];
   const results = new Map<string, number[]>();
   for (const contender of contenders.values()) await contender.generate(prompt(PROMPT_TOKENS), 4);
   for (let round = 0; round < rounds; round++) {
@@ -60,7 +72,8 @@ async function measure(contenders: ReadonlyMap<string, Contender>, { rounds, ans
       const prompts = Array.from({ length: streams }, () => prompt(PROMPT_TOKENS));
       await each(contenders, results, `Tokens${streams}`, round, async (contender) => {
         const counts = await Promise.all(prompts.map((p) => contender.generate(p, answer)));
-        return counts.reduce((sum, count) => sum + count, 0);
+        if (counts.some((count) => count !== answer)) throw new Error(`answers of ${counts.join(', ')} tokens, not of ${answer}`);
+        return streams * answer;
       });
     }
     const long = prompt(LONG_PROMPT);
@@ -97,14 +110,14 @@ function findingsOf(measured: ReadonlyMap<string, readonly number[]>) {
   const ratios: Record<string, number> = {};
   const targets: Record<string, { atLeast: number }> = {};
   for (const what of [...STREAMS.map((n) => `Tokens${n}`), 'Prompt']) {
-    for (const other of ['bare', 'server']) {
+    for (const [name, [one, other]] of Object.entries(RATIOS)) {
       const theirs = measured.get(`${other}${what}`);
       // In pairs: what disturbs a round disturbs both.
-      const pairs = (measured.get(`ours${what}`) ?? []).map((value, i) => value / (theirs?.[i] ?? Number.NaN));
-      if (theirs !== undefined) ratios[`oursTo${other === 'bare' ? 'Bare' : 'Server'}${what}`] = rounded(median(pairs));
+      const pairs = (measured.get(`${one}${what}`) ?? []).map((value, i) => value / (theirs?.[i] ?? Number.NaN));
+      if (theirs !== undefined) ratios[`${name}${what}`] = rounded(median(pairs));
     }
   }
-  for (const n of STREAMS) targets[`oursToServerTokens${n}`] = { atLeast: AT_LEAST[n] ?? 1 };
-  targets['oursToServerPrompt'] = { atLeast: 0.95 };
+  for (const n of STREAMS) targets[`gridToServerTokens${n}`] = { atLeast: AT_LEAST[n] ?? 1 };
+  targets['gridToServerPrompt'] = { atLeast: 0.95 };
   return { figures, ratios, targets };
 }

@@ -60,6 +60,8 @@ export interface AgentStart {
   /** Tokens of context for each generation, and generations at once. */
   readonly contextSize?: number;
   readonly sequences?: number;
+  /** Of the processor, for each model. */
+  readonly threads?: number;
   /** A made-up tree with the machine's /sys in it. */
   readonly systemRoot?: string;
   /** On top of our own. */
@@ -193,7 +195,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     get coordinator() {
       return coordinator;
     },
-    async startAgent(name, { slots = 1, models = [], contextSize, sequences, systemRoot, environment, url: address = url } = {}) {
+    async startAgent(name, { slots = 1, models = [], contextSize, sequences, threads, systemRoot, environment, url: address = url } = {}) {
       token ??= ((await client.post('/api/tokens', { name: 'test machines', uses: 100 })) as { token: string }).token;
       const args = [
         'agent',
@@ -211,6 +213,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
       ];
       if (contextSize !== undefined) args.push('--context-size', String(contextSize));
       if (sequences !== undefined) args.push('--sequences', String(sequences));
+      if (threads !== undefined) args.push('--threads', String(threads));
       if (models.length > 0) args.push('--models', ...models);
       const env = { CORPGRID_TOKEN: token, ...environment, ...(systemRoot === undefined ? {} : { CORPGRID_SYSTEM_ROOT: systemRoot }) };
       const started = await start(args, env, (out) => out.includes(' runs; '), keep);

@@ -9,7 +9,10 @@ import { getLlama, LlamaLogLevel, type Token } from 'node-llama-cpp';
 import { createInferenceHost } from '#agent/executors/inference/inference-host.ts';
 import { freePort } from '#agent/executors/served/free-port.ts';
 import { realHost } from '#runtime/host.ts';
+import { untilLoaded } from '#tests/bench/failover-stream-fleet.ts';
+import { startGrid } from '#tests/support/grid.ts';
 
+import { complete, MODEL } from './completions-client.ts';
 import { CONTEXT } from './random-model.ts';
 
 export const SEQUENCES = 8;
@@ -24,10 +27,25 @@ export interface Contender {
   end(): Promise<void>;
 }
 
-/** The agent's engine as the grid uses it: its process, its thread, its scheduler, tokens streamed with credit. */
+/** The pool end to end: the door of a coordinator, the link, an agent and its host, with receipts and usage as they are by default. */
+export async function ourGrid(modelPath: string): Promise<Contender> {
+  const grid = await startGrid();
+  try {
+    const shape = { contextSize: CONTEXT, sequences: SEQUENCES, threads: THREADS };
+    const { device } = await grid.startAgent('worker', { slots: 0, models: [modelPath], ...shape });
+    await untilLoaded(grid, device, MODEL);
+    const { key } = (await grid.client.post('/api/keys', { name: 'bench', tenant: 'bench' })) as { key: string };
+    return { generate: (prompt, maxTokens) => complete(grid.url, key, prompt, maxTokens), end: () => grid.end() };
+  } catch (error) {
+    await grid.end();
+    throw error;
+  }
+}
+
+/** The agent's engine alone: its process, its thread, its scheduler, tokens streamed with credit. It computes nothing for a receipt. */
 export async function ourHost(modelPath: string): Promise<Contender> {
   const host = createInferenceHost({
-    host: realHost(), modelPath, name: 'random', contextSize: CONTEXT, sequences: SEQUENCES, threads: THREADS, log: { info() {}, warn() {} }, onState() {},
+    host: realHost(), modelPath, name: MODEL, contextSize: CONTEXT, sequences: SEQUENCES, threads: THREADS, log: { info() {}, warn() {} }, onState() {},
   }); // prettier-ignore
   await host.load();
   return {
@@ -103,17 +121,7 @@ export async function llamaServer(modelPath: string, program: string): Promise<C
     if (why === null) await ended(child);
     throw new Error(`llama-server did not start: ${why ?? 'it was silent for a minute'}`);
   }
-  return {
-    async generate(prompt, maxTokens) {
-      const body = JSON.stringify({ prompt, n_predict: maxTokens, temperature: 0, stream: true, cache_prompt: false, ignore_eos: true });
-      const response = await fetch(`${url}/completion`, { method: 'POST', headers: { 'content-type': 'application/json' }, body });
-      const text = await response.text();
-      const last = /"tokens_predicted":(\d+)(?!.*"tokens_predicted")/s.exec(text);
-      if (!response.ok || last === null) throw new Error(`llama-server answered ${response.status}: ${text.slice(-300)}`);
-      return Number(last[1]);
-    },
-    end: () => ended(child),
-  };
+  return { generate: (prompt, maxTokens) => complete(url, 'none', prompt, maxTokens), end: () => ended(child) };
 }
 
 async function healthy(url: string): Promise<boolean> {

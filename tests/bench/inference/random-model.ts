@@ -9,14 +9,16 @@ const HIDDEN = 2_048;
 const LAYERS = 12;
 const HEADS = 12;
 export const VOCABULARY = 32_000;
+/** Control tokens and single bytes lie before it. */
+export const FIRST_WORD = 400;
 export const CONTEXT = 1_024;
 
 /** 1 / 127 · 0.06 as a 16-bit float, about what trained weights of this width have. */
 const SCALE = 0x0fbe;
 const NORMAL = 1;
 
-/** Bytes of a linear congruential generator: speed matters here, and no statistics. */
-function quantised(count: number, seed: number): { q8: Buffer } {
+/** Bytes of a linear congruential generator: speed matters here, and no statistics. The first `zeros` weights are 0. */
+function quantised(count: number, seed: number, zeros: number): { q8: Buffer } {
   const bytes = Buffer.allocUnsafe((count / 32) * 34);
   let state = seed >>> 0;
   for (let block = 0; block < bytes.length; block += 34) {
@@ -26,15 +28,19 @@ function quantised(count: number, seed: number): { q8: Buffer } {
       bytes[block + i] = state >>> 24;
     }
   }
-  return { q8: bytes };
+  return { q8: bytes.fill(0, 0, (zeros / 32) * 34) };
 }
 
-export function writeRandomModel(path: string): void {
+/**
+ * With `wordsOnly` a greedy answer has no token before `FIRST_WORD`, whose logits are 0 then. So it never ends early, and has no half of a
+ * character, at which llama-server fails a completion.
+ */
+export function writeRandomModel(path: string, { wordsOnly = false } = {}): void {
   let seed = 1;
-  const matrix = (name: string, columns: number, rows: number): GgufTensor => ({
+  const matrix = (name: string, columns: number, rows: number, emptyRows = 0): GgufTensor => ({
     name: `${name}.weight`,
     dimensions: [columns, rows],
-    values: quantised(columns * rows, seed++),
+    values: quantised(columns * rows, seed++, columns * emptyRows),
   });
   const norm = (name: string): GgufTensor => ({ name: `${name}.weight`, dimensions: [WIDTH], values: new Float32Array(WIDTH).fill(1) });
   const layer = (n: number): GgufTensor[] => [
@@ -48,7 +54,7 @@ export function writeRandomModel(path: string): void {
   const tensors = [
     matrix('token_embd', WIDTH, VOCABULARY),
     norm('output_norm'),
-    matrix('output', WIDTH, VOCABULARY),
+    matrix('output', WIDTH, VOCABULARY, wordsOnly ? FIRST_WORD : 0),
     ...Array.from({ length: LAYERS }, (_, n) => layer(n)).flat(),
   ];
   writeFileSync(path, encodeGguf({ metadata: metadata(), tensors }));
