@@ -11,6 +11,7 @@ export interface Streamed {
   readonly calls: readonly { name: string; arguments: string }[];
   readonly tokens: readonly Token[];
   readonly finish: string | null;
+  readonly promptTokens: number | null;
   readonly completionTokens: number | null;
   /** `[DONE]` came. */
   readonly done: boolean;
@@ -34,7 +35,7 @@ interface Chunk {
     readonly logprobs?: { readonly content?: readonly Token[] } | null;
     readonly finish_reason?: string | null;
   }[];
-  readonly usage?: { readonly completion_tokens: number } | null;
+  readonly usage?: { readonly prompt_tokens: number; readonly completion_tokens: number } | null;
   readonly error?: { readonly message: string };
 }
 
@@ -60,6 +61,7 @@ export async function stream(
     calls: [] as { name: string; arguments: string }[],
     tokens: [] as Token[],
     finish: null as string | null,
+    promptTokens: null as number | null,
     completionTokens: null as number | null,
     done: false,
     error: response.ok ? null : `HTTP ${response.status}: ${await response.clone().text()}`,
@@ -88,7 +90,10 @@ function read(
   if (data === '[DONE]') return void (seen.done = true);
   const { choices = [], usage, error } = JSON.parse(data) as Chunk;
   if (error !== undefined) seen.error = error.message;
-  if (usage != null) seen.completionTokens = usage.completion_tokens;
+  if (usage != null) {
+    seen.promptTokens = usage.prompt_tokens;
+    seen.completionTokens = usage.completion_tokens;
+  }
   for (const { delta, logprobs, finish_reason: finish } of choices) {
     seen.content += delta?.content ?? '';
     for (const { index, function: made } of delta?.tool_calls ?? []) {

@@ -13,7 +13,8 @@ export const MODEL = 'babbler';
 export const CONTEXT = 2_048;
 const READY_MS = 60_000;
 export const FAULTS = ['host killed', 'agent killed', 'line cut', 'drained', 'on battery'] as const;
-export type Fault = (typeof FAULTS)[number];
+/** A dead line passes nothing and tells nobody: unlike the others it is noticed only by its silence. */
+export type Fault = (typeof FAULTS)[number] | 'line dead';
 
 interface Machine {
   readonly name: string;
@@ -100,7 +101,9 @@ export async function startFleet(names: readonly string[]): Promise<Fleet> {
           await back();
         };
       case 'line cut':
-        proxy.cut();
+      case 'line dead':
+        if (fault === 'line cut') proxy.cut();
+        else proxy.swallow();
         return async () => {
           proxy.mend();
           await back();

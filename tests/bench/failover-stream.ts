@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { AnswerReceipt } from '#actors/contract/answer-receipt.ts';
+import type { UsageSum } from '#actors/store/usage-verbs.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';
@@ -62,6 +63,8 @@ function faultOf({ kind, tokens: wanted }: Asked, answer: Streamed, whole: Strea
     if (kind === 'JSON schema' && (finish !== 'stop' || !isList(content, wanted))) return `${finish}: not valid: ${content}`;
     if (kind !== 'JSON schema' && (finish !== 'length' || tokens.length !== wanted)) return `${finish} after ${tokens.length} tokens`;
   }
+  if (whole !== null && whole.promptTokens !== answer.promptTokens)
+    return `usage says a prompt of ${answer.promptTokens} tokens, and ${whole.promptTokens} in the unfailed run`;
   if (whole !== null && textOf(whole.tokens) !== text) return `not the unfailed run: ${partingOf(answer, whole)}`;
   return null;
 }
@@ -111,11 +114,28 @@ async function judge({ url, key }: Door, { receipt, error }: Streamed): Promise<
   return { objection: 'nobody computed it again', movedAt };
 }
 
+const COUNTS = ['requests', 'promptTokens', 'completionTokens'] as const;
+type Used = Pick<UsageSum, (typeof COUNTS)[number]>;
+
+function usedBy({ promptTokens, tokens }: Streamed): Used {
+  return { requests: 1, promptTokens: promptTokens ?? 0, completionTokens: tokens.length };
+}
+
+/** Where the sums that the grid has stored are not those of what its clients got, for people. */
+function miscountsOf(stored: readonly Used[], got: readonly Used[]): string[] {
+  return COUNTS.flatMap((count) => {
+    const [theirs, ours] = [stored, got].map((all) => all.reduce((sum, used) => sum + used[count], 0));
+    return theirs === ours ? [] : [`${count}: ${theirs} are stored, and the clients had ${ours}`];
+  });
+}
+
 interface Outcome extends Pick<Trial, 'fault' | 'deterministic'> {
   readonly wrong: string | null;
   readonly gapMs: number;
   /** Of the answer that was struck: see `Judged`. */
   readonly movedAt: number;
+  /** Of that answer, and of its unfailed run or its company. */
+  readonly used: readonly Used[];
 }
 
 /** What an answer is to be. */
@@ -153,7 +173,8 @@ async function play(fleet: Fleet, door: Door, trial: Trial): Promise<Outcome> {
   const faults = [doubt, faultOf(trial, answer, alone), objection, ...others.map((other) => faultOf(sampled, other, null))];
   for (const other of others) faults.push((await judge(door, other)).objection);
   const wrong = faults.find((fault) => fault !== null) ?? null;
-  return { fault, deterministic, wrong, gapMs: gapAfter(answer.arrivals, struck.at), movedAt };
+  const used = [answer, alone, ...others].filter((each) => each !== null).map(usedBy);
+  return { fault, deterministic, wrong, gapMs: gapAfter(answer.arrivals, struck.at), movedAt, used };
 }
 
 /** The longest silence from the fault on. */
@@ -185,7 +206,7 @@ export const failoverStream: Benchmark = {
   about: 'streams whose machine is killed, cut off, drained or wanted back: no token lost, and how long they pause',
   inParts: true,
   async run({ quick, note, share }) {
-    const trials = share(trialsOf(quick ? 20 : 200));
+    const trials = [...share(trialsOf(quick ? 20 : 200)), ...share(deadLinesOf(quick ? 2 : 2 * KINDS.length))];
     const fleet = await startFleet(MACHINES);
     try {
       const { key, id } = (await fleet.grid.client.post('/api/keys', { name: 'bench', tenant: 'bench' })) as { key: string; id: string };
@@ -199,25 +220,27 @@ export const failoverStream: Benchmark = {
           note(`${number}: ${kind}, ${fault} at ${at}, ${deterministic ? 'alone' : 'batched'}: ${remark}`);
         }
         const done = outcomes.push(outcome);
-        if (done % 20 === 0) note(`${done} of ${trials.length} kills, ${outcomes.filter(({ wrong }) => wrong === null).length} right`);
+        if (done % 20 === 0) note(`${done} of ${trials.length} rounds, ${outcomes.filter(({ wrong }) => wrong === null).length} right`);
       }
-      const moved = outcomes.filter(({ movedAt }) => movedAt > 0);
+      const kills = outcomes.filter(({ fault }) => fault !== 'line dead');
+      const moved = kills.filter(({ movedAt }) => movedAt > 0);
       const gaps = moved.map(({ gapMs }) => gapMs).sort((a, b) => a - b);
       const pauses = await pausesBesideReading(fleet, moved);
-      // The readings took longer than it takes the grid to write down what was used.
-      const counted = (await fleet.grid.client.get(`/api/usage?key=${id}`)) as { requests: number }[];
-      // Those that run alone have an unfailed run beside them, the others company.
-      const asked = outcomes.reduce((sum, { deterministic }) => sum + (deterministic ? 2 : 3), 0);
+      const stored = (await fleet.grid.client.get(`/api/usage?key=${id}`)) as Used[];
+      const got = outcomes.flatMap(({ used }) => used);
+      const miscounts = miscountsOf(stored, got);
+      for (const miscount of miscounts) note(miscount);
       const figures = {
-        kills: outcomes.length,
+        kills: kills.length,
         moved: moved.length,
-        right: outcomes.filter(({ wrong }) => wrong === null).length,
-        countedOnce: counted[0]?.requests === asked ? 1 : 0,
+        right: kills.filter(({ wrong }) => wrong === null).length,
+        countedOnce: miscounts.length === 0 ? 1 : 0,
         gapP50Ms: rounded(quantile(gaps, 0.5)),
         gapP95Ms: rounded(quantile(gaps, 0.95)),
         gapWorstMs: rounded(quantile(gaps, 1)),
         gapBesideReadingP95Ms: rounded(quantile(pauses, 0.95)),
         ...Object.fromEntries(FAULTS.map((fault) => [`${fault}: gap p95 ms`, rounded(p95(outcomes, fault))])),
+        ...deadLineFigures(outcomes.filter(({ fault }) => fault === 'line dead')),
       };
       return {
         figures,
@@ -226,6 +249,7 @@ export const failoverStream: Benchmark = {
           'right/kills': { atLeast: 1 },
           // Of the rest the machine had ended the answer before anybody knew.
           'moved/kills': { atLeast: 0.95 },
+          deadLinesMovedAndRight: { atLeast: figures.deadLines },
           countedOnce: { atLeast: 1 },
           gapBesideReadingP95Ms: { atMost: GAP_MS },
         },
@@ -253,6 +277,28 @@ function trialsOf(count: number): readonly Trial[] {
       at: 5 + Math.floor(random() * 150),
     };
   });
+}
+
+/** Each kind alone and batched, when there are twice as many as kinds. */
+function deadLinesOf(count: number): readonly Trial[] {
+  return trialsOf(count).map((trial, n) => ({
+    ...trial,
+    fault: 'line dead',
+    seed: trial.seed + 5,
+    deterministic: Math.floor(n / KINDS.length) % 2 === n % 2,
+    tokens: TOKENS,
+  }));
+}
+
+/** Their pause has no target: most of it is the silence after which a line counts as dead. */
+function deadLineFigures(outcomes: readonly Outcome[]) {
+  const gaps = outcomes.map(({ gapMs }) => gapMs).sort((a, b) => a - b);
+  return {
+    deadLines: outcomes.length,
+    deadLinesMovedAndRight: outcomes.filter(({ wrong, movedAt }) => wrong === null && movedAt > 0).length,
+    deadLineGapP50Ms: rounded(quantile(gaps, 0.5)),
+    deadLineGapWorstMs: rounded(quantile(gaps, 1)),
+  };
 }
 
 /** What people should know of it, or null. */
