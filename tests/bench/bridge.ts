@@ -142,10 +142,11 @@ function findingsOf(rounds: readonly Record<string, number>[], held: Held, { alo
   const figures: Record<string, number> = {};
   for (const name of Object.keys(rounds[0] ?? {})) figures[name] = of((round) => get(round, name));
   figures['addedLatencyMs'] = of((round) => get(round, 'gridWholeMs') - get(round, 'bareWholeMs'));
-  // Of the tokens alone: what a long stream takes longer than a short one, beyond what it takes the bare engine longer.
+  // Of the tokens alone: what a long stream takes longer than a short one. The bare server's time is not taken off: the grid
+  // does not run on top of it, and the difference would hide as much of the grid's cost.
   const perToken = (round: Record<string, number>, name: string): number =>
     ((get(round, `${name}LongStreamMs`) - get(round, `${name}StreamMs`)) * 1_000) / (MORE_TOKENS - TOKENS);
-  figures['addedPerTokenUs'] = of((round) => perToken(round, 'grid') - perToken(round, 'bare'));
+  for (const name of ['bare', 'grid']) figures[`${name}PerTokenUs`] = of((round) => perToken(round, name));
   figures['firstWordAloneMs'] = rounded(aloneMs);
   figures['firstWordBesideGreedMs'] = rounded(besideMs);
   figures['concurrentStreams'] = held.streams;
@@ -161,7 +162,7 @@ function findingsOf(rounds: readonly Record<string, number>[], held: Held, { alo
     },
     targets: {
       addedLatencyMs: { atMost: 0.6 },
-      addedPerTokenUs: { atMost: 15 },
+      gridPerTokenUs: { atMost: 15 },
       'grid/bare whole': { atLeast: 0.5 },
       'grid/bare streamed': { atLeast: 0.25 },
       'first word beside/alone': { atMost: 2 },
