@@ -1,7 +1,9 @@
 import type { Capabilities, FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
 import type { DeviceSummary } from '#actors/contract/live.ts';
 import { MIB } from '#actors/contract/primitives.ts';
+import type { Vitals } from '#actors/contract/vitals.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 
 import type { LoadOrder } from './device.protocol.ts';
 import { freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
@@ -19,10 +21,16 @@ interface Served {
 export interface DeviceModelsArgs {
   readonly device: string;
   readonly capabilities: Capabilities;
+  /** As the session began. */
+  readonly vitals: Vitals;
   /** False: the device is not reachable. */
   readonly command: (message: ToAgent) => boolean;
   /** It has a model that nobody has asked this session for. */
   readonly found: (model: string) => void;
+  /** What jobs cannot have has changed. */
+  readonly taken: (share: MemoryShare) => void;
+  /** Monotonic, ms. */
+  readonly now: () => number;
 }
 
 /** The models of one device: between its agent, the ledger of its memory and their pools. */
@@ -35,24 +43,34 @@ export class DeviceModels {
   readonly #served = new Map<string, Served>();
   readonly #memories: readonly MemoryPool[];
   readonly #memory: ModelMemory;
-  #jobBytes = 0;
+  /** Beats carry them only when they have changed. */
+  #vitals: Vitals;
 
-  constructor({ device, capabilities, command, found }: DeviceModelsArgs) {
+  constructor({ device, capabilities, vitals, command, found, taken, now }: DeviceModelsArgs) {
+    this.#vitals = vitals;
     this.#device = device;
     this.#gpus = capabilities.gpus;
     this.#takesAdapters = capabilities.features?.includes(ADAPTERS) === true;
     this.#command = command;
     this.#found = found;
     this.#memories = poolsOf(capabilities);
-    this.#memory = new ModelMemory(this.#memories, {
-      load: (model, gpus) => this.#order(model, gpus),
-      askToGo: (model) => {
-        const pool = this.#served.get(model)?.pool;
-        // Loaded for an earlier session, and nobody has asked for it since; or nobody is left who could.
-        if (pool === undefined || pool.makeRoom(device) === 'closed') this.unload(model);
+    this.#memory = new ModelMemory(
+      this.#memories,
+      {
+        load: (model, gpus) => this.#order(model, gpus),
+        askToGo: (model) => {
+          const pool = this.#served.get(model)?.pool;
+          // Loaded for an earlier session, and nobody has asked for it since; or nobody is left who could.
+          if (pool === undefined || pool.makeRoom(device) === 'closed') this.unload(model);
+        },
+        refuse: (model, reason) => this.notLoaded(model, reason),
+        taken: (bytes) => {
+          const mib = (gpu: number | null): number => Math.ceil((bytes[this.#memories.findIndex((pool) => pool.gpu === gpu)] ?? 0) / MIB);
+          taken({ memoryMiB: mib(null), vramMiB: this.#gpus.map((_, gpu) => mib(gpu)) });
+        },
       },
-      refuse: (model, reason) => this.notLoaded(model, reason),
-    });
+      now,
+    );
   }
 
   get summaries(): DeviceSummary['models'] {
@@ -102,17 +120,14 @@ export class DeviceModels {
     this.#memory.use(model, by);
   }
 
-  /** Jobs were promised so much more memory, or less. */
-  jobs(memoryMiB: number): void {
-    this.#jobBytes += memoryMiB * MIB;
-    this.#memory.jobs(this.#jobBytes);
+  /** All that jobs were promised. */
+  jobs({ memoryMiB, vramMiB }: MemoryShare): void {
+    this.#memory.jobs(this.#memories.map(({ gpu }) => (gpu === null ? memoryMiB : (vramMiB[gpu] ?? 0)) * MIB));
   }
 
-  /** @returns free bytes of the machine's own memory: models that are being loaded do not show yet */
-  beat(message: Extract<FromAgent, { type: 'beat' }>): number {
-    const free = Math.max(0, message.memoryFreeBytes - this.#memory.loadingBytes);
-    this.#memory.reading(freeInPools(this.#memories, message));
-    return free;
+  beat(message: Extract<FromAgent, { type: 'beat' }>): void {
+    this.#vitals = message.vitals ?? this.#vitals;
+    this.#memory.reading(freeInPools(this.#memories, { ...message, vitals: this.#vitals }));
   }
 
   state({ model, state, memoryBytes, reason, gpus, receivedBytes }: Extract<FromAgent, { type: 'modelState' }>): void {

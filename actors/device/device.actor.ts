@@ -23,7 +23,7 @@ import { deviceSummary } from './device-view.ts';
 import { createDownlink } from './downlink.ts';
 import { Draining } from './draining.ts';
 import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
-import { HeldAttempts, memoryOf, type HeldAttempt, type Offer } from './held-attempts.ts';
+import { HeldAttempts, type HeldAttempt, type Offer } from './held-attempts.ts';
 import { inRunBatches } from './run-batches.ts';
 import { commandInItsWords, GENERATION_2, inItsWords, receiptInItsWords, RECEIPTS, refusalOf, taskInItsWords } from './spoken-version.ts';
 import { takeBack } from './stray-leases.ts';
@@ -84,8 +84,15 @@ export const deviceActor = defineActor({
       after: (ms, run) => context.after(ms, run),
       now: () => context.clock.now(),
     });
-    const found = (model: string): void => void args.models().found({ device, ref: context.self, model });
-    const models = new DeviceModels({ device, capabilities: hello.capabilities, command, found });
+    const models = new DeviceModels({
+      device,
+      capabilities: hello.capabilities,
+      vitals: hello.vitals,
+      command,
+      found: (model) => void args.models().found({ device, ref: context.self, model }),
+      taken: (share) => void args.placement().taken({ device, sessionEpoch, share }),
+      now: () => context.clock.now(),
+    });
     const features = new Set(hello.capabilities.features);
     const slots = hello.capabilities.kinds.some((kind) => kind !== 'inference') ? hello.capabilities.slots : 0;
     const draining = new Draining(features, row.state === 'draining');
@@ -220,7 +227,6 @@ export const deviceActor = defineActor({
     function releaseAll(fences: readonly Fence[], outcome: AttemptOutcome): readonly HeldAttempt[] {
       const released = attempts.remove(fences);
       if (released.length === 0) return released;
-      models.jobs(-memoryOf(released));
       freed(
         released.map(({ fence }) => fence),
         outcome,
@@ -243,10 +249,8 @@ export const deviceActor = defineActor({
     }
 
     function vacate(voted: readonly HeldAttempt[]): void {
-      const { fences, memoryMiB } = attempts.vacate(voted);
-      if (fences.length === 0) return;
-      models.jobs(-memoryMiB);
-      args.placement().vacated({ device, sessionEpoch, fences });
+      const fences = attempts.vacate(voted);
+      if (fences.length > 0) args.placement().vacated({ device, sessionEpoch, fences });
     }
 
     function tellVote(message: VoteMessage, again: boolean): void {
@@ -279,13 +283,10 @@ export const deviceActor = defineActor({
             changed();
           load = message.load;
           if (message.vitals !== undefined) heed(message.vitals);
-          args.placement().condition({
-            device,
-            sessionEpoch,
-            vitals: message.vitals ?? null,
-            load: message.load,
-            memoryFreeBytes: models.beat(message),
-          });
+          models.beat(message);
+          args
+            .placement()
+            .condition({ device, sessionEpoch, vitals: message.vitals ?? null, load, memoryFreeBytes: message.memoryFreeBytes });
           renewLease();
           args.devices.beat({ device, sessionEpoch });
           return;
@@ -355,6 +356,7 @@ export const deviceActor = defineActor({
         awaited.add(job, fences);
         context.after(COMMAND_WITHIN_MS, () => freed(awaited.giveUp(fences), 'none'));
       },
+      promised: (share) => models.jobs(share),
       jobEnded(job) {
         freed(awaited.giveUp(awaited.ofJob(job)), 'none');
       },
@@ -364,9 +366,8 @@ export const deviceActor = defineActor({
       },
       run(commands) {
         const before = attempts.size;
-        let memoryMiB = 0;
         for (const message of commands) {
-          const { fence, job, shard: index, limits } = message;
+          const { fence, job, shard: index } = message;
           if (!awaited.came(fence)) {
             args.jobs().attempt({ job, index, fence, event: 'released', reason: 'its slot was given to others' });
             continue;
@@ -378,12 +379,10 @@ export const deviceActor = defineActor({
             args.jobs().attempt({ job, index, fence, event: 'failed', reason: refusal });
             continue;
           }
-          attempts.add({ job, index, fence, memoryMiB: limits.memoryMiB });
-          memoryMiB += limits.memoryMiB;
+          attempts.add({ job, index, fence });
           runs.push(commandInItsWords(message, features));
         }
         if (attempts.size === before) return;
-        models.jobs(memoryMiB);
         changed();
         if (before === 0) renewLease();
       },

@@ -4,6 +4,7 @@ import type { DeviceSummary } from '#actors/contract/live.ts';
 import type { Fence, SignedRequest } from '#actors/contract/primitives.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 import type { LeasedAttempt } from '#actors/store/open-work.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
@@ -26,6 +27,8 @@ export interface LoadOrder {
 export const DeviceProtocol = protocol('device', {
   /** From placement: these leases took granted slots. Their commands follow from the job. */
   leased: tell<{ job: string; fences: Fence[] }>(),
+  /** From placement: all that jobs have of its memories, leases included that are still being written. */
+  promised: tell<MemoryShare>(),
   /** No command comes any more for leases of this job: it ended while they were on their way to it. */
   jobEnded: tell<string>(),
   /** From the record: leases of this device that are not new. */

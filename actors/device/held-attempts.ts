@@ -10,8 +10,6 @@ export interface HeldAttempt {
   readonly job: string;
   readonly index: number;
   readonly fence: Fence;
-  /** Unknown for attempts of an earlier session: what they take shows in what is free. */
-  memoryMiB?: number;
   /** Its vote came: it takes nothing any more, and is kept until the vote is answered. */
   voted?: true;
 }
@@ -97,18 +95,10 @@ export class HeldAttempts {
   }
 
   /** They have voted: what they took of the machine is free, whatever becomes of their votes. Answers those of which that is news. */
-  vacate(attempts: readonly HeldAttempt[]): { readonly fences: readonly Fence[]; readonly memoryMiB: number } {
+  vacate(attempts: readonly HeldAttempt[]): Fence[] {
     const fresh = attempts.filter((attempt) => attempt.voted === undefined);
-    const memoryMiB = memoryOf(fresh);
-    for (const attempt of fresh) {
-      attempt.voted = true;
-      attempt.memoryMiB = 0;
-    }
+    for (const attempt of fresh) attempt.voted = true;
     this.#voted += fresh.length;
-    return { fences: fresh.map(({ fence }) => fence), memoryMiB };
+    return fresh.map(({ fence }) => fence);
   }
-}
-
-export function memoryOf(attempts: readonly HeldAttempt[]): number {
-  return attempts.reduce((sum, { memoryMiB = 0 }) => sum + memoryMiB, 0);
 }

@@ -1,3 +1,4 @@
+import { ForeignUse } from './foreign-use.ts';
 import { type Debit, groupsOf, type MemoryPool, type ModelNeed, placeModel } from './memory-pools.ts';
 
 /**
@@ -14,6 +15,8 @@ import { type Debit, groupsOf, type MemoryPool, type ModelNeed, placeModel } fro
  * all who might go would make room enough. A model goes to GPUs where it fits there, or will once idle ones are gone, and else to the
  * machine's own memory. How the engine splits one over several GPUs depends on what is free there when it loads: meanwhile nothing else
  * is loaded on them.
+ *
+ * Jobs get their memory from placement, which says here what it has promised and hears from here what else is taken.
  */
 
 export interface ModelMemoryEvents {
@@ -22,6 +25,8 @@ export interface ModelMemoryEvents {
   /** Makes room, unless it is busy: answered by `keeps`, or in time by the state `unloaded`. */
   askToGo(model: string): void;
   refuse(model: string, reason: string): void;
+  /** What models and programs of others take of each pool has changed: jobs cannot have that. */
+  taken(bytes: Debit): void;
 }
 
 interface Held {
@@ -33,8 +38,8 @@ interface Held {
   used: number;
   /** It said no, and nothing changed since. */
   stays: boolean;
-  /** What it takes is missing from the free bytes that the device last said. */
-  isRead: boolean;
+  /** Its load has ended. A reading before that counts as showing none of it: it may be fetched for minutes. */
+  isLoaded: boolean;
 }
 
 /** Models that the device says it has: it may make up names without end. */
@@ -47,23 +52,19 @@ export class ModelMemory {
   readonly #held = new Map<string, Held>();
   /** In the order in which they came. */
   readonly #wanted = new Map<string, ModelNeed>();
-  #jobBytes = 0;
-  /** Free bytes of each pool as the device last said. */
-  #reading: readonly (number | null)[] = [];
+  readonly #foreign: readonly ForeignUse[];
+  readonly #now: () => number;
+  #jobs: Debit = [];
+  #told: Debit = [];
   #uses = 0;
 
-  constructor(pools: readonly MemoryPool[], events: ModelMemoryEvents) {
+  /** @param now monotonic, ms */
+  constructor(pools: readonly MemoryPool[], events: ModelMemoryEvents, now: () => number) {
+    this.#now = now;
+    this.#foreign = pools.map(() => new ForeignUse());
     this.#pools = pools;
     this.#groups = groupsOf(pools);
     this.#events = events;
-  }
-
-  /** Bytes of the machine's own memory that loads under way will take, which no reading shows yet. */
-  get loadingBytes(): number {
-    return this.#debited(
-      this.#pools.findIndex(({ gpu }) => gpu === null),
-      'loading',
-    );
   }
 
   /** Bytes of one GPU that are debited to models, those included whose load has only begun. */
@@ -71,18 +72,20 @@ export class ModelMemory {
     return this.#debited(this.#pools.findIndex((pool) => pool.gpu === gpu));
   }
 
-  /** What another model may take of each pool: what the books leave, and no more than the machine itself has left. */
+  /** What another model may take of each pool: what models, jobs and programs of others leave. */
   get free(): number[] {
     return this.#room().map((bytes) => Math.max(0, bytes));
   }
 
   /** The same, and below 0 where more is taken than there is. */
   #room(): number[] {
-    return this.#pools.map(({ totalBytes, gpu, overheadBytes }, at) => {
-      const books = totalBytes - this.#debited(at) - (gpu === null ? this.#jobBytes : 0);
-      const reading = this.#reading[at] ?? null;
-      return (reading === null ? books : Math.min(books, reading - this.#debited(at, 'loading'))) - overheadBytes;
-    });
+    return this.#pools.map(
+      ({ totalBytes, overheadBytes }, at) => totalBytes - this.#besideJobs(at) - (this.#jobs[at] ?? 0) - overheadBytes,
+    );
+  }
+
+  #besideJobs(at: number): number {
+    return this.#debited(at) + (this.#foreign[at]?.bytes ?? 0);
   }
 
   /** A second wish for a model that is on its way changes nothing. */
@@ -125,8 +128,6 @@ export class ModelMemory {
   ): boolean {
     const held = this.#held.get(model);
     if (state === 'unloaded' || state === 'failed') {
-      // Whoever waits for its room gets it now, and not when the device next says what is free.
-      if (held?.isRead === true) this.#reading = this.#reading.map((free, at) => (free === null ? null : free + this.#takenBy(held, at)));
       this.#held.delete(model);
       const again = this.#wanted.has(model);
       this.#changed();
@@ -136,13 +137,20 @@ export class ModelMemory {
       if (held === undefined && this.#held.size >= MOST_HELD) return true;
       const debit = this.#corrected(held?.debit, bytes, gpus);
       // One that nobody asked for was loaded for an earlier session.
-      if (held === undefined) this.#held.set(model, { debit, state: 'ready', busy: 0, used: 0, stays: false, isRead: false });
-      else {
+      if (held === undefined) {
+        const found: Held = { debit, state: 'ready', busy: 0, used: 0, stays: false, isLoaded: true };
+        this.#held.set(model, found);
+        for (const [at, foreign] of this.#foreign.entries()) foreign.recognise(this.#takenBy(found, at));
+      } else {
+        held.isLoaded = true;
         if (held.state === 'loading') held.state = 'ready';
         held.debit = debit;
       }
       this.#changed();
-    } else if (held !== undefined && bytes > sum(held.debit)) held.debit = this.#corrected(held.debit, bytes, gpus);
+    } else if (held !== undefined && bytes > sum(held.debit)) {
+      held.debit = this.#corrected(held.debit, bytes, gpus);
+      this.#account();
+    }
     return true;
   }
 
@@ -155,24 +163,38 @@ export class ModelMemory {
     if (by < 0) this.#changed();
   }
 
-  /** Memory that jobs were promised. */
-  jobs(bytes: number): void {
-    const less = bytes < this.#jobBytes;
-    this.#jobBytes = bytes;
+  /** What jobs were promised of each pool. They count as using all of it. */
+  jobs(promised: Debit): void {
+    const less = this.#jobs.some((bytes, at) => (promised[at] ?? 0) < bytes);
+    this.#jobs = promised;
     if (less) this.#changed();
+    else this.#account();
   }
 
   /** Free bytes of each pool as the machine itself counts them, whoever has the others. */
   reading(free: readonly (number | null)[]): void {
-    const more = free.some((bytes, at) => bytes !== null && bytes > (this.#reading[at] ?? Number.POSITIVE_INFINITY));
-    this.#reading = free;
-    for (const held of this.#held.values()) held.isRead ||= held.state === 'ready' || held.state === 'yielding';
-    if (more) this.#changed();
+    const before = this.#room();
+    for (const [at, { totalBytes }] of this.#pools.entries()) {
+      const bytes = free[at] ?? null;
+      this.#foreign[at]?.read(bytes === null ? null : totalBytes - bytes, this.#now());
+    }
+    if (this.#room().some((bytes, at) => bytes > (before[at] ?? 0))) this.#changed();
+    else this.#account();
   }
 
-  #debited(at: number, state?: Held['state']): number {
+  /** After every change of a figure. */
+  #account(): void {
+    for (const [at, foreign] of this.#foreign.entries()) foreign.ours(this.#debited(at, 'loaded') + (this.#jobs[at] ?? 0), this.#now());
+    // Without a model in it, the machine's own memory is left to placement's reading: it changes with every beat of every machine.
+    const taken = this.#pools.map(({ gpu }, at) => (gpu === null && this.#debited(at) === 0 ? 0 : this.#besideJobs(at)));
+    if (taken.every((bytes, at) => bytes === (this.#told[at] ?? 0))) return;
+    this.#told = taken;
+    this.#events.taken(taken);
+  }
+
+  #debited(at: number, of: 'all' | 'loaded' = 'all'): number {
     let bytes = 0;
-    for (const held of this.#held.values()) if (state === undefined || held.state === state) bytes += this.#takenBy(held, at);
+    for (const held of this.#held.values()) if (of === 'all' || held.isLoaded) bytes += this.#takenBy(held, at);
     return bytes;
   }
 
@@ -198,6 +220,7 @@ export class ModelMemory {
   #changed(): void {
     for (const held of this.#held.values()) held.stays = false;
     this.#settle();
+    this.#account();
   }
 
   /** Grants or refuses what can be decided now, first come, first served. */
@@ -211,7 +234,8 @@ export class ModelMemory {
         this.#events.refuse(model, `it needs about ${gib(need.bytes)} GiB of memory, and ${this.#whatIsFree()}`);
         continue;
       }
-      this.#held.set(model, { debit: room, state: 'loading', busy: 0, used: ++this.#uses, stays: false, isRead: false });
+      this.#held.set(model, { debit: room, state: 'loading', busy: 0, used: ++this.#uses, stays: false, isLoaded: false });
+      this.#account();
       this.#events.load(model, this.#gpusOf(room));
     }
   }

@@ -6,6 +6,12 @@ import { isTooHot, type Vitals } from '#actors/contract/vitals.ts';
 
 import { rankOf, type Demand } from './demand.ts';
 
+/** A part of a machine's own memory, and of that of each of its GPUs. */
+export interface MemoryShare {
+  readonly memoryMiB: number;
+  readonly vramMiB: readonly number[];
+}
+
 /** One GPU of a machine and what is taken of it. */
 export interface NodeGpu {
   readonly backend: GpuBackend;
@@ -14,12 +20,15 @@ export interface NodeGpu {
   claimedMiB: number;
   /** In use by others than our attempts, models included. */
   foreignMiB: number;
+  /** The same by the device's ledger. */
+  takenMiB: number;
 }
 
 /**
  * A device as placement sees it: what it can do, how it is, and the ledger of what our attempts were promised. Free is what
  * is neither promised nor used by others. What others use is the agent's reading of all use, less what was promised when it
- * read: attempts count as using all of their promise.
+ * read: attempts count as using all of their promise. The device's ledger says the same with the models that no reading shows yet:
+ * the greater of the two counts, so nothing counts twice.
  */
 export interface FleetNode {
   readonly device: string;
@@ -45,6 +54,7 @@ export interface FleetNode {
   /** Its agent holds all work until it has cooled down. */
   tooHot: boolean;
   foreignMemoryMiB: number;
+  takenMemoryMiB: number;
   /** Load average over cores. */
   load: number;
   freeSlots: number;
@@ -73,7 +83,13 @@ export function fleetNode({ device, capabilities: c, vitals, draining = false }:
     cores: Math.max(c.cores, c.slots),
     memoryMiB: Math.floor(c.memoryBytes / MIB),
     slots: c.slots,
-    gpus: c.gpus.map(({ backend, memoryBytes }) => ({ backend, totalMiB: Math.floor(memoryBytes / MIB), claimedMiB: 0, foreignMiB: 0 })),
+    gpus: c.gpus.map(({ backend, memoryBytes }) => ({
+      backend,
+      totalMiB: Math.floor(memoryBytes / MIB),
+      claimedMiB: 0,
+      foreignMiB: 0,
+      takenMiB: 0,
+    })),
     draining,
     suspended: false,
     heardAt: 0,
@@ -81,6 +97,7 @@ export function fleetNode({ device, capabilities: c, vitals, draining = false }:
     // Of one that is warm nobody knows whether it has been too hot.
     tooHot: true,
     foreignMemoryMiB: 0,
+    takenMemoryMiB: 0,
     load: 0,
     freeSlots: 0,
     claimedCores: 0,
@@ -108,16 +125,28 @@ export function readLoad(node: FleetNode, { load, memoryFreeBytes }: { load: num
   node.foreignMemoryMiB = Math.max(0, node.memoryMiB - Math.floor(memoryFreeBytes / MIB) - node.claimedMemoryMiB);
 }
 
+/** What the device's ledger says that jobs cannot have. */
+export function readTaken(node: FleetNode, { memoryMiB, vramMiB }: MemoryShare): void {
+  node.takenMemoryMiB = memoryMiB;
+  for (const [i, gpu] of node.gpus.entries()) gpu.takenMiB = vramMiB[i] ?? 0;
+}
+
+/** What jobs were promised; null when that is what the device was told last. */
+export function promisedSince({ claimedMemoryMiB, gpus }: FleetNode, told?: MemoryShare): MemoryShare | null {
+  if (claimedMemoryMiB === told?.memoryMiB && gpus.every(({ claimedMiB }, i) => claimedMiB === told.vramMiB[i])) return null;
+  return { memoryMiB: claimedMemoryMiB, vramMiB: gpus.map(({ claimedMiB }) => claimedMiB) };
+}
+
 export function freeCores(node: FleetNode): number {
   return node.cores - node.claimedCores;
 }
 
 export function freeMemoryMiB(node: FleetNode): number {
-  return node.memoryMiB - node.claimedMemoryMiB - node.foreignMemoryMiB;
+  return node.memoryMiB - node.claimedMemoryMiB - Math.max(node.foreignMemoryMiB, node.takenMemoryMiB);
 }
 
 export function freeVramMiB(gpu: NodeGpu): number {
-  return Math.max(0, gpu.totalMiB - gpu.claimedMiB - gpu.foreignMiB);
+  return Math.max(0, gpu.totalMiB - gpu.claimedMiB - Math.max(gpu.foreignMiB, gpu.takenMiB));
 }
 
 /** Memory that this demand takes of this GPU: the whole of it when it asks for no part. */

@@ -13,10 +13,10 @@ export function nodeLedger(node: FleetNode): DeviceLedger {
     memoryClaimedBytes: node.claimedMemoryMiB * MIB,
     slots: node.slots,
     slotsFree: Math.max(0, node.freeSlots),
-    gpus: node.gpus.map(({ backend, totalMiB, claimedMiB, foreignMiB }) => ({
+    gpus: node.gpus.map(({ backend, totalMiB, claimedMiB, foreignMiB, takenMiB }) => ({
       backend,
       gpus: 1,
-      gpusFree: claimedMiB === 0 && foreignMiB < totalMiB / DESKTOP_PART ? 1 : 0,
+      gpusFree: claimedMiB === 0 && Math.max(foreignMiB, takenMiB) < totalMiB / DESKTOP_PART ? 1 : 0,
       vramBytes: totalMiB * MIB,
       vramClaimedBytes: claimedMiB * MIB,
       vramUsedBytes: foreignMiB * MIB,

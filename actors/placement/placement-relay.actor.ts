@@ -68,6 +68,7 @@ export const placementRelayActor = defineActor({
       vacated: (vacated) => void local.vacated(vacated),
       freed: (freed) => void local.freed(freed),
       condition: (condition) => void local.condition(condition),
+      taken: (taken) => void local.taken(taken),
       // The others read them again by themselves.
       policiesChanged: () => void local.policiesChanged(),
       hold: (hold) => void local.hold(hold),

@@ -9,7 +9,7 @@ import type { Candidate, Lease } from '#actors/store/store.ts';
 import { defineActor, type Settled } from '#runtime/kernel/actor.ts';
 
 import { demandOf } from './demand.ts';
-import { fleetNode, readLoad, readVitals, type FleetNode } from './fleet-node.ts';
+import { fleetNode, promisedSince, readLoad, readTaken, readVitals, type FleetNode, type MemoryShare } from './fleet-node.ts';
 import type { OpenJob } from './job-order.ts';
 import { nodeLedger } from './node-ledger.ts';
 import { PlacementProtocol, type SessionOf } from './placement.protocol.ts';
@@ -49,7 +49,7 @@ export const placementActor = defineActor({
   mailbox: { capacity: 65_536 },
   start(context, { services, jobs }: PlacementArgs) {
     const book = new PlacementBook();
-    const sessions = new Map<string, { readonly sessionEpoch: number; readonly ref: DeviceRef }>();
+    const sessions = new Map<string, { readonly sessionEpoch: number; readonly ref: DeviceRef; told?: MemoryShare }>();
     /** Sessions that ended during the claim in flight. */
     const departed = new Map<string, DeviceRef>();
     let claiming = false;
@@ -60,6 +60,17 @@ export const placementActor = defineActor({
     let roomier = false;
     /** Work that was lost is among what is wanted. */
     let hurries = false;
+
+    /** The ledger of a machine that serves models gives them nothing of what jobs were promised. */
+    function tellPromised(devices: Iterable<string>): void {
+      for (const device of devices) {
+        const node = book.nodes.get(device);
+        const session = sessions.get(device);
+        if (session === undefined || node?.kinds.includes('inference') !== true) continue;
+        const share = promisedSince(node, session.told);
+        if (share !== null && session.ref.promised(share) === 'accepted') session.told = share;
+      }
+    }
 
     function deliver(leases: readonly Lease[]): void {
       const placed: PlacedLease[] = [];
@@ -108,6 +119,7 @@ export const placementActor = defineActor({
       again = false;
       roomier = false;
       let seen: readonly Candidate[] = [];
+      const charged = new Set<string>();
       const request = {
         epochs: services.epochs,
         devices: book.openDevices(),
@@ -117,7 +129,11 @@ export const placementActor = defineActor({
         at,
         place(candidates: readonly Candidate[], rooms: ReadonlyMap<string, QuotaRoom>) {
           seen = candidates;
-          return book.place(candidates, { at, random: () => context.random(), limit: BATCH, rooms });
+          const assignments = book.place(candidates, { at, random: () => context.random(), limit: BATCH, rooms });
+          for (const { device } of assignments) charged.add(device);
+          // Before the commit: a model may ask meanwhile.
+          tellPromised(charged);
+          return assignments;
         },
       };
       context.pipe(services.store.claim(request), (result) => {
@@ -128,10 +144,12 @@ export const placementActor = defineActor({
           // PostgreSQL may be restarting. The sweep tries again.
           services.log.warn({ error: result.error }, 'claim failed');
           book.settle([]);
+          tellPromised(charged);
           departed.clear();
           return;
         }
         book.settle(result.value, draws, seen);
+        tellPromised(charged);
         deliver(result.value);
         departed.clear();
         // Room or shards that came meanwhile may be what the jobs just set aside were waiting for.
@@ -225,6 +243,7 @@ export const placementActor = defineActor({
         if ((sessions.get(device)?.sessionEpoch ?? -1) > sessionEpoch) return;
         sessions.set(device, { sessionEpoch, ref });
         book.addNode(fleetNode({ device, capabilities, vitals, draining }), held);
+        tellPromised([device]);
         // It brings room and no shards: a fleet that comes back would ask for the same nothing a hundred times.
         if (claiming) roomier = true;
         else claim();
@@ -239,6 +258,7 @@ export const placementActor = defineActor({
       vacated({ fences, ...session }) {
         if (nodeOf(session) === undefined) return;
         book.vacate(fences);
+        tellPromised([session.device]);
         claim();
       },
       freed({ fences, outcome, ...session }) {
@@ -248,6 +268,7 @@ export const placementActor = defineActor({
           const open = book.release(fence, { outcome, at });
           if (open !== null) book.standings.ended(session.device, open, { outcome, at });
         }
+        tellPromised([session.device]);
         claim();
       },
       condition({ device, sessionEpoch, vitals, load, memoryFreeBytes }) {
@@ -256,6 +277,10 @@ export const placementActor = defineActor({
         node.heardAt = context.clock.now();
         readLoad(node, { load, memoryFreeBytes });
         if (vitals !== null) readVitals(node, vitals);
+      },
+      taken({ share, ...session }) {
+        const node = nodeOf(session);
+        if (node !== undefined) readTaken(node, share);
       },
       hold({ why, on, ...session }) {
         const node = nodeOf(session);
@@ -270,7 +295,7 @@ export const placementActor = defineActor({
         const deadlineAt = deadlineSeconds === undefined ? null : submittedAt + deadlineSeconds * 1_000;
         const job = { job: id, tenant, priority, submittedAt, deadlineAt, demand: demandOf(spec) };
         const begin = (): void => {
-          book.openJob(job);
+          tellPromised(book.openJob(job));
           claim();
         };
         // One that cannot be read now is opened with the next look at what runs.

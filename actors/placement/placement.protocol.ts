@@ -8,6 +8,7 @@ import type { JobRow } from '#actors/store/store.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 
+import type { MemoryShare } from './fleet-node.ts';
 import type { Attempt } from './held-room.ts';
 import type { Pause } from './host-backoff.ts';
 
@@ -52,6 +53,8 @@ export const PlacementProtocol = protocol('placement', {
   freed: tell<SessionOf & { fences: readonly Fence[]; outcome: AttemptOutcome }>(),
   /** A beat. */
   condition: tell<SessionOf & { vitals: Vitals | null; load: number; memoryFreeBytes: number }>(),
+  /** From the device's ledger: what models, from the grant of their load on, and programs of others have of its memories. */
+  taken: tell<SessionOf & { share: MemoryShare }>(),
   /** While on, it gets nothing new. */
   hold: tell<SessionOf & { why: 'draining' | 'suspended'; on: boolean }>(),
   /** A job runs; said again after a restart of its actor. */

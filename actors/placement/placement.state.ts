@@ -78,17 +78,21 @@ export class PlacementBook {
     this.#total = fleetTotals(this.nodes.values());
   }
 
-  openJob(job: OpenJob): void {
+  /** Answers the devices that are charged now for attempts which they brought along. */
+  openJob(job: OpenJob): string[] {
+    const charged: string[] = [];
     this.jobs.set(job.job, job);
     this.wanting(job.job);
     for (const key of this.#uncharged.get(job.job) ?? []) {
       const held = this.#leases.get(key);
       if (held === undefined) continue;
       held.open = job;
+      charged.push(held.node.device);
       held.claim = charge(held.node, job.demand);
       this.tenants.add(job, 1);
     }
     this.#uncharged.delete(job.job);
+    return charged;
   }
 
   /** Gets no new attempts; those that run keep what they hold. */

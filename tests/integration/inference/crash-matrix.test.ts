@@ -28,7 +28,11 @@ const FAULTS: Readonly<Record<string, { readonly code: string; readonly strike: 
 
 /** The device's ledger after everything that the agent told of the model. */
 function freeAfter({ states }: ModelOnTrial): number | undefined {
-  const ledger = new ModelMemory(poolsOf({ gpus: [], memoryBytes: 1_000_000_000 }), { load() {}, askToGo() {}, refuse() {} });
+  const ledger = new ModelMemory(
+    poolsOf({ gpus: [], memoryBytes: 1_000_000_000 }),
+    { load() {}, askToGo() {}, refuse() {}, taken() {} },
+    () => 0,
+  );
   ledger.want('tiny', { bytes: 1 });
   for (const [state, bytes] of states) ledger.state('tiny', state, bytes);
   return ledger.free[0];

@@ -4,6 +4,8 @@ import type { Capabilities, ToAgent } from '#actors/contract/agent-link.ts';
 import { DeviceModels } from '#actors/device/device-models.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 
+import { VITALS } from './scene.ts';
+
 const OLD = 'a'.repeat(64);
 const NEW = 'b'.repeat(64);
 
@@ -14,7 +16,15 @@ describe('the models of a device', () => {
     const pool = (name: string): ModelPoolRef =>
       ({ state: ({ state }: { state: string }) => told.push(`${name} ${state}`) }) as unknown as ModelPoolRef;
     const capabilities = { memoryBytes: 100, gpus: [] } as unknown as Capabilities; // all that is read of them here
-    const models = new DeviceModels({ device: 'one', capabilities, command: (message) => sent.push(message) > 0, found() {} });
+    const models = new DeviceModels({
+      device: 'one',
+      capabilities,
+      command: (message) => sent.push(message) > 0,
+      vitals: VITALS,
+      found() {},
+      taken() {},
+      now: () => 0,
+    });
     const [first, second] = [pool('old'), pool('new')];
     models.load({ model: 'x', sha256: OLD, pool: first, needsBytes: 60 });
     models.state({ type: 'modelState', model: 'x', state: 'ready', memoryBytes: 60 });

@@ -16,31 +16,39 @@ function ledger(...gpus: MemoryPool[]): {
   memory: ModelMemory;
   want: (model: string, bytes: number) => void;
   taken: () => string[];
+  /** To placement. */
+  told: () => readonly number[];
   ready: (model: string, bytes: number) => void;
 } {
+  let told: readonly number[] = [];
   const events: string[] = [];
-  const memory = new ModelMemory([...gpus, MACHINE], {
-    load: (model, on) => events.push(on.length === 0 ? `load ${model}` : `load ${model} on ${on.join('+')}`),
-    askToGo: (model) => events.push(`ask ${model}`),
-    refuse: (model) => events.push(`refuse ${model}`),
-  });
+  const memory = new ModelMemory(
+    [...gpus, MACHINE],
+    {
+      load: (model, on) => events.push(on.length === 0 ? `load ${model}` : `load ${model} on ${on.join('+')}`),
+      askToGo: (model) => events.push(`ask ${model}`),
+      refuse: (model) => events.push(`refuse ${model}`),
+      taken: (bytes) => void (told = bytes),
+    },
+    () => 0,
+  );
   const want = (model: string, bytes: number): void => memory.want(model, { bytes, layers: 19 });
   const ready = (model: string, bytes: number): void => {
     want(model, bytes);
     memory.state(model, 'ready', bytes);
   };
-  return { memory, want, ready, taken: () => events.splice(0) };
+  return { memory, want, ready, taken: () => events.splice(0), told: () => told };
 }
 
 describe('the ledger of memory', () => {
   it('debits an estimate, and the true figure once the model is there', () => {
-    const { memory, want, taken } = ledger();
+    const { memory, want, taken, told } = ledger();
     want('a', 60);
-    expect([memory.free, memory.loadingBytes]).toEqual([[40], 60]);
+    expect([memory.free, told()]).toEqual([[40], [60]]);
     memory.state('a', 'loading', 70);
     expect(memory.free).toEqual([30]);
     memory.state('a', 'ready', 50);
-    expect([memory.free, memory.loadingBytes]).toEqual([[50], 0]);
+    expect([memory.free, told()]).toEqual([[50], [50]]);
     memory.leaves('a');
     expect(memory.free).toEqual([50]);
     expect(memory.state('a', 'unloaded', 0)).toBe(true);
@@ -125,10 +133,10 @@ describe('the ledger of memory', () => {
 
   it('knows what jobs were promised and what programs of others take', () => {
     const { memory, want, taken } = ledger();
-    memory.jobs(50);
+    memory.jobs([50]);
     want('a', 60);
     expect(taken()).toEqual(['refuse a']);
-    memory.jobs(0);
+    memory.jobs([0]);
     memory.reading([55]);
     want('a', 60);
     want('b', 50);
@@ -152,13 +160,13 @@ describe('the ledger of memory', () => {
 
 describe('the ledger of a machine with GPUs', () => {
   it('gives a model to the GPU with the least room that is enough, and takes back what it does not need', () => {
-    const { memory, want, taken } = ledger(gpu(0, 80), gpu(1, 40));
+    const { memory, want, taken, told } = ledger(gpu(0, 80), gpu(1, 40));
     want('a', 30);
     want('b', 30);
     expect(memory.free).toEqual([50, 10, 100]);
     memory.state('a', 'ready', 20, [1]);
     expect(memory.free).toEqual([50, 20, 100]);
-    expect([memory.onGpu(0), memory.onGpu(1), memory.loadingBytes]).toEqual([30, 20, 0]);
+    expect([memory.onGpu(0), memory.onGpu(1), told()]).toEqual([30, 20, [30, 20, 0]]);
     expect(taken()).toEqual(['load a on 1', 'load b on 0']);
   });
 

@@ -1,10 +1,11 @@
-import type { AgentHello, ToAgent } from '#actors/contract/agent-link.ts';
+import type { AgentHello, Capabilities, ToAgent } from '#actors/contract/agent-link.ts';
 import type { DeviceSummary } from '#actors/contract/live.ts';
 import type { Vitals } from '#actors/contract/vitals.ts';
 import { type DeviceArgs, deviceActor } from '#actors/device/device.actor.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { AttemptEvent } from '#actors/job/jobs.protocol.ts';
 import type { ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
+import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { AttemptRow } from '#actors/store/store.ts';
 import type { Stage } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
@@ -34,6 +35,8 @@ interface SceneOptions {
   /** What is left of its drain's grace. */
   readonly graceSeconds?: number;
   readonly vitals?: Vitals;
+  readonly has?: Partial<Capabilities>;
+  readonly placement?: PlacementRef;
   /** Attempts that it brings along. */
   readonly held?: readonly Pick<AttemptRow, 'fence' | 'job' | 'index'>[];
 }
@@ -41,13 +44,13 @@ interface SceneOptions {
 /** A session of a machine that serves models. */
 export function session(
   { system }: Stage,
-  { state = 'present', features = [], graceSeconds = 0, vitals = VITALS, held = [] }: SceneOptions = {},
+  { state = 'present', features = [], graceSeconds = 0, vitals = VITALS, held = [], has, placement = anybody() }: SceneOptions = {},
 ): Scene {
   const sent: ToAgent[] = [];
   const said: ServingDevice[] = [];
   const shown: DeviceSummary[] = [];
   const ended: AttemptEvent[] = [];
-  const capabilities = { kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100 };
+  const capabilities = { kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100, ...has };
   const hello = { capabilities, vitals, held: held.map(({ fence }) => fence), epochs: {} } as unknown as AgentHello; // a machine of few words
   const row = { id: 'dev-one', name: 'one', publicKey: 'ab'.repeat(32), state, capabilities, lastSeenAt: 0 };
   const args = {
@@ -58,7 +61,7 @@ export function session(
     graceSeconds,
     devices: anybody(),
     jobs: () => anybody({ attempt: (event: AttemptEvent) => void ended.push(event) }),
-    placement: () => anybody(),
+    placement: () => placement,
     models: () => anybody({ serving: (device: ServingDevice) => void said.push(device) }),
     feed: anybody({ device: (summary: DeviceSummary) => void shown.push(summary) }),
     revive: () => null,

@@ -1,0 +1,36 @@
+/** A reading may be so old when it comes: drivers are asked every 5 s, and the agent looks at their answer within a second. */
+const READING_AGE_MS = 6_000;
+
+/**
+ * What programs that are none of ours have of one memory: the machine's reading of all use, less what is ours. Of what became ours a moment
+ * ago nobody knows whether the reading shows it, so the figure moves only as far as it has to in either case. Times are monotonic, in ms.
+ */
+export class ForeignUse {
+  #bytes = 0;
+  #ours = 0;
+  /** What was ours lately, the least and oldest first. */
+  #before: { readonly bytes: number; readonly until: number }[] = [];
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Loaded models and jobs have so much from now on. */
+  ours(bytes: number, now: number): void {
+    if (bytes === this.#ours) return;
+    this.#before = this.#before.filter((then) => then.bytes < this.#ours && now - then.until < READING_AGE_MS);
+    this.#before.push({ bytes: this.#ours, until: now });
+    this.#ours = bytes;
+  }
+
+  /** So much of what was read has been ours all along. */
+  recognise(bytes: number): void {
+    this.#bytes = Math.max(0, this.#bytes - bytes);
+  }
+
+  /** @param used null: the machine cannot say */
+  read(used: number | null, now: number): void {
+    const shown = Math.min(this.#ours, this.#before.find(({ until }) => now - until < READING_AGE_MS)?.bytes ?? this.#ours);
+    this.#bytes = used === null ? 0 : Math.max(0, used - this.#ours, Math.min(this.#bytes, used - shown));
+  }
+}
