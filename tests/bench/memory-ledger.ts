@@ -1,3 +1,4 @@
+import { MIB } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { DeviceProtocol } from '#actors/device/device.protocol.ts';
 import { type Debit, type MemoryPool, splitByLayers } from '#actors/device/memory-pools.ts';
@@ -5,6 +6,8 @@ import { ModelMemory } from '#actors/device/model-memory.ts';
 import { GenerationProtocol, type GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { charge, type FleetNode, readLoad, readTaken, readVitals, refund } from '#actors/placement/fleet-node.ts';
+import { roomBlock } from '#actors/placement/hard-filters.ts';
 import type { Services } from '#actors/services.ts';
 import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
 import type { Protocol } from '#runtime/kernel/protocol.ts';
@@ -12,6 +15,7 @@ import { createSystem } from '#runtime/kernel/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { logRecord } from '#tests/support/log-record.ts';
+import { FINE, job, node } from '#tests/unit/actors/placement/scene.ts';
 
 import type { Benchmark } from './benchmark.ts';
 
@@ -21,6 +25,9 @@ const MODELS = 8;
 const MACHINES = [[8], [12], [16, 4], [6, 6, 4], [8, 4, 4, 2]];
 const STAMPEDE = 200;
 const SEQUENCES = 4;
+/** As agents do: one without attempts beats so seldom, one with them every second; and drivers of GPUs are asked so often. */
+const IDLE_BEAT_SECONDS = 15;
+const DRIVER_SECONDS = 5;
 
 /** What the grid's own books say of a device, and what is really there. */
 interface Machine {
@@ -30,6 +37,13 @@ interface Machine {
   memory: ModelMemory;
   /** In each pool. */
   foreignBytes: number[];
+  /** Programs of others come or go before the next beat. */
+  foreignMoves: boolean;
+  /** Free bytes of each pool when the driver was last asked. */
+  sampled: number[];
+  /** As placement sees it. */
+  readonly node: FleetNode;
+  readonly jobs: Set<Debit>;
   /** Bytes that models have in each pool, from the beginning of their load to the end of their unload. */
   readonly resident: Map<string, Debit>;
   /** Those whose memory is not filled yet. */
@@ -38,11 +52,11 @@ interface Machine {
 }
 
 /**
- * Pools of models and ledgers of devices as the grid runs them, in virtual time, under random requests, loads, unloads, lost devices and
+ * Pools of models and ledgers of devices as the grid runs them, in virtual time, under random requests, loads, unloads, jobs, lost devices and
  * programs of others that come and go. Behind them agents that load slowly; what they hold is counted apart from the ledger.
  */
 export const memoryLedger: Benchmark = {
-  about: 'memory of models under random loads, unloads, leaves and foreign use: nothing oversold, nothing busy evicted',
+  about: 'memory of models and jobs under random loads, unloads, leaves and foreign use: nothing oversold, nothing busy evicted',
   async run({ quick, note }) {
     const world = new World(quick ? 5 : 1);
     const steps = 10_000;
@@ -64,6 +78,8 @@ export const memoryLedger: Benchmark = {
         evictions: { atLeast: 100 },
         split: { atLeast: 50 },
         stampedes: { atLeast: 50 },
+        jobs: { atLeast: 100 },
+        gpuJobs: { atLeast: 50 },
       },
       absent: {},
     };
@@ -85,7 +101,10 @@ class World {
     /** Loads over several GPUs. */
     split: 0,
     refused: 0,
+    /** Those in which all waited until the model was ready. */
     stampedes: 0,
+    jobs: 0,
+    gpuJobs: 0,
     leaves: 0,
     served: 0,
   };
@@ -95,7 +114,10 @@ class World {
   readonly #pools: { readonly name: string; readonly size: number; readonly ref: ModelPoolRef }[];
   readonly #machines: Machine[];
   readonly #waiting = new Set<GenerationRef>();
+  /** Loads since the last stampede began, but for those that have failed: another one has to follow them. */
   readonly #loadsOf = new Map<string, number>();
+  /** The model that a stampede waits for. */
+  #stormed: string | null = null;
   #ids = 0;
   #crash: unknown;
 
@@ -131,15 +153,26 @@ class World {
     const dice = this.#random();
     if (dice < 0.25) this.#ask(this.#any(this.#pools));
     else if (dice < 0.56) this.#finishOne();
-    else if (dice < 0.66) this.#foreign(this.#any(this.#machines));
+    else if (dice < 0.66) this.#any(this.#machines).foreignMoves = true;
     else if (dice < 0.67) this.#leave();
     else if (dice < 0.69) await this.#stampede();
     else if (dice < 0.72) this.#unloadIdle();
+    else if (dice < 0.77) this.#job(this.#any(this.#machines));
     else await this.#host.advance(Math.round(this.#random() * 8_000));
     await this.#host.settle();
     if (this.#crash !== undefined) throw this.#crash;
-    for (const machine of this.#machines)
-      for (const [at, { totalBytes }] of machine.pools.entries()) if (bytesIn(machine, at) > totalBytes) this.counts.oversold += 1;
+    for (const machine of this.#machines) this.#check(machine);
+  }
+
+  #check(machine: Machine): void {
+    for (const [at, { totalBytes }] of machine.pools.entries()) if (bytesIn(machine, at) > totalBytes) this.counts.oversold += 1;
+  }
+
+  /** Nothing happens on a machine that has left meanwhile. */
+  #after(machine: Machine, ms: number, run: () => void): void {
+    this.#host.scheduler.after(Math.round(ms), () => {
+      if (this.#machines.includes(machine)) run();
+    });
   }
 
   async end(): Promise<void> {
@@ -159,24 +192,34 @@ class World {
   }
 
   #join(name: string, pools: readonly MemoryPool[]): Machine {
-    const own = { resident: new Map(), loading: new Set(), running: new Map() };
+    const gpus = pools.slice(0, -1).map(({ totalBytes }) => ({ name, backend: 'cuda', memoryBytes: totalBytes }) as const);
+    const seen = { ...node(name, { gpus, memoryBytes: pools.at(-1)?.totalBytes ?? 0 }), freeSlots: 1 };
+    const own = { node: seen, jobs: new Set(), foreignMoves: false, resident: new Map(), loading: new Set(), running: new Map() };
     const machine = { name, pools, foreignBytes: pools.map(() => 0), ...own } as unknown as Machine;
     const poolOf = (model: string): ModelPoolRef | undefined => this.#pools.find((p) => p.name === model)?.ref;
     const tell = (model: string, state: 'ready' | 'unloaded' | 'failed', memoryBytes: number): void => {
       machine.loading.delete(model);
       if (machine.memory.state(model, state, memoryBytes)) poolOf(model)?.state({ device: name, state, memoryBytes });
     };
-    machine.memory = new ModelMemory(pools, {
-      load: (model, gpus) => this.#load(machine, model, gpus, tell),
-      askToGo: (model) => {
-        this.counts.evictions += 1;
-        poolOf(model)?.makeRoom(name);
+    machine.memory = new ModelMemory(
+      pools,
+      {
+        load: (model, gpus) => this.#load(machine, model, gpus, tell),
+        askToGo: (model) => {
+          this.counts.evictions += 1;
+          poolOf(model)?.makeRoom(name);
+        },
+        refuse: (model, reason) => {
+          this.counts.refused += 1;
+          poolOf(model)?.state({ device: name, state: 'failed', memoryBytes: 0, reason });
+        },
+        taken: (bytes) => {
+          const mib = bytes.map((part) => Math.ceil(part / MIB));
+          readTaken(seen, { memoryMiB: mib.at(-1) ?? 0, vramMiB: mib.slice(0, -1) });
+        },
       },
-      refuse: (model, reason) => {
-        this.counts.refused += 1;
-        poolOf(model)?.state({ device: name, state: 'failed', memoryBytes: 0, reason });
-      },
-    });
+      () => this.#host.clock.now(),
+    );
     const { memory } = machine;
     const definition = defineActor({
       protocol: DeviceProtocol,
@@ -187,22 +230,19 @@ class World {
           unloadModel: ({ model }) => {
             memory.leaves(model);
             if ([...machine.running.values()].includes(model)) this.counts.busyEvicted += 1;
-            const ref = machine.ref;
-            this.#host.scheduler.after(Math.round(this.#random() * 1_000), () => {
-              if (machine.ref !== ref || !machine.resident.delete(model)) return;
-              tell(model, 'unloaded', 0);
-              this.#beat(machine);
+            this.#after(machine, this.#random() * 1_000, () => {
+              if (machine.resident.delete(model)) tell(model, 'unloaded', 0);
             });
           },
         }),
     });
     machine.ref = this.#system.spawn({ id: `${name}.${++this.#ids}`, actor: definition, restart: 'temporary', args: undefined });
     for (const { ref } of this.#pools) ref.offered({ device: name, ref: machine.ref, capacity: SEQUENCES });
-    this.#beat(machine);
+    this.#tick(machine, 0);
     return machine;
   }
 
-  /** The engine takes its time, and then a little less than was thought. One load in ten fails. */
+  /** The engine takes its time, and then less than was thought. One load in ten fails; some outlast the autoscaler's patience. */
   #load(
     machine: Machine,
     model: string,
@@ -213,6 +253,7 @@ class World {
     this.counts.loads += 1;
     if (gpus.length > 1) this.counts.split += 1;
     this.#loadsOf.set(model, (this.#loadsOf.get(model) ?? 0) + 1);
+    if (model === this.#stormed) this.counts.mostLoadsInStampede = Math.max(this.counts.mostLoadsInStampede, this.#loadsOf.get(model) ?? 0);
     const on = machine.pools.flatMap(({ gpu }, at) => ((gpu === null ? gpus.length === 0 : gpus.includes(gpu)) ? [at] : []));
     const free = freeIn(machine);
     const parts = splitByLayers(
@@ -224,25 +265,62 @@ class World {
       machine.pools.map((_, at) => parts[on.indexOf(at)] ?? 0),
     );
     machine.loading.add(model);
-    const { ref } = machine;
+    this.#check(machine);
     const fails = this.#random() < 0.1;
     const share = 0.8 + 0.2 * this.#random();
-    this.#host.scheduler.after(Math.round(this.#random() * 3_000), () => {
-      if (machine.ref !== ref || !machine.resident.has(model)) return;
+    this.#after(machine, this.#random() * (this.#random() < 0.2 ? 12_000 : 3_000), () => {
+      if (!machine.resident.has(model)) return;
       const held = (machine.resident.get(model) ?? []).map((bytes) => Math.floor(bytes * share));
       if (fails) machine.resident.delete(model);
       else machine.resident.set(model, held);
+      if (fails) this.#loadsOf.set(model, (this.#loadsOf.get(model) ?? 0) - 1);
+      else if (model === this.#stormed) this.#stormed = null;
       tell(model, fails ? 'failed' : 'ready', fails ? 0 : held.reduce((sum, bytes) => sum + bytes, 0));
-      this.#beat(machine);
     });
   }
 
+  /** A second of an agent. No load or unload makes it beat, and what it says of GPUs may be seconds old. */
+  #tick(machine: Machine, second: number): void {
+    if (second % DRIVER_SECONDS === 1 || second === 0) machine.sampled = freeIn(machine);
+    if (machine.jobs.size > 0 || second % IDLE_BEAT_SECONDS === 0) this.#beat(machine);
+    this.#after(machine, 1_000, () => this.#tick(machine, second + 1));
+  }
+
   #beat(machine: Machine): void {
-    machine.memory.reading(freeIn(machine));
+    if (machine.foreignMoves) this.#foreign(machine);
+    const onGpus = machine.sampled.slice(0, -1);
+    const memoryFreeBytes = freeIn(machine).at(-1) ?? 0;
+    machine.memory.reading([...onGpus, memoryFreeBytes]);
+    readLoad(machine.node, { load: 0, memoryFreeBytes });
+    readVitals(machine.node, { ...FINE, gpuUsedBytes: onGpus.map((free, at) => (machine.pools[at]?.totalBytes ?? 0) - free) });
+  }
+
+  /** An attempt, if placement sees room for it. It takes all that it was promised, for up to half a minute. */
+  #job(machine: Machine): void {
+    const mib = Math.ceil((0.5 + this.#random() * 4) * 1024);
+    const { node: seen } = machine;
+    const { demand } = job('job', { resources: seen.gpus.length > 0 ? { gpu: { vramMiB: mib } } : { memoryMiB: mib } });
+    if (roomBlock(seen, demand) !== null) return;
+    const claim = charge(seen, demand);
+    const takes = machine.pools.map(
+      ({ gpu }) => ((gpu === null ? claim : claim.gpus.find(({ index }) => index === gpu))?.memoryMiB ?? 0) * MIB,
+    );
+    const tell = (): void => machine.memory.jobs([...seen.gpus.map(({ claimedMiB }) => claimedMiB * MIB), seen.claimedMemoryMiB * MIB]);
+    this.counts.jobs += 1;
+    this.counts.gpuJobs += demand.gpus;
+    machine.jobs.add(takes);
+    tell();
+    // A model is wanted before any reading shows the attempt.
+    this.#ask(this.#any(this.#pools));
+    this.#after(machine, this.#random() * 30_000, () => {
+      machine.jobs.delete(takes);
+      refund(seen, claim);
+      tell();
+    });
   }
 
   /** A generation that takes a replica when it gets one and holds it until it is told to end. */
-  #ask({ name: model, ref: pool }: { readonly name: string; readonly ref: ModelPoolRef }): void {
+  #ask({ name: model, ref: pool }: { readonly name: string; readonly ref: ModelPoolRef }): GenerationRef {
     const id = `generation-${++this.#ids}`;
     const counts = this.counts;
     const machines = this.#machines;
@@ -275,7 +353,7 @@ class World {
         });
       },
     });
-    this.#system.spawn({ id, actor: definition, restart: 'temporary', args: undefined });
+    return this.#system.spawn({ id, actor: definition, restart: 'temporary', args: undefined });
   }
 
   #finishOne(): void {
@@ -283,13 +361,14 @@ class World {
     if (all.length > 0) this.#any(all).cancel();
   }
 
-  /** Programs of others take what is free, and give it back. */
+  /** Programs of others take what is free, and give it back. Just before a reading: no ledger can know what no machine has said. */
   #foreign(machine: Machine): void {
     machine.foreignBytes = machine.pools.map(({ totalBytes }, at) => {
       const most = totalBytes - bytesIn(machine, at) + (machine.foreignBytes[at] ?? 0);
       return Math.round(Math.max(0, most) * this.#random() * 0.5);
     });
-    this.#beat(machine);
+    machine.foreignMoves = false;
+    machine.sampled = freeIn(machine);
   }
 
   /** A device is lost with all that it holds, and comes back empty. */
@@ -304,17 +383,24 @@ class World {
     this.#machines[index] = this.#join(machine.name, machine.pools);
   }
 
-  /** Many ask at once for a model that is nowhere: one load. */
+  /** Many ask at once for a model that is nowhere, and wait until it is ready or they are refused: one load. */
   async #stampede(): Promise<void> {
     const cold = this.#pools.filter(({ name }) => !this.#machines.some(({ resident }) => resident.has(name)));
     if (cold.length === 0) return;
     const pool = this.#any(cold);
     this.#loadsOf.clear();
-    for (let n = 0; n < STAMPEDE; n++) this.#ask(pool);
+    this.#stormed = pool.name;
+    const crowd = Array.from({ length: STAMPEDE }, () => this.#ask(pool));
+    const waits = (generation: GenerationRef): boolean => this.#waiting.has(generation);
     await this.#host.settle();
-    this.counts.stampedes += 1;
-    this.counts.mostLoadsInStampede = Math.max(this.counts.mostLoadsInStampede, this.#loadsOf.get(pool.name) ?? 0);
-    for (const generation of [...this.#waiting].slice(-STAMPEDE + SEQUENCES)) generation.cancel();
+    const deadline = this.#host.clock.now() + 600_000;
+    while (this.#stormed !== null && crowd.some(waits)) {
+      if (this.#host.clock.now() > deadline) throw new Error(`a stampede for ${pool.name} is neither served nor refused`);
+      await this.#host.advance(250);
+    }
+    if (crowd.every(waits)) this.counts.stampedes += 1;
+    this.#stormed = null;
+    for (const generation of crowd.slice(SEQUENCES)) generation.cancel();
   }
 
   #unloadIdle(): void {
@@ -324,9 +410,9 @@ class World {
   }
 }
 
-function bytesIn({ resident, foreignBytes }: Machine, at: number): number {
+function bytesIn({ resident, jobs, foreignBytes }: Machine, at: number): number {
   let sum = foreignBytes[at] ?? 0;
-  for (const debit of resident.values()) sum += debit[at] ?? 0;
+  for (const debit of [...resident.values(), ...jobs]) sum += debit[at] ?? 0;
   return sum;
 }
 
