@@ -8,11 +8,17 @@ const READING_AGE_MS = 6_000;
 export class ForeignUse {
   #bytes = 0;
   #ours = 0;
+  #isInDoubt = false;
   /** What was ours lately, the least and oldest first. */
   #before: { readonly bytes: number; readonly until: number }[] = [];
 
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** What is ours had just changed when it was last read: the figure may be too high. */
+  get isInDoubt(): boolean {
+    return this.#isInDoubt;
   }
 
   /** Loaded models and jobs have so much from now on. */
@@ -30,7 +36,9 @@ export class ForeignUse {
 
   /** @param used null: the machine cannot say */
   read(used: number | null, now: number): void {
-    const shown = Math.min(this.#ours, this.#before.find(({ until }) => now - until < READING_AGE_MS)?.bytes ?? this.#ours);
+    const lately = this.#before.find(({ until }) => now - until < READING_AGE_MS);
+    const shown = Math.min(this.#ours, lately?.bytes ?? this.#ours);
     this.#bytes = used === null ? 0 : Math.max(0, used - this.#ours, Math.min(this.#bytes, used - shown));
+    this.#isInDoubt = lately !== undefined && this.#bytes > 0;
   }
 }

@@ -56,8 +56,14 @@ export function gpuBytesOf(pools: readonly MemoryPool[]): number {
 /**
  * Where in a group a model goes: into the pool with the least room that is enough, so that large room stays whole; else over as few
  * pools as can hold it. Null when there is no room.
+ * @param mayHaveMore whether the engine may find more free in a pool: it cuts elsewhere then, so each part needs a layer to spare
  */
-export function placeModel(need: ModelNeed, free: readonly number[], group: readonly number[]): Debit | null {
+export function placeModel(
+  need: ModelNeed,
+  free: readonly number[],
+  group: readonly number[],
+  mayHaveMore: (at: number) => boolean = () => false,
+): Debit | null {
   const room = (at: number): number => free[at] ?? 0;
   const debit = (of: ReadonlyMap<number, number>): Debit => free.map((_, at) => of.get(at) ?? 0);
   const [tightest] = group.filter((at) => room(at) >= need.bytes).sort((a, b) => room(a) - room(b));
@@ -65,10 +71,16 @@ export function placeModel(need: ModelNeed, free: readonly number[], group: read
   const byRoom = group.toSorted((a, b) => room(b) - room(a));
   for (let count = 2; count <= byRoom.length; count++) {
     const chosen = byRoom.slice(0, count).sort((a, b) => a - b);
+    if (chosen.some(mayHaveMore) && !sparesLayer(need, chosen.map(room))) continue;
     const parts = splitByLayers(need, chosen.map(room));
     if (parts.every((bytes, i) => bytes <= room(chosen[i] ?? -1))) return debit(new Map(chosen.map((at, i) => [at, parts[i] ?? 0])));
   }
   return null;
+}
+
+function sparesLayer({ bytes, layers = USUAL_LAYERS }: ModelNeed, free: readonly number[]): boolean {
+  const all = free.reduce((sum, part) => sum + part, 0);
+  return free.every((part) => part - (bytes * part) / all >= bytes / (layers + 1));
 }
 
 /**

@@ -242,11 +242,15 @@ export class ModelMemory {
 
   #roomFor(need: ModelNeed): Debit | 'is being made' | null {
     for (const group of this.#groups) {
-      const debit = placeModel(need, this.free, group);
+      const debit = this.#place(need, this.free, group);
       if (debit !== null) return this.#disturbs(debit) ? 'is being made' : debit;
       if (this.#makesRoom(need, group)) return 'is being made';
     }
     return null;
+  }
+
+  #place(need: ModelNeed, free: readonly number[], group: readonly number[]): Debit | null {
+    return placeModel(need, free, group, (at) => (this.#jobs[at] ?? 0) > 0 || this.#foreign[at]?.isInDoubt === true);
   }
 
   /** Whether a load that is split would see another one, or be seen by it. */
@@ -278,7 +282,7 @@ export class ModelMemory {
           all.reduce((sum, held) => sum + this.#takenBy(held, at), bytes),
         ),
       );
-      return placeModel(need, then, group) !== null;
+      return this.#place(need, then, group) !== null;
     };
     if (!fitsWithout(idle)) return false;
     idle.sort(([, a], [, b]) => b.used - a.used);

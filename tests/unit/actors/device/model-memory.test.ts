@@ -179,6 +179,15 @@ describe('the ledger of a machine with GPUs', () => {
     expect(taken()).toEqual(['load large on 0+1']);
   });
 
+  it('does not split to the last layer where the engine may find more free than the books say', () => {
+    const { memory, want, taken } = ledger(gpu(0, 110), gpu(1, 100));
+    // With 106 free in truth the engine would put 11 of 20 layers there: 109.
+    memory.jobs([10, 0, 0]);
+    want('tight', 198);
+    want('loose', 160);
+    expect(taken()).toEqual(['refuse tight', 'load loose on 0+1']);
+  });
+
   it('loads nothing beside one that is split, whose parts go by what is free', () => {
     const { memory, want, taken } = ledger(gpu(0, 100), gpu(1, 100));
     want('a', 30);
