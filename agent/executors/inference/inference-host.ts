@@ -42,7 +42,7 @@ export interface ComputeRequest {
 export interface GenerationHandle {
   /** Ends it within one batch. */
   cancel(): void;
-  /** Lets `tokens` more tokens come. Without credit the generation pauses and keeps its place. */
+  /** Lets `tokens` more tokens come, once a quarter of its first credit is together. Without credit the generation pauses and keeps its place. */
   credit(tokens: number): void;
 }
 
@@ -329,12 +329,19 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     own.process.send(message);
     watchdog.arm();
     pulse.arm();
+    let granted = 0;
     return {
       cancel() {
         running.cancel(generation);
         own.process.send({ type: 'cancel', id: generation });
       },
-      credit: (tokens) => own.process.send({ type: 'credit', id: generation, tokens }),
+      credit(tokens) {
+        granted += tokens;
+        // Each message wakes two threads of the host in the middle of a token.
+        if (granted < limits.credit / 4) return;
+        own.process.send({ type: 'credit', id: generation, tokens: granted });
+        granted = 0;
+      },
     };
   }
 

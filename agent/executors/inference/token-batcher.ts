@@ -10,9 +10,9 @@ export interface TokenBatch {
   readonly logprobs?: TokenLogprob[];
 }
 
-/** Measured: one message a token costs more than a small model's token, one in 15 ms is lost in the noise. */
+/** A batch wakes five threads on its way to a client, and those on this machine take the processor from the model (docs/inference.md). */
 export const BATCH_TOKENS = 16;
-export const BATCH_MS = 15;
+export const BATCH_MS = 50;
 
 export interface TokenBatcher {
   add(id: number, text: string, logprob?: TokenLogprob): void;
@@ -22,7 +22,8 @@ export interface TokenBatcher {
 }
 
 /**
- * Collects tokens for `BATCH_MS` or until there are `BATCH_TOKENS`, whichever is first.
+ * Sends a token at once when none went for `BATCH_MS`: the first one, and each one of a slow model. Others go together every `BATCH_MS`, or
+ * when there are `BATCH_TOKENS`. `flush` leaves no timer behind.
  *
  * @param first position of the first token: not 0 for an answer that began elsewhere
  */
@@ -33,15 +34,19 @@ export function createTokenBatcher(host: Pick<Host, 'scheduler'>, send: (batch: 
   let text = '';
   let timer: { cancel(): void } | undefined;
 
-  function flush(): void {
-    timer?.cancel();
-    timer = undefined;
-    if (ids.length === 0 && text === '') return;
+  /** Answers whether there was anything. */
+  function sendBatch(): boolean {
+    if (ids.length === 0 && text === '') return false;
     send(logprobs.length === 0 ? { from, ids, text } : { from, ids, text, logprobs });
     from += ids.length;
     ids = [];
     logprobs = [];
     text = '';
+    return true;
+  }
+
+  function sendAndGather(): void {
+    timer = sendBatch() ? host.scheduler.after(BATCH_MS, sendAndGather) : undefined;
   }
 
   return {
@@ -49,12 +54,16 @@ export function createTokenBatcher(host: Pick<Host, 'scheduler'>, send: (batch: 
       ids.push(id);
       if (logprob !== undefined) logprobs.push(logprob);
       text += more;
-      if (ids.length >= BATCH_TOKENS) flush();
-      else timer ??= host.scheduler.after(BATCH_MS, flush);
+      if (timer === undefined) sendAndGather();
+      else if (ids.length >= BATCH_TOKENS) sendBatch();
     },
     addText(more) {
       text += more;
     },
-    flush,
+    flush() {
+      timer?.cancel();
+      timer = undefined;
+      sendBatch();
+    },
   };
 }

@@ -42,24 +42,27 @@ describe('the token batcher', () => {
     return { host, sent, batcher: createTokenBatcher(host, (batch) => sent.push(batch)) };
   };
 
-  it('sends after 15 ms', async () => {
+  it('sends the first token at once, and then what comes in 50 ms', async () => {
     const { host, sent, batcher } = setUp();
-    batcher.add(7, 'a');
-    await host.advance(14);
-    batcher.add(8, 'b');
-    expect(sent).toEqual([]);
+    batcher.add(6, 'a');
+    batcher.add(7, 'b');
+    await host.advance(49);
+    batcher.add(8, 'c');
+    expect(sent).toEqual([{ from: 0, ids: [6], text: 'a' }]);
     await host.advance(1);
-    expect(sent).toEqual([{ from: 0, ids: [7, 8], text: 'ab' }]);
+    expect(sent[1]).toEqual({ from: 1, ids: [7, 8], text: 'bc' });
+    await host.advance(50);
     expect(host.pendingTimers).toBe(0);
+    batcher.add(9, 'd');
+    expect(sent.slice(2)).toEqual([{ from: 3, ids: [9], text: 'd' }]);
   });
 
-  it('sends 16 tokens at once, and goes on counting', async () => {
+  it('sends 16 tokens at once, and goes on counting', () => {
     const { host, sent, batcher } = setUp();
-    for (let id = 0; id < 17; id++) batcher.add(id, 'x');
-    expect(sent).toHaveLength(1);
-    expect(sent[0]?.ids).toHaveLength(16);
-    await host.advance(15);
-    expect(sent[1]).toEqual({ from: 16, ids: [16], text: 'x' });
+    for (let id = 0; id < 18; id++) batcher.add(id, 'x');
+    expect(sent.map(({ ids }) => ids.length)).toEqual([1, 16]);
+    batcher.flush();
+    expect(sent[2]).toEqual({ from: 17, ids: [17], text: 'x' });
     expect(host.pendingTimers).toBe(0);
   });
 
