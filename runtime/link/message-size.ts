@@ -4,11 +4,9 @@ import { GridError } from '#runtime/errors.ts';
 export const MAX_DEPTH = 32;
 /** MessagePack's short maps end here; anything larger is a table and belongs into an object of the store. */
 const MAX_KEYS = 0xffff;
-/** Names that the codec's record tables cannot hold. */
-const RESERVED = new Set(['__proto__', '__keys__']);
 
 /**
- * How many bytes a message takes at most once it is encoded: the walk costs about half of the encoding, and spares
+ * How many bytes a message takes at most once it is encoded: the walk costs less than the encoding, and spares
  * the outbox from encoding at `send` what a resume would have to encode again.
  *
  * Throws `GridError`: `TOO_LARGE` over `limit` bytes; `INTERNAL` for what the link does not carry. It carries plain objects,
@@ -16,40 +14,39 @@ const RESERVED = new Set(['__proto__', '__keys__']);
  * are: -0 arrives as 0 and a lone surrogate as U+FFFD.
  */
 export function messageSize(message: unknown, limit: number): number {
-  let total = 0;
+  const size = sizeOf(message, limit, 0, '');
+  if (size <= limit) return size;
+  throw new GridError('TOO_LARGE', `A message for the link has more than ${limit} bytes.`, {
+    fix: 'Send large bodies through the object store.',
+  });
+}
 
-  const add = (bytes: number): void => {
-    total += bytes;
-    if (total > limit)
-      throw new GridError('TOO_LARGE', `A message for the link has more than ${limit} bytes.`, {
-        fix: 'Send large bodies through the object store.',
-      });
-  };
-  const walk = (value: unknown, depth: number, key: string): void => {
-    if (typeof value === 'string') return add(textSize(value));
-    if (typeof value === 'number') return add(9);
-    if (value === undefined) return add(3);
-    if (value === null || typeof value === 'boolean') return add(1);
-    if (depth >= MAX_DEPTH) throw unsupported(`nesting deeper than ${MAX_DEPTH}`, key);
-    if (value instanceof Uint8Array) return add(5 + value.byteLength);
-    if (Array.isArray(value)) {
-      add(5);
-      for (const element of value as unknown[]) walk(element, depth + 1, key);
-      return;
-    }
-    if (!isPlain(value)) throw unsupported(nameOf(value), key);
-    // A record's definition and its reference, or a map's header: 8 bytes cover either.
-    add(8);
-    const keys = Object.keys(value);
-    if (keys.length > MAX_KEYS) throw unsupported(`an object of ${keys.length} keys`, key);
-    for (const name of keys) {
-      if (RESERVED.has(name)) throw unsupported(`the reserved key ${name}`, key);
-      add(textSize(name));
-      walk(value[name], depth + 1, name);
-    }
-  };
-  walk(message, 0, '');
-  return total;
+/** Stops counting beyond `room`: a small message can name the same part so often that the walk would never end. */
+function sizeOf(value: unknown, room: number, depth: number, key: string): number {
+  if (typeof value === 'string') return textSize(value);
+  if (typeof value === 'number') return 9;
+  if (value === undefined) return 3;
+  if (value === null || typeof value === 'boolean') return 1;
+  if (depth >= MAX_DEPTH) throw unsupported(`nesting deeper than ${MAX_DEPTH}`, key);
+  if (Array.isArray(value)) {
+    let size = 5;
+    for (let i = 0; i < value.length && size <= room; i++) size += sizeOf(value[i], room - size, depth + 1, key);
+    return size;
+  }
+  if (value instanceof Uint8Array) return 5 + value.byteLength;
+  if (!isPlain(value)) throw unsupported(nameOf(value), key);
+  // A record's definition and its reference, or a map's header: 8 bytes cover either.
+  let size = 8;
+  let keys = 0;
+  // In this loop V8 knows where each value stands; with `Object.keys` it looks each of them up.
+  for (const name in value) {
+    if (++keys > MAX_KEYS) throw unsupported(`an object of ${Object.keys(value).length} keys`, key);
+    // The codec's record tables cannot hold these.
+    if (name === '__proto__' || name === '__keys__') throw unsupported(`the reserved key ${name}`, key);
+    size += textSize(name) + sizeOf(value[name], room - size, depth + 1, name);
+    if (size > room) break;
+  }
+  return size;
 }
 
 /** Header and UTF-8 bytes. For short strings three times the length is near enough and cheaper than looking at them. */
