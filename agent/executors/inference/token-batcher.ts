@@ -33,6 +33,8 @@ export function createTokenBatcher(host: Pick<Host, 'scheduler'>, send: (batch: 
   let logprobs: TokenLogprob[] = [];
   let text = '';
   let timer: { cancel(): void } | undefined;
+  /** Nothing went in the last `BATCH_MS`. */
+  let isQuiet = true;
 
   /** Answers whether there was anything. */
   function sendBatch(): boolean {
@@ -46,7 +48,9 @@ export function createTokenBatcher(host: Pick<Host, 'scheduler'>, send: (batch: 
   }
 
   function sendAndGather(): void {
-    timer = sendBatch() ? host.scheduler.after(BATCH_MS, sendAndGather) : undefined;
+    timer?.cancel();
+    isQuiet = !sendBatch();
+    timer = isQuiet ? undefined : host.scheduler.after(BATCH_MS, sendAndGather);
   }
 
   return {
@@ -54,8 +58,10 @@ export function createTokenBatcher(host: Pick<Host, 'scheduler'>, send: (batch: 
       ids.push(id);
       if (logprob !== undefined) logprobs.push(logprob);
       text += more;
-      if (timer === undefined) sendAndGather();
+      // Without text it may be a part of a character, and a llama-server could not go on behind that.
+      if (isQuiet && more !== '') sendAndGather();
       else if (ids.length >= BATCH_TOKENS) sendBatch();
+      else timer ??= host.scheduler.after(BATCH_MS, sendAndGather);
     },
     addText(more) {
       text += more;

@@ -57,6 +57,17 @@ describe('the token batcher', () => {
     expect(sent.slice(2)).toEqual([{ from: 3, ids: [9], text: 'd' }]);
   });
 
+  it('sends the tokens of a character together, and one without text in the end', async () => {
+    const { host, sent, batcher } = setUp();
+    batcher.add(1, '');
+    batcher.add(2, 'é');
+    expect(sent).toEqual([{ from: 0, ids: [1, 2], text: 'é' }]);
+    await host.advance(50);
+    batcher.add(3, '');
+    await host.advance(50);
+    expect(sent.slice(1)).toEqual([{ from: 2, ids: [3], text: '' }]);
+  });
+
   it('sends 16 tokens at once, and goes on counting', () => {
     const { host, sent, batcher } = setUp();
     for (let id = 0; id < 18; id++) batcher.add(id, 'x');

@@ -56,7 +56,10 @@ describe('what a llama-server says', () => {
   it('becomes tokens, text and log-probabilities, without the progress of the prompt', async () => {
     const server = await scriptedHttp({ '/completion': events(SAID) });
     const { batches, end } = await run(llama(server.url), { sampling: { ...SAMPLING, logprobs: 1 } });
-    expect(batches).toMatchObject([{ from: 0, ids: [261, 378], text: ' a time' }]);
+    expect(batches).toMatchObject([
+      { from: 0, ids: [261], text: ' a' },
+      { from: 1, ids: [378], text: ' time' },
+    ]);
     expect(batches[0]?.logprobs?.[0]).toEqual({
       token: 261,
       logprob: -0.012,
