@@ -1,4 +1,4 @@
-import type { AgentHello, FromAgent, RunCommand, ToAgent, VoteMessage, VotesMessage } from '#actors/contract/agent-link.ts';
+import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#actors/contract/agent-link.ts';
 import type { DeviceSummary } from '#actors/contract/live.ts';
 import { isGridFault } from '#actors/contract/grid-fault.ts';
 import { fenceText, type Fence } from '#actors/contract/primitives.ts';
@@ -23,10 +23,11 @@ import { deviceSummary } from './device-view.ts';
 import { createDownlink } from './downlink.ts';
 import { Draining } from './draining.ts';
 import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
-import { HeldAttempts, type HeldAttempt, type Offer } from './held-attempts.ts';
+import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
 import { inRunBatches } from './run-batches.ts';
 import { commandInItsWords, GENERATION_2, inItsWords, receiptInItsWords, RECEIPTS, refusalOf, taskInItsWords } from './spoken-version.ts';
 import { takeBack } from './stray-leases.ts';
+import { createVoteRelay } from './vote-relay.ts';
 import type { DevicesRef } from './devices.protocol.ts';
 
 export interface DeviceArgs {
@@ -99,6 +100,12 @@ export const deviceActor = defineActor({
     let load: number | null = null;
     const condition = new Condition(hello.vitals, draining, () => context.clock.now());
     const downlink = createDownlink({ link, after: (ms, run) => context.after(ms, run), isSuspended: () => condition.unheard });
+    const relay = createVoteRelay({
+      attempts,
+      jobs: args.jobs,
+      sender: () => ({ device, publicKey: row.publicKey, principal: row.principal, trusted: row.trusted, from: context.self }),
+      vacated: (fences) => void args.placement().vacated({ device, sessionEpoch, fences }),
+    });
 
     reportAttempts(args.session.attempts);
     args.placement().session({
@@ -242,39 +249,6 @@ export const deviceActor = defineActor({
       for (const { job, index, fence } of attempts.all()) args.jobs().attempt({ job, index, fence, event, reason });
     }
 
-    function vote(message: VoteMessage): void {
-      const again = attempts.isRepeated(message.fence, message.signature);
-      vacate(attempts.heard([message.fence], message));
-      tellVote(message, again);
-    }
-
-    function vacate(voted: readonly HeldAttempt[]): void {
-      const fences = attempts.vacate(voted);
-      if (fences.length > 0) args.placement().vacated({ device, sessionEpoch, fences });
-    }
-
-    function tellVote(message: VoteMessage, again: boolean): void {
-      const { publicKey, principal, trusted } = row;
-      args.jobs().vote({ message, device, publicKey, principal, trusted, from: context.self, again });
-    }
-
-    function votes(message: VotesMessage): void {
-      const fences = message.votes.map(({ fence }) => fence);
-      const again = fences.filter((fence) => attempts.isRepeated(fence, message.signature)).length > 0;
-      vacate(attempts.heard(fences, message));
-      tellVotes(message, again);
-    }
-
-    function tellVotes(message: VotesMessage, again: boolean): void {
-      const { publicKey, principal, trusted } = row;
-      args.jobs().votes({ message, device, publicKey, principal, trusted, from: context.self, again });
-    }
-
-    function offer(message: Offer): void {
-      attempts.heard([message.fence], message);
-      args.jobs().offer({ ...message, index: message.shard, device, from: context.self });
-    }
-
     function fromAgent(message: FromAgent): void {
       switch (message.type) {
         case 'beat':
@@ -291,11 +265,9 @@ export const deviceActor = defineActor({
           args.devices.beat({ device, sessionEpoch });
           return;
         case 'vote':
-          return vote(message);
         case 'votes':
-          return votes(message);
         case 'offer':
-          return offer(message);
+          return relay.heard(message);
         case 'attemptFailed':
           return gaveUp(message, 'failed');
         case 'attemptReleased':
@@ -469,11 +441,7 @@ export const deviceActor = defineActor({
       reportHeld(job) {
         const held = attempts.all().filter((attempt) => attempt.job === job);
         if (held.length > 0) args.jobs().report(held.map((attempt) => ({ attempt, held: true, device: context.self })));
-        for (const message of attempts.unansweredOf(job)) {
-          if (message.type === 'vote') tellVote(message, true);
-          else if (message.type === 'votes') tellVotes(message, true);
-          else offer(message);
-        }
+        relay.repeat(job);
       },
       drain({ on, graceSeconds }) {
         row = { ...row, state: on ? 'draining' : 'present' };

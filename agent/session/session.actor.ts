@@ -28,6 +28,7 @@ import type { Epochs } from './epochs.ts';
 import type { Journal } from './journal.ts';
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
 import { createDrain } from './drain.ts';
+import { tellModels } from './model-commands.ts';
 import { createOutbox } from './outbox.ts';
 import { createResultWriter } from './result-writer.ts';
 import { SessionProtocol } from './session.protocol.ts';
@@ -365,28 +366,7 @@ export const sessionActor = defineActor({
         case 'loadModel':
           if (vitals.paused !== undefined)
             return void send({ type: 'modelState', model: message.model, state: 'failed', memoryBytes: 0, reason: PAUSED });
-          models.load({ model: message.model, sha256: message.sha256, file: message.file, gpus: message.gpus });
-          return;
-        case 'unloadModel':
-          models.unload(message.model);
-          return;
-        case 'generate': {
-          const { type: _type, generation, model, note, receipt, ...request } = message;
-          models.generate({ generation, model, request, note, receipt });
-          return;
-        }
-        case 'compute': {
-          const { generation, model, task } = message;
-          models.compute({ generation, model, task });
-          return;
-        }
-        case 'reattach':
-          logs.reattach(message.generation);
-          return;
-        case 'cancelGeneration':
-          logs.forget(message.generation);
-          models.cancel(message.generation);
-          return;
+          return tellModels(message, models, logs);
         case 'drain':
           // Each session begins with how it is: only what changes is news.
           if (message.on) log.info({ graceSeconds: message.graceSeconds }, 'the grid drains this machine: it takes nothing new');
@@ -396,7 +376,7 @@ export const sessionActor = defineActor({
           else drain.end();
           return;
         default:
-          message satisfies never;
+          tellModels(message, models, logs);
       }
     }
 

@@ -1,0 +1,51 @@
+import type { VoteMessage, VotesMessage } from '#actors/contract/agent-link.ts';
+import type { Fence } from '#actors/contract/primitives.ts';
+import type { IncomingVote, JobsRef } from '#actors/job/jobs.protocol.ts';
+
+import type { HeldAttempts, Word } from './held-attempts.ts';
+
+export interface VoteRelayOptions {
+  readonly attempts: HeldAttempts;
+  readonly jobs: () => JobsRef;
+  /** Whose words they are. */
+  readonly sender: () => Omit<IncomingVote, 'message' | 'again'>;
+  /** These attempts have voted, and take nothing of the machine any more. */
+  readonly vacated: (fences: Fence[]) => void;
+}
+
+/** Brings the votes and offers of one session to their jobs. */
+export interface VoteRelay {
+  heard(word: Word): void;
+  /** The job has begun a new life: it is told again what it has not answered. */
+  repeat(job: string): void;
+}
+
+export function createVoteRelay({ attempts, jobs, sender, vacated }: VoteRelayOptions): VoteRelay {
+  function tell(word: Word, again: boolean): void {
+    if (word.type === 'vote') jobs().vote({ message: word, ...sender(), again });
+    else if (word.type === 'votes') jobs().votes({ message: word, ...sender(), again });
+    else {
+      const { device, from } = sender();
+      jobs().offer({ ...word, index: word.shard, device, from });
+    }
+  }
+
+  function voted(word: VoteMessage | VotesMessage): void {
+    const fences = word.type === 'vote' ? [word.fence] : word.votes.map(({ fence }) => fence);
+    const again = fences.filter((fence) => attempts.isRepeated(fence, word.signature)).length > 0;
+    const fresh = attempts.vacate(attempts.heard(fences, word));
+    if (fresh.length > 0) vacated(fresh);
+    tell(word, again);
+  }
+
+  return {
+    heard(word) {
+      if (word.type !== 'offer') return voted(word);
+      attempts.heard([word.fence], word);
+      tell(word, false);
+    },
+    repeat(job) {
+      for (const word of attempts.unansweredOf(job)) tell(word, true);
+    },
+  };
+}

@@ -1,0 +1,36 @@
+import type { ToAgent } from '#actors/contract/agent-link.ts';
+import type { GenerationLogs } from '#agent/models/generation-logs.ts';
+import type { ModelsRef } from '#agent/models/models.protocol.ts';
+
+type ModelCommand = Extract<ToAgent, { type: 'loadModel' | 'unloadModel' | 'generate' | 'compute' | 'reattach' | 'cancelGeneration' }>;
+
+/** Hands a command of the grid to the models of this machine, or to the logs of their answers. */
+export function tellModels(message: ModelCommand, models: ModelsRef, logs: GenerationLogs): void {
+  switch (message.type) {
+    case 'loadModel':
+      models.load({ model: message.model, sha256: message.sha256, file: message.file, gpus: message.gpus });
+      return;
+    case 'unloadModel':
+      models.unload(message.model);
+      return;
+    case 'generate': {
+      const { type: _type, generation, model, note, receipt, ...request } = message;
+      models.generate({ generation, model, request, note, receipt });
+      return;
+    }
+    case 'compute': {
+      const { generation, model, task } = message;
+      models.compute({ generation, model, task });
+      return;
+    }
+    case 'reattach':
+      logs.reattach(message.generation);
+      return;
+    case 'cancelGeneration':
+      logs.forget(message.generation);
+      models.cancel(message.generation);
+      return;
+    default:
+      message satisfies never;
+  }
+}
