@@ -218,6 +218,8 @@ export const ToAgent = z.discriminatedUnion('type', [
     type: z.literal('stop'),
     partition: z.number().int().min(0).max(255),
     fence: Fence,
+    /** Of the sender, who may have taken the partition over since the lease. For agents with the feature `stop-epochs`. */
+    epoch: Fence.shape.epoch.optional(),
     reason: z.enum(['cancelled', 'superseded', 'paused']),
   }),
   /** The vote is durable, or refused for good: the agent may forget it. */

@@ -25,6 +25,7 @@ import { Draining } from './draining.ts';
 import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
 import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
 import { inRunBatches } from './run-batches.ts';
+import { SeenEpochs } from './seen-epochs.ts';
 import { commandInItsWords, GENERATION_2, inItsWords, receiptInItsWords, RECEIPTS, refusalOf, taskInItsWords } from './spoken-version.ts';
 import { takeBack } from './stray-leases.ts';
 import { createVoteRelay } from './vote-relay.ts';
@@ -54,6 +55,9 @@ const ACCEPTED_WITHIN_MS = 50;
 /** What agents say that take many commands in one message, and votes' answers likewise. */
 const BATCHES = 'batches';
 
+/** What agents say that judge a stop by the epoch of its sender. Others go by the epoch of the lease. */
+const STOP_EPOCHS = 'stop-epochs';
+
 /** One session; the states stand in device.state.ts. Ends itself when the session is over. */
 export const deviceActor = defineActor({
   protocol: DeviceProtocol,
@@ -66,6 +70,7 @@ export const deviceActor = defineActor({
     const token = String(sessionEpoch);
     const attempts = new HeldAttempts(hello.held);
     const awaited = new AwaitedCommands();
+    const epochs = new SeenEpochs(hello.epochs);
     /** Commands that go out together at the end of the turn. */
     let runs: RunCommand[] = [];
     /** Durable votes that the agent has not heard of. */
@@ -352,17 +357,21 @@ export const deviceActor = defineActor({
             continue;
           }
           attempts.add({ job, index, fence });
+          epochs.admit(message.partition, fence.epoch);
           runs.push(commandInItsWords(message, features));
         }
         if (attempts.size === before) return;
         changed();
         if (before === 0) renewLease();
       },
-      stopAttempt({ partition, fence, reason, failed }) {
+      stopAttempt({ partition, fence, epoch = fence.epoch, reason, failed }) {
         // No command of it has come, and none will.
         if (awaited.has(fence)) return freed(awaited.giveUp([fence]), 'none');
+        const said = features.has(STOP_EPOCHS) ? { epoch } : {};
+        // The agent would go on with the attempt, so its slot stays taken.
+        if (!epochs.admit(partition, said.epoch ?? fence.epoch)) return;
         sendRuns();
-        command({ type: 'stop', partition, fence, reason });
+        command({ type: 'stop', partition, fence, ...said, reason });
         release(fence, failed === true ? 'failed' : 'none');
       },
       turnEnded() {

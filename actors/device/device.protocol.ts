@@ -34,8 +34,8 @@ export const DeviceProtocol = protocol('device', {
   /** From the record: leases of this device that are not new. */
   onRecord: tell<readonly LeasedAttempt[]>(),
   run: tell<RunCommand[]>(),
-  /** `failed`: its agent misbehaved, which counts against the device. */
-  stopAttempt: tell<{ partition: number; fence: Fence; reason: 'cancelled' | 'superseded' | 'paused'; failed?: true }>(),
+  /** `epoch`: of the sender; older coordinators do not say it. `failed`: its agent misbehaved, which counts against the device. */
+  stopAttempt: tell<{ partition: number; epoch?: number; fence: Fence; reason: 'cancelled' | 'superseded' | 'paused'; failed?: true }>(),
   voteSettled: tell<{ fence: Fence; outcome: 'accepted' | 'refused'; reason?: string }>(),
   /** Votes that are durable. */
   votesAccepted: tell<Fence[]>(),

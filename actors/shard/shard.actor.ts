@@ -123,7 +123,7 @@ export const shardActor = defineActor({
 
     function stop(attempt: LiveAttempt, reason: 'superseded' | 'cancelled'): void {
       const { fence, device, state } = attempt;
-      device.stopAttempt({ partition: job.partition, fence, reason });
+      device.stopAttempt({ partition: job.partition, epoch, fence, reason });
       // The end of a job ended them on record. A spare one that stayed there would be taken for one that its machine had lost, which it only is when
       // it is a suspect already.
       if (reason === 'cancelled' || state === 'suspect') forget(fence);
@@ -163,7 +163,7 @@ export const shardActor = defineActor({
           if (result.value === null || attempts.get(fence) === undefined) return;
           services.log.warn({ job: job.id, shard: index, device: event.device, reason: result.value }, 'a checkpoint was refused');
           if (book.refusals < MOST_REFUSALS) return;
-          event.from.stopAttempt({ partition: job.partition, fence, reason: 'superseded', failed: true });
+          event.from.stopAttempt({ partition: job.partition, epoch, fence, reason: 'superseded', failed: true });
           const reason = `its agent sent ${book.refusals} checkpoints that were refused, the last one because ${result.value}`;
           end({ index, fence }, 'failed', reason);
         });

@@ -226,7 +226,7 @@ export const sessionActor = defineActor({
     }
 
     /** Null: it cannot be written down, so nothing can be promised about the time after a restart. */
-    async function admits(partition: number, { epoch }: Fence): Promise<boolean | null> {
+    async function admits(partition: number, epoch: number): Promise<boolean | null> {
       return epochs.admit(partition, epoch).catch((error: unknown) => {
         log.error({ error }, 'the highest epochs cannot be written');
         return null;
@@ -242,7 +242,7 @@ export const sessionActor = defineActor({
       if (attempts.has(key) || stoppedEarly.delete(key)) return;
       if (drain.on) return giveBack(command, 'the machine drains and takes nothing new');
       if (vitals.paused !== undefined && command.through !== undefined) return giveBack(command, PAUSED);
-      const admitted = await admits(command.partition, command.fence);
+      const admitted = await admits(command.partition, command.fence.epoch);
       if (admitted === null) return tellFailed(command, CANNOT_WRITE);
       if (!admitted) {
         log.warn({ fence: key, partition: command.partition }, 'command of a lower epoch refused');
@@ -348,7 +348,7 @@ export const sessionActor = defineActor({
         case 'stop':
           // A stop from a lower epoch may be a zombie's: the attempt's owner of today will say so itself.
           // One that cannot be written down is obeyed all the same: it promises nothing.
-          if ((await admits(message.partition, message.fence)) !== false) stop(message.fence);
+          if ((await admits(message.partition, message.epoch ?? message.fence.epoch)) !== false) stop(message.fence);
           return;
         case 'voteSettled': {
           const key = fenceText(message.fence);

@@ -63,6 +63,7 @@ export function readCapabilities(options: {
       'thoughts',
       'many-stops',
       'control-tokens',
+      'stop-epochs',
       INPUT_LISTS,
     ],
     site: options.site,

@@ -37,7 +37,7 @@ const CAPABILITIES: Capabilities = {
   kinds: ['wasm'],
   gpus: [],
   models: [],
-  features: ['checkpoints'],
+  features: ['checkpoints', 'stop-epochs'],
 };
 
 function noFiles(): never {

@@ -37,6 +37,8 @@ interface SceneOptions {
   readonly vitals?: Vitals;
   readonly has?: Partial<Capabilities>;
   readonly placement?: PlacementRef;
+  /** The highest that its agent has seen, by partition. */
+  readonly epochs?: AgentHello['epochs'];
   /** Attempts that it brings along. */
   readonly held?: readonly Pick<AttemptRow, 'fence' | 'job' | 'index'>[];
 }
@@ -44,14 +46,23 @@ interface SceneOptions {
 /** A session of a machine that serves models. */
 export function session(
   { system }: Stage,
-  { state = 'present', features = [], graceSeconds = 0, vitals = VITALS, held = [], has, placement = anybody() }: SceneOptions = {},
+  {
+    state = 'present',
+    features = [],
+    graceSeconds = 0,
+    vitals = VITALS,
+    held = [],
+    epochs = {},
+    has,
+    placement = anybody(),
+  }: SceneOptions = {},
 ): Scene {
   const sent: ToAgent[] = [];
   const said: ServingDevice[] = [];
   const shown: DeviceSummary[] = [];
   const ended: AttemptEvent[] = [];
   const capabilities = { kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100, ...has };
-  const hello = { capabilities, vitals, held: held.map(({ fence }) => fence), epochs: {} } as unknown as AgentHello; // a machine of few words
+  const hello = { capabilities, vitals, held: held.map(({ fence }) => fence), epochs } as unknown as AgentHello; // a machine of few words
   const row = { id: 'dev-one', name: 'one', publicKey: 'ab'.repeat(32), state, capabilities, lastSeenAt: 0 };
   const args = {
     services: { log: logRecord(), presence: { set: async () => {}, remove: async () => {} } },

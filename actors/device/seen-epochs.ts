@@ -1,0 +1,17 @@
+import type { AgentHello } from '#actors/contract/agent-link.ts';
+
+/** The highest epoch of each partition that an agent has seen or was sent: by it the session knows which stops the agent would ignore. */
+export class SeenEpochs {
+  readonly #highest: Map<number, number>;
+
+  constructor(said: AgentHello['epochs']) {
+    this.#highest = new Map(Object.entries(said).map(([partition, epoch]) => [Number(partition), epoch]));
+  }
+
+  /** Notes the epoch of a command. False: a higher one was seen. */
+  admit(partition: number, epoch: number): boolean {
+    if (epoch < (this.#highest.get(partition) ?? -1)) return false;
+    this.#highest.set(partition, epoch);
+    return true;
+  }
+}

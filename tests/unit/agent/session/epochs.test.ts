@@ -1,0 +1,28 @@
+import { describe, expect, it } from 'vitest';
+
+import type { RunCommand, ToAgent } from '#actors/contract/agent-link.ts';
+
+import { fence, openScene, run, type Scene } from './scene.ts';
+
+const runAt = (epoch: number, seq: number): RunCommand => ({ ...run(seq), fence: { epoch, seq } });
+const stopFrom = (epoch: number, seq: number): ToAgent => ({ type: 'stop', partition: 3, fence: fence(seq), epoch, reason: 'cancelled' });
+const running = async ({ session }: Scene): Promise<number> => (await session.report(undefined, { timeoutMs: 5_000 })).running;
+
+describe('after a partition has changed its owner', () => {
+  it('the new owner stops what the old one leased: its stop was taken for one of the old owner', async () => {
+    const scene = await openScene();
+    await scene.events.onMessage(runAt(1, 1));
+    await scene.events.onMessage(runAt(2, 2));
+    await scene.events.onMessage(stopFrom(2, 1));
+    expect(await running(scene)).toBe(1);
+  });
+
+  it('the old owner stops nothing, and starts nothing once the new one has sent a stop', async () => {
+    const scene = await openScene();
+    for (const seq of [1, 2]) await scene.events.onMessage(runAt(1, seq));
+    await scene.events.onMessage(stopFrom(2, 1));
+    await scene.events.onMessage(stopFrom(1, 2));
+    await scene.events.onMessage(runAt(1, 3));
+    expect([scene.began, await running(scene)]).toEqual([[1, 2], 1]);
+  });
+});
