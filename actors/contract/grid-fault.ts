@@ -8,6 +8,9 @@ export function objectOfOtherBytes(reason: string): string | undefined {
   return /\bobject ([0-9a-f]{64}) has other bytes than promised/.exec(reason)?.[1];
 }
 
+/** What an agent says of a command that it does not obey because of its epoch. */
+export const LOWER_EPOCH = 'its machine has seen a higher epoch than that of its lease';
+
 const FAULTS = [/^(object [0-9a-f]{64}|upload of the output): the store answered \d{3}$/, /^fetch failed$/, /^nothing moved for \d+ ms$/];
 
 /** Whether an attempt failed because the machine could not have what the grid owed it. By the words, which older agents say too. */

@@ -1,6 +1,6 @@
 import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#actors/contract/agent-link.ts';
 import type { DeviceSummary } from '#actors/contract/live.ts';
-import { isGridFault } from '#actors/contract/grid-fault.ts';
+import { isGridFault, LOWER_EPOCH } from '#actors/contract/grid-fault.ts';
 import { fenceText, type Fence } from '#actors/contract/primitives.ts';
 import type { Vitals } from '#actors/contract/vitals.ts';
 import { MAX_VOTE_BATCH } from '#actors/contract/vote-batch.ts';
@@ -274,7 +274,7 @@ export const deviceActor = defineActor({
         case 'offer':
           return relay.heard(message);
         case 'attemptFailed':
-          return gaveUp(message, 'failed');
+          return gaveUp(message, message.reason === LOWER_EPOCH ? 'released' : 'failed');
         case 'attemptReleased':
           return gaveUp(message, condition.mayGiveBack ? 'released' : 'failed');
         case 'drained':
@@ -301,7 +301,8 @@ export const deviceActor = defineActor({
 
     function gaveUp({ fence, reason }: { readonly fence: Fence; readonly reason: string }, event: 'failed' | 'released'): void {
       const failure = isGridFault(reason) ? 'unserved' : 'failed';
-      const known = release(fence, event === 'failed' ? failure : 'none');
+      // A machine that refuses an epoch would refuse the next lease of the same owner too: placement lets it wait.
+      const known = release(fence, reason === LOWER_EPOCH ? 'unserved' : event === 'failed' ? failure : 'none');
       if (known !== undefined) args.jobs().attempt({ job: known.job, index: known.index, fence: known.fence, event, reason });
     }
 

@@ -10,6 +10,7 @@ import {
   type RunCommand,
   type ToAgent,
 } from '#actors/contract/agent-link.ts';
+import { LOWER_EPOCH } from '#actors/contract/grid-fault.ts';
 import { fenceText, type Fence, type SignedRequest } from '#actors/contract/primitives.ts';
 import { isTooHot, isWantedBack, type Disturbance, type Vitals } from '#actors/contract/vitals.ts';
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
@@ -246,7 +247,7 @@ export const sessionActor = defineActor({
       if (admitted === null) return tellFailed(command, CANNOT_WRITE);
       if (!admitted) {
         log.warn({ fence: key, partition: command.partition }, 'command of a lower epoch refused');
-        return;
+        return tellFailed(command, LOWER_EPOCH);
       }
       const ref = context.spawn({
         id: `attempt-${key}`,

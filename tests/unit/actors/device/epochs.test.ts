@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
+import { LOWER_EPOCH } from '#actors/contract/grid-fault.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
-import { session } from './scene.ts';
+import { anybody, session } from './scene.ts';
 
 const attempt = { fence: { epoch: 5, seq: 1 }, job: 'job', index: 3 };
 const stop = { partition: 3, fence: attempt.fence, reason: 'cancelled' } as const;
@@ -21,5 +22,17 @@ describe('the stop of an attempt that was leased at epoch 5', () => {
       expect(sent.filter(({ type }) => type === 'stop')).toEqual(said.map((more) => ({ type: 'stop', ...stop, ...more })));
       expect(await device.summary(undefined, { timeoutMs: 1_000 })).toMatchObject({ running: 1 - said.length });
     });
+  });
+});
+
+it('a command that the agent refused for its epoch frees its slot, and is no failure of its shard', async () => {
+  await withSystem(async (stage) => {
+    const freed: unknown[] = [];
+    const { device, ended } = session(stage, { held: [attempt], placement: anybody({ freed: (one: unknown) => void freed.push(one) }) });
+    const { fence, job, index: shard } = attempt;
+    device.fromAgent({ message: { type: 'attemptFailed', fence, job, shard, reason: LOWER_EPOCH }, consumed() {} });
+    await stage.host.settle();
+    expect(ended).toEqual([{ ...attempt, event: 'released', reason: LOWER_EPOCH }]);
+    expect(freed).toMatchObject([{ fences: [fence], outcome: 'unserved' }]);
   });
 });

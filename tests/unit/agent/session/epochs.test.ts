@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { RunCommand, ToAgent } from '#actors/contract/agent-link.ts';
+import { LOWER_EPOCH } from '#actors/contract/grid-fault.ts';
 
 import { fence, openScene, run, type Scene } from './scene.ts';
 
@@ -24,5 +25,12 @@ describe('after a partition has changed its owner', () => {
     await scene.events.onMessage(stopFrom(1, 2));
     await scene.events.onMessage(runAt(1, 3));
     expect([scene.began, await running(scene)]).toEqual([[1, 2], 1]);
+  });
+
+  it('a command of the old owner is given back: it was only logged, and kept its slot until the session ended', async () => {
+    const { events, told } = await openScene();
+    await events.onMessage(runAt(2, 2));
+    await events.onMessage(runAt(1, 1));
+    expect(told).toEqual([{ type: 'attemptFailed', fence: fence(1), job: run(1).job, shard: 0, reason: LOWER_EPOCH }]);
   });
 });
