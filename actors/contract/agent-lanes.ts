@@ -13,6 +13,7 @@ const COMMANDS: { readonly [T in ToAgent['type']]: Lane } = {
   stop: 'control',
   voteSettled: 'control',
   votesAccepted: 'data',
+  recall: 'data',
   upload: 'control',
   uploadCheckpoint: 'control',
   loadModel: 'control',

@@ -222,7 +222,7 @@ export const ToAgent = z.discriminatedUnion('type', [
     epoch: Fence.shape.epoch.optional(),
     reason: z.enum(['cancelled', 'superseded', 'paused']),
   }),
-  /** The vote is durable, or refused for good: the agent may forget it. */
+  /** The vote is durable, or refused for good: the agent sends it no more, unless it is recalled. */
   z.strictObject({
     type: z.literal('voteSettled'),
     fence: Fence,
@@ -231,6 +231,11 @@ export const ToAgent = z.discriminatedUnion('type', [
   }),
   /** Votes that are durable, many at once. For agents with the feature `batches`. */
   z.strictObject({ type: z.literal('votesAccepted'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
+  /**
+   * The record has these leases and no votes for them, as after a fail-over that lost commits: the agent sends again those that it has.
+   * For agents with the feature `recall`.
+   */
+  z.strictObject({ type: z.literal('recall'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
   z.strictObject({ type: z.literal('upload'), fence: Fence, put: SignedRequest.optional() }),
   /** Leave to store a checkpoint (without `put`: it is there already). Only to agents that offered one. */
   z.strictObject({ type: z.literal('uploadCheckpoint'), fence: Fence, sha256: Sha256, put: SignedRequest.optional() }),

@@ -58,6 +58,9 @@ const BATCHES = 'batches';
 /** What agents say that judge a stop by the epoch of its sender. Others go by the epoch of the lease. */
 const STOP_EPOCHS = 'stop-epochs';
 
+/** What agents say that keep acknowledged votes, and send them again when they are asked. */
+const RECALL = 'recall';
+
 /** One session; the states stand in device.state.ts. Ends itself when the session is over. */
 export const deviceActor = defineActor({
   protocol: DeviceProtocol,
@@ -129,6 +132,7 @@ export const deviceActor = defineActor({
     // It may have changed while the agent was away.
     command(draining.turn(draining.on, args.graceSeconds));
     for (const generation of hello.generations ?? []) command({ type: 'reattach', generation });
+    recall(args.session.attempts.map(({ fence }) => fence));
     args.feed.device(summary());
     context.onStop(end);
     context.showState(() => ({ ...summary(), suspended: condition.unheard, attempts: attempts.fences, sessionEpoch }));
@@ -142,6 +146,16 @@ export const deviceActor = defineActor({
         if (isHeld) attempts.add({ job, index, fence });
       }
       if (reports.length > 0) args.jobs().report(reports);
+    }
+
+    /** The record has no votes for these leases. Of one that is not here any more, a fail-over may have lost the vote. */
+    function recall(leased: readonly Fence[]): void {
+      const gone = leased.filter((fence) => !attempts.has(fence) && !awaited.has(fence));
+      if (gone.length === 0 || !features.has(RECALL)) return;
+      attempts.recalled(gone);
+      // An acknowledgement that came after the question would put its vote aside again.
+      sendAccepted();
+      for (let n = 0; n < gone.length; n += MAX_VOTE_BATCH) command({ type: 'recall', fences: gone.slice(n, n + MAX_VOTE_BATCH) });
     }
 
     function servingDevice(): ServingDevice {
@@ -340,6 +354,7 @@ export const deviceActor = defineActor({
       },
       onRecord(leased) {
         const strays = leased.filter(({ fence }) => !attempts.has(fence) && !awaited.has(fence));
+        recall(strays.map(({ fence }) => fence));
         for (const stray of strays) void takeBack(services, stray, context.clock.wall());
       },
       run(commands) {
@@ -453,6 +468,7 @@ export const deviceActor = defineActor({
         if (held.length > 0) args.jobs().report(held.map((attempt) => ({ attempt, held: true, device: context.self })));
         relay.repeat(job);
       },
+      recall,
       drain({ on, graceSeconds }) {
         row = { ...row, state: on ? 'draining' : 'present' };
         if (draining.on && !on) condition.lentAgain();

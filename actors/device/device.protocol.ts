@@ -73,6 +73,8 @@ export const DeviceProtocol = protocol('device', {
   /** From itself: whoever asked for this generation has ended, and had nothing more to say. */
   orphaned: tell<string>(),
   reportHeld: tell<string>(),
+  /** From the new life of a job: leases of this device for which it found no vote on record. */
+  recall: tell<readonly Fence[]>(),
   drain: tell<{ on: boolean; graceSeconds: number }>(),
   revoke: tell(),
   summary: ask<void, DeviceSummary>(),

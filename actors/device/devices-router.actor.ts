@@ -27,6 +27,9 @@ export const devicesRouterActor = defineActor({
       reportHeld(job) {
         for (const devices of all()) devices.reportHeld(job);
       },
+      recall(leases) {
+        for (const devices of all()) devices.recall(leases);
+      },
       jobEnded(job) {
         for (const devices of all()) devices.jobEnded(job);
       },

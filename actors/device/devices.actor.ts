@@ -130,6 +130,9 @@ export const devicesActor = defineActor({
       reportHeld(job) {
         for (const { ref } of live.values()) ref.reportHeld(job);
       },
+      recall(leases) {
+        for (const { device, fences } of leases) live.get(device)?.ref.recall(fences);
+      },
       jobEnded(job) {
         for (const { ref } of live.values()) ref.jobEnded(job);
       },

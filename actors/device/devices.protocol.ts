@@ -1,6 +1,7 @@
 import type { AgentHello } from '#actors/contract/agent-link.ts';
 import type { ClusterReport } from '#actors/contract/cluster-report.ts';
 import type { DeviceSummary, DeviceTrust } from '#actors/contract/live.ts';
+import type { Fence } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { HeldSession } from '#actors/device/held-session.ts';
 import type { PresenceEntry } from '#runtime/presence/presence.ts';
@@ -19,6 +20,8 @@ export const DevicesProtocol = protocol('devices', {
   changed: tell<string>(),
   /** A job was activated: each session says which attempts of it it runs. */
   reportHeld: tell<string>(),
+  /** A job was activated and found these leases without votes: their agents may keep votes that the database has lost. */
+  recall: tell<readonly { device: string; fences: readonly Fence[] }[]>(),
   /** The actor of a job has ended: slots that were leased for it serve others. */
   jobEnded: tell<string>(),
   /** The session of a device that is connected here. */

@@ -18,7 +18,7 @@ export interface HeldAttempt {
 export class HeldAttempts {
   readonly #held = new Map<string, HeldAttempt>();
   readonly #unanswered = new Map<string, Word>();
-  /** Votes of an earlier session that may come once more, because nobody knows whether they arrived. */
+  /** Votes that may come once more: those of an earlier session, of which nobody knows whether they arrived, and recalled ones. */
   readonly #resent: Set<string>;
   #voted = 0;
 
@@ -66,6 +66,11 @@ export class HeldAttempts {
       if (attempt?.voted === true) this.#voted -= 1;
       return attempt ?? [];
     });
+  }
+
+  /** The agent was asked for the votes of these attempts: no offence if one is on record by the time it comes. */
+  recalled(fences: readonly Fence[]): void {
+    for (const fence of fences) this.#resent.add(fenceText(fence));
   }
 
   /** The agent repeats what it heard nothing of: the first may have been lost on its way to the coordinator of its job. */

@@ -143,6 +143,7 @@ export const jobActor = defineActor({
     expireUnclaimed(active);
     tellPlacement();
     args.devices().reportHeld(job.id);
+    recallVotes(active);
     begin();
     watchDeadline();
     step();
@@ -220,6 +221,13 @@ export const jobActor = defineActor({
         const shards = await services.patiently(() => services.store.shardsOf(job.id, { from, to: from + WINDOW }));
         for (const { index, output } of shards) if (output !== null) mergeInput.accepted(index, output);
       }
+    }
+
+    /** A fail-over may have lost votes that were acknowledged. Their leases are open on record again, and their agents still have them. */
+    function recallVotes({ attempts }: ActiveJob): void {
+      const byDevice = Map.groupBy(attempts, ({ device }) => device);
+      const leases = Array.from(byDevice, ([device, own]) => ({ device, fences: own.map(({ fence }) => fence) }));
+      if (leases.length > 0) args.devices().recall(leases);
     }
 
     /** Attempts from before this activation whose device does not come back lose their lease; they may still vote. */

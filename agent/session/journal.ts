@@ -8,12 +8,14 @@ import { fenceText, type Fence } from '#actors/contract/primitives.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
+import { openAcknowledged } from './acknowledged.ts';
 import { syncFile, syncFolder, UNFINISHED, writeDurably } from './durable-file.ts';
 
 /**
  * Votes that the grid has not settled yet, one file each: a vote is on disk before it is sent, and leaves when the grid
  * says that it is durable (or refused for good). So neither a crash here nor one over there loses finished work. An output that is
- * too large for its vote lies beside it, in a file of its own, until then.
+ * too large for its vote lies beside it, in a file of its own, until then. A vote that was acknowledged is put aside (acknowledged.ts), and
+ * comes back when the grid asks for it.
  *
  * A machine that is offline keeps them for a day, and no more than its grid would hear of: what is older is of no use to anybody, for
  * its shard was given to others long ago, and the oldest go first when there are too many.
@@ -26,8 +28,14 @@ export interface Journal {
    * @param dropped told of each older vote that had to make room: its shard waits for a result that will not come
    */
   add(vote: VoteMessage, output?: string, dropped?: (vote: VoteMessage) => void): Promise<void>;
-  /** The grid has it, or has refused it for good. */
+  /** The grid has it. It is pending no more and its output goes, but it can be recalled. */
+  acknowledge(fence: Fence): Promise<void>;
+  /** The grid has refused it for good. */
   settle(fence: Fence): Promise<void>;
+  /** Makes an acknowledged vote pending again; nothing happens when there is none of this fence. */
+  recall(fence: Fence): Promise<void>;
+  /** Removes acknowledged votes that are too old. Never rejects. */
+  tidy(): Promise<void>;
   /** It was never sent, and nobody wants it any more. */
   discard(fence: Fence): Promise<void>;
   /** Unsettled votes, oldest lease first. */
@@ -42,6 +50,8 @@ export interface JournalOptions {
   readonly mostBytes?: number;
   /** Votes; the grid hears of 100,000 attempts at most. */
   readonly mostVotes?: number;
+  /** Acknowledged votes, beside the others. */
+  readonly mostAcknowledged?: number;
 }
 
 interface Kept {
@@ -57,15 +67,23 @@ const SUFFIX = '.vote';
 export const KEEP_MS = 24 * 3_600_000;
 const MOST_BYTES = 8 * 1_073_741_824;
 const MOST_VOTES = 50_000;
+/** Each is a file of 5 KiB at most. A fail-over loses the commits of seconds. */
+const MOST_ACKNOWLEDGED = 10_000;
 
 export async function openJournal(
   stateFolder: string,
   log: Log,
-  { clock, mostBytes = MOST_BYTES, mostVotes = MOST_VOTES }: JournalOptions,
+  { clock, mostBytes = MOST_BYTES, mostVotes = MOST_VOTES, mostAcknowledged = MOST_ACKNOWLEDGED }: JournalOptions,
 ): Promise<Journal> {
   const folder = path.join(stateFolder, 'votes');
   const outputs = path.join(stateFolder, 'outputs');
   for (const one of [folder, outputs]) await mkdir(one, { recursive: true, mode: 0o700 });
+  const acknowledged = await openAcknowledged(path.join(stateFolder, 'acknowledged'), {
+    log,
+    most: mostAcknowledged,
+    oldest: () => clock.wall() - KEEP_MS,
+  });
+  const fileOf = (key: string): string => path.join(folder, `${key}${SUFFIX}`);
   /** Oldest first. */
   const kept = new Map<string, Kept>();
   let held = 0;
@@ -84,11 +102,12 @@ export async function openJournal(
   }
 
   /** The vote first: an output without one is removed at the next start. */
-  async function remove(key: string): Promise<void> {
-    const file = kept.get(key)?.file ?? null;
+  async function remove(key: string, isAcknowledged = false): Promise<void> {
+    const one = kept.get(key);
+    if (one === undefined) return;
     forget(key);
-    await rm(path.join(folder, `${key}${SUFFIX}`), { force: true });
-    if (file !== null) await rm(file, { force: true });
+    await (isAcknowledged ? acknowledged.keep(key, one.at, fileOf(key)) : rm(fileOf(key), { force: true }));
+    if (one.file !== null) await rm(one.file, { force: true });
   }
 
   async function drop(key: string, why: string): Promise<void> {
@@ -106,21 +125,24 @@ export async function openJournal(
     }
   }
 
+  /** Nothing of a damaged file: the attempt expires and runs again elsewhere. */
+  async function read(file: string): Promise<Pick<Kept, 'vote' | 'at'>[]> {
+    try {
+      const { at, ...rest } = unpack(await readFile(file)) as { at?: unknown };
+      // Those of an older version say no time: their day begins now.
+      return [{ vote: VoteMessage.parse(rest), at: typeof at === 'number' ? at : clock.wall() }];
+    } catch (error) {
+      log.warn({ file: path.basename(file), error }, 'unreadable vote dropped');
+      await rm(file, { force: true });
+      return [];
+    }
+  }
+
   const found: Pick<Kept, 'vote' | 'at'>[] = [];
   for (const name of await readdir(folder)) {
     const file = path.join(folder, name);
     if (name.endsWith(UNFINISHED)) await rm(file, { force: true });
-    if (!name.endsWith(SUFFIX)) continue;
-    try {
-      const { at, ...rest } = unpack(await readFile(file)) as { at?: unknown };
-      // Those of an older version say no time: their day begins now.
-      const vote = VoteMessage.parse(rest);
-      found.push({ vote, at: typeof at === 'number' ? at : clock.wall() });
-    } catch (error) {
-      // A damaged file: the attempt expires and runs again elsewhere.
-      log.warn({ file: name, error }, 'unreadable vote dropped');
-      await rm(file, { force: true });
-    }
+    if (name.endsWith(SUFFIX)) found.push(...(await read(file)));
   }
   const files = new Set(await readdir(outputs));
   for (const { vote, at } of found.sort((a, b) => a.at - b.at || a.vote.fence.seq - b.vote.fence.seq)) {
@@ -151,7 +173,7 @@ export async function openJournal(
       const at = clock.wall();
       await makeRoom(1, output === undefined ? (vote.bytes?.length ?? 0) : vote.output.size, dropped);
       const key = fenceText(vote.fence);
-      const files = { file: path.join(folder, `${key}${SUFFIX}`), moved: path.join(outputs, key) };
+      const files = { file: fileOf(key), moved: path.join(outputs, key) };
       try {
         await write(vote, at, { ...files, output });
       } catch (error) {
@@ -161,6 +183,14 @@ export async function openJournal(
       }
       keep(vote, at, output === undefined ? null : files.moved);
     },
+    acknowledge: (fence) => remove(fenceText(fence), true),
+    async recall(fence) {
+      const key = fenceText(fence);
+      if (kept.has(key) || !(await acknowledged.takeOut(key, fileOf(key)))) return;
+      // The store has a large output: it was there before the vote was sent.
+      for (const { vote, at } of await read(fileOf(key))) keep(vote, at, null);
+    },
+    tidy: () => acknowledged.tidy(),
     settle: (fence) => remove(fenceText(fence)),
     discard: (fence) => remove(fenceText(fence)),
     outputOf: (fence) => kept.get(fenceText(fence))?.file ?? null,

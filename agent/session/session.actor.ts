@@ -206,6 +206,7 @@ export const sessionActor = defineActor({
     function beat(): void {
       idle = attempts.size + unsettled().length === 0;
       nextBeat = context.after(idle ? IDLE_BEAT_MS : BEAT_MS, beat);
+      void journal.tidy();
       if (!connected) return;
       link.rest(idle);
       if (!idle) outbox.send();
@@ -328,11 +329,11 @@ export const sessionActor = defineActor({
     }
 
     /** The grid has the vote or will never take it, or nobody wants the output that the vote waits for. Beats go on while its files are removed. */
-    function settle(fence: Fence): void {
-      const isSent = !outbox.owes(fence);
+    function settle(fence: Fence, isAccepted = false): void {
+      const how = outbox.owes(fence) ? 'discard' : isAccepted ? 'acknowledge' : 'settle';
       outbox.forget(fence);
       stopAttempt(fence);
-      context.pipe(isSent ? journal.settle(fence) : journal.discard(fence), (removed) => {
+      context.pipe(journal[how](fence), (removed) => {
         if (!removed.ok) throw removed.error;
         drain.check();
       });
@@ -354,11 +355,13 @@ export const sessionActor = defineActor({
         case 'voteSettled': {
           const key = fenceText(message.fence);
           if (message.outcome === 'refused') log.warn({ fence: key, reason: message.reason }, 'the grid refused a vote');
-          return settle(message.fence);
+          return settle(message.fence, message.outcome === 'accepted');
         }
         case 'votesAccepted':
-          for (const fence of message.fences) settle(fence);
+          for (const fence of message.fences) settle(fence, true);
           return;
+        case 'recall':
+          return outbox.recall(message.fences);
         case 'upload':
           return outbox.upload(message.fence, message.put ?? null);
         case 'uploadCheckpoint':

@@ -64,6 +64,7 @@ export function readCapabilities(options: {
       'many-stops',
       'control-tokens',
       'stop-epochs',
+      'recall',
       INPUT_LISTS,
     ],
     site: options.site,

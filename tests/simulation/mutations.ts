@@ -50,6 +50,14 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: "      turns.hold(index);\n      vote.from.voteSettled({ fence: message.fence, outcome: 'accepted' });\n",
   },
   {
+    name: 'an agent does not send again the votes that a fail-over has lost',
+    world: 'grid',
+    seed: 4,
+    file: 'agent/session/session.actor.ts',
+    find: 'return outbox.recall(message.fences);',
+    replace: 'return;',
+  },
+  {
     name: 'one vote is enough, whatever the job asks for',
     world: 'grid',
     seed: 2,

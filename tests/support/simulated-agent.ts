@@ -37,7 +37,7 @@ const CAPABILITIES: Capabilities = {
   kinds: ['wasm'],
   gpus: [],
   models: [],
-  features: ['checkpoints', 'stop-epochs'],
+  features: ['checkpoints', 'stop-epochs', 'recall'],
 };
 
 function noFiles(): never {
@@ -70,8 +70,10 @@ export interface AgentWorld {
   readonly address: () => string;
   readonly attempt: Omit<AttemptWorld, 'onObeyed' | 'files'>;
   readonly onObeyed: (agent: SimulatedAgent, command: RunCommand) => void;
-  /** The grid said that this vote is durable, and the agent is about to forget it. */
-  readonly onSettled: (agent: SimulatedAgent, vote: VoteMessage) => void;
+  /** The grid said that this vote is durable, or refused it, and the agent sends it no more by itself. */
+  readonly onSettled: (agent: SimulatedAgent, vote: VoteMessage, isAccepted: boolean) => void;
+  /** The agent sends an acknowledged vote again. */
+  readonly onRecalled?: (agent: SimulatedAgent, vote: VoteMessage) => void;
   /** A process ended, as it was in its last moment. */
   readonly onEnd: (system: System) => void;
 }
@@ -79,6 +81,7 @@ export interface AgentWorld {
 /** What survives a crash: the votes, large outputs and epochs that had reached the disk. */
 interface Disk {
   readonly votes: Map<string, VoteMessage>;
+  readonly acknowledged: Map<string, VoteMessage>;
   readonly outputs: Map<string, Uint8Array>;
   readonly epochs: Map<string, number>;
   full: boolean;
@@ -88,7 +91,7 @@ interface Disk {
 export class SimulatedAgent {
   readonly id: string;
   readonly key: KeyPair;
-  readonly disk: Disk = { votes: new Map(), outputs: new Map(), epochs: new Map(), full: false };
+  readonly disk: Disk = { votes: new Map(), acknowledged: new Map(), outputs: new Map(), epochs: new Map(), full: false };
   readonly #world: AgentWorld;
   #life: { readonly process: VirtualProcess; readonly system: System; readonly session: SessionRef } | null = null;
   #lives = 0;
@@ -208,11 +211,22 @@ export class SimulatedAgent {
   #openJournal(process: VirtualProcess, files: ReadonlyMap<string, Uint8Array>): Journal {
     const { disk } = this;
     const votes = new Map(disk.votes);
-    const remove = async (key: string): Promise<void> => {
-      votes.delete(key);
+    /** Votes on their way from one folder to the other. */
+    const moving = new Map<string, Promise<void>>();
+    const remove = async (key: string, kept?: VoteMessage): Promise<void> => {
+      if (!votes.delete(key)) return;
       await this.#write(process);
+      if (kept !== undefined) disk.acknowledged.set(key, kept);
       disk.votes.delete(key);
       disk.outputs.delete(key);
+    };
+    const settle = async (key: string, isAccepted: boolean): Promise<void> => {
+      const vote = votes.get(key);
+      if (vote === undefined) return;
+      this.#world.onSettled(this, vote, isAccepted);
+      moving.set(key, remove(key, isAccepted ? vote : undefined));
+      await moving.get(key);
+      moving.delete(key);
     };
     return {
       add: async (vote, output) => {
@@ -222,11 +236,21 @@ export class SimulatedAgent {
         disk.votes.set(fenceText(vote.fence), vote);
         votes.set(fenceText(vote.fence), vote);
       },
-      settle: async (fence) => {
-        const vote = votes.get(fenceText(fence));
-        if (vote !== undefined) this.#world.onSettled(this, vote);
-        await remove(fenceText(fence));
+      acknowledge: (fence) => settle(fenceText(fence), true),
+      settle: (fence) => settle(fenceText(fence), false),
+      recall: async (fence) => {
+        const key = fenceText(fence);
+        if (votes.has(key)) return;
+        await moving.get(key);
+        await this.#write(process);
+        const vote = disk.acknowledged.get(key);
+        if (vote === undefined) return;
+        disk.acknowledged.delete(key);
+        disk.votes.set(key, vote);
+        votes.set(key, vote);
+        this.#world.onRecalled?.(this, vote);
       },
+      tidy: () => Promise.resolve(),
       discard: (fence) => remove(fenceText(fence)),
       outputOf: (fence) => (votes.has(fenceText(fence)) && disk.outputs.has(fenceText(fence)) ? fenceText(fence) : null),
       pending: () => [...votes.values()].sort((a, b) => a.fence.seq - b.fence.seq),

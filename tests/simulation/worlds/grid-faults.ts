@@ -225,6 +225,7 @@ function failOver(grid: Grid): void {
   grid.failedOverAt = grid.host.clock.now();
   grid.promises.failedOver();
   grid.seals.failedOver();
+  grid.votes.failedOver();
   grid.weather.down = true;
   after(grid, 50 + grid.chance() * 500, () => {
     grid.weather.down = false;

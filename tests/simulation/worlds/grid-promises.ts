@@ -1,5 +1,5 @@
 import { fenceText } from '#actors/contract/primitives.ts';
-import type { RunCommand, VoteMessage } from '#actors/contract/agent-link.ts';
+import type { RunCommand } from '#actors/contract/agent-link.ts';
 import { maxErrorOf, quorumOf } from '#actors/contract/job-spec.ts';
 import { OPEN_SHARD_STATES } from '#actors/store/shard-rules.ts';
 import type { MemoryDatabase } from '#actors/store/memory/memory-store.ts';
@@ -21,7 +21,7 @@ interface Truth {
 
 /**
  * What must hold at every moment of a grid, looked at from outside: at every commit in the database, at every command that an
- * agent obeys, at every vote that an agent forgets, at every end of a process. What it compares with it has seen itself; it
+ * agent obeys, at every end of a process. What it compares with it has seen itself; it
  * asks none of the code that it watches.
  */
 export class GridPromises {
@@ -35,8 +35,6 @@ export class GridPromises {
   readonly #obeyed = new Map<string, number>();
   /** Outputs that were accepted, by shard id. */
   readonly #accepted = new Map<number, string>();
-  /** Votes that their agents have forgotten because the grid keeps them. */
-  readonly #acknowledged = new Map<string, VoteMessage>();
   readonly #lies: boolean;
   readonly #right: Truth['right'];
   readonly #quota: Truth['quota'];
@@ -154,11 +152,6 @@ export class GridPromises {
     this.#obeyed.set(key, Math.max(highest, fence.epoch));
   }
 
-  /** An agent forgets a vote because it counts: whoever forgot it relies on the grid. */
-  acknowledged(agent: string, vote: VoteMessage): void {
-    this.#acknowledged.set(`${agent} ${fenceText(vote.fence)}`, vote);
-  }
-
   /** The server forgot its last commits: what was built on them is open again. */
   failedOver(): void {
     const { tables } = this.#database;
@@ -167,7 +160,6 @@ export class GridPromises {
       const output = tables.shards.get(id)?.output;
       if (output === null || output === undefined) this.#accepted.delete(id);
     }
-    for (const [key, vote] of this.#acknowledged) if (!this.#isKept(key, vote)) this.#acknowledged.delete(key);
   }
 
   /** Nothing is silently lost inside a process. */
@@ -184,16 +176,8 @@ export class GridPromises {
     if (this.#database.deadlocks > 0) this.#violations.add(`${this.#database.deadlocks} times two transactions waited for each other`);
   }
 
-  /** At the end: every vote that was acknowledged is on record, and every job as it should be, whoever wrote to it. */
+  /** At the end: every job is as it should be, whoever wrote to it. */
   end(): void {
     for (const job of this.#database.tables.jobs.values()) this.#checkJob(job);
-    for (const [key, vote] of this.#acknowledged)
-      if (!this.#isKept(key, vote)) this.#violations.add(`the vote ${key} on shard ${vote.shard} was acknowledged and is gone`);
-  }
-
-  #isKept(key: string, vote: VoteMessage): boolean {
-    const [device] = key.split(' ');
-    const votes = this.#database.tables.jobs.get(vote.job)?.votes ?? [];
-    return votes.some((one) => one.refusal === null && one.device === device && one.signature === vote.signature);
   }
 }

@@ -36,6 +36,7 @@ import { paceFor } from './grid-pace.ts';
 import { compute, planJobs, rightOutput, type PlannedJob } from './grid-plan.ts';
 import { GridPromises } from './grid-promises.ts';
 import { SealPromises } from './grid-seals.ts';
+import { VotePromises } from './grid-votes.ts';
 import { Violations, type Outcome, type World } from './world.ts';
 
 /** When the faults are over, everything must come to its end within this. */
@@ -67,6 +68,7 @@ export interface Grid {
   readonly agents: readonly SimulatedAgent[];
   readonly promises: GridPromises;
   readonly seals: SealPromises;
+  readonly votes: VotePromises;
   readonly weather: Weather;
   readonly trace: Trace;
   /** Chance of the plan: apart from the host's, so that more of one does not change the other. */
@@ -141,6 +143,7 @@ export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
     if (grid.failedOverAt < since) grid.seals.receipts(last.id, receipts);
   }
   grid.promises.end();
+  grid.votes.end();
   grid.over = true;
   for (const agent of grid.agents) agent.crash(true);
   for (const coordinator of grid.coordinators.values()) coordinator.crash(true);
@@ -201,6 +204,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
   const quota = quotaFor(seed);
   const promises = new GridPromises(violations, database, { lies, right, quota });
   const seals = new SealPromises(violations, database, { jobs, right });
+  const votes = new VotePromises(violations, database, () => host.clock.now());
   const weather: Weather = { failures: 0, down: false, statementMs: 2, diskFull: false, unreachableFrom: null };
   const onEnd = (system: System): void => promises.balanced(system);
   const presence = new SimulatedPresence(host.clock);
@@ -211,16 +215,17 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
   let runs = 0;
 
   /** By what is on record one sees what the agent was told. */
-  function onSettled(agent: SimulatedAgent, vote: VoteMessage): void {
-    const votes = database.tables.jobs.get(vote.job)?.votes ?? [];
-    const counts = votes.some((one) => one.refusal === null && one.signature === vote.signature);
-    const refused = votes.some((one) => one.refusal !== null && one.signature === vote.signature);
+  function onSettled(agent: SimulatedAgent, vote: VoteMessage, isAccepted: boolean): void {
+    const onRecord = database.tables.jobs.get(vote.job)?.votes ?? [];
+    const counts = onRecord.some((one) => one.refusal === null && one.signature === vote.signature);
+    const refused = onRecord.some((one) => one.refusal !== null && one.signature === vote.signature);
     trace.note(`${agent.id} forgets ${fenceText(vote.fence)}${counts ? '' : ', refused'}`);
     const forgotten = grid.forgottenVotes.has(vote.signature);
     const ofFormerLife = grid.forgottenJobs.has(vote.job) && !database.tables.attempts.has(fenceText(vote.fence));
     if (!counts && !refused && !forgotten && !ofFormerLife && database.tables.jobs.has(vote.job))
       violations.add(`${agent.id} was told to forget its vote ${fenceText(vote.fence)}, which is nowhere on record`);
-    if (counts) promises.acknowledged(agent.id, vote);
+    if (counts || isAccepted) votes.acknowledged(agent.id, vote, !counts);
+    else votes.refused(agent.id, vote);
   }
 
   function newAgent(index: number, agentKey: KeyPair): SimulatedAgent {
@@ -246,9 +251,14 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
         trace.note(`${agent.id} obeys ${fenceText(command.fence)} for shard ${command.shard}`);
         promises.obeyed(agent.id, command);
         seals.obeyed(agent.id, command);
+        votes.obeyed(agent.id, command);
         hearLate(agent, command);
       },
       onSettled,
+      onRecalled(agent, vote) {
+        trace.note(`${agent.id} sends ${fenceText(vote.fence)} again`);
+        votes.sentAgain(agent.id, vote);
+      },
       onEnd,
     });
   }
@@ -259,6 +269,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
     database,
     promises,
     seals,
+    votes,
     weather,
     trace,
     chance,

@@ -13,6 +13,7 @@ import { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 import { SimulatedNetwork } from '#tests/support/simulated-network.ts';
 
 import { GridPromises } from './grid-promises.ts';
+import { VotePromises } from './grid-votes.ts';
 import { Violations, type Outcome, type World } from './world.ts';
 
 /** Many machines, little work, and nothing breaks. */
@@ -55,6 +56,7 @@ export async function playCalm(seed: number, { devices, minutes, shards, quorum 
     quota: null,
     right: (job, index) => sha256Hex(outputOf(job, index)),
   });
+  const votes = new VotePromises(violations, database, () => host.clock.now());
   const coordinator = new SimulatedCoordinator(ADDRESS, ADDRESS, {
     host,
     network,
@@ -90,7 +92,8 @@ export async function playCalm(seed: number, { devices, minutes, shards, quorum 
         trace.note(`${agent.id} obeys ${fenceText(command.fence)}`);
         promises.obeyed(agent.id, command);
       },
-      onSettled: (agent, vote) => promises.acknowledged(agent.id, vote),
+      onSettled: (agent, vote) => votes.acknowledged(agent.id, vote),
+      onRecalled: (agent) => violations.add(`${agent.id} was asked for a vote again, though nothing was lost`),
       onEnd: (system) => promises.balanced(system),
     });
   });
@@ -127,6 +130,7 @@ export async function playCalm(seed: number, { devices, minutes, shards, quorum 
       .catch((error: unknown) => violations.add(`a job was refused: ${String(error)}`));
   }
   promises.end();
+  votes.end();
   for (const { id, disk } of agents) if (disk.votes.size > 0) violations.add(`${id} still waits for an answer to ${disk.votes.size} votes`);
   const present = [...database.tables.devices.values()].filter(({ row }) => row.state === 'present').length;
   if (present !== devices) violations.add(`${present} of ${devices} devices are present at the end`);

@@ -357,7 +357,7 @@ describe('the beats of a machine', () => {
   it('go on while settled votes are removed from a slow disk: the grid missed them likewise', async () => {
     const slow = Promise.withResolvers<void>();
     const { session, events, beats, told, pass } = await openScene({
-      disk: (journal) => ({ ...journal, settle: async (one) => slow.promise.then(() => journal.settle(one)) }),
+      disk: (journal) => ({ ...journal, acknowledge: async (one) => slow.promise.then(() => journal.acknowledge(one)) }),
     });
     events.onOpen({ resumed: false });
     for (const seq of [1, 2]) await events.onMessage(run(seq));

@@ -1,0 +1,95 @@
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { Log } from '#runtime/observe/log.ts';
+
+/**
+ * Files of votes that the grid has acknowledged. A fail-over of its database may lose their commits, and then it asks for them. They are
+ * read only then, have a bound of their own, and take no room from votes that are unsettled. Who loses one has lost no more than the
+ * time to compute it, so a failure of the disk is only logged.
+ */
+export interface Acknowledged {
+  /** Moves the file here; the oldest go when there are too many. `at`: wall clock, ms, when the vote was written. */
+  keep(key: string, at: number, file: string): Promise<void>;
+  /** Moves it back to `file`. False: it is not here. */
+  takeOut(key: string, file: string): Promise<boolean>;
+  /** Removes those that are too old. */
+  tidy(): Promise<void>;
+}
+
+export interface AcknowledgedOptions {
+  readonly log: Log;
+  readonly most: number;
+  /** Wall clock, ms: what was written before is of no use. */
+  readonly oldest: () => number;
+}
+
+interface Entry {
+  readonly at: number;
+  readonly file: string;
+  /** Once the file is here, or will never be. */
+  readonly moved?: Promise<void>;
+}
+
+/** When the vote was written, and its fence. */
+const NAME = /^(\d+)-(\d+\.\d+)$/;
+
+export async function openAcknowledged(folder: string, { log, most, oldest }: AcknowledgedOptions): Promise<Acknowledged> {
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  const found = (await readdir(folder)).flatMap((name): [string, Entry][] => {
+    const [, at, key] = NAME.exec(name) ?? [];
+    return key === undefined ? [] : [[key, { at: Number(at), file: path.join(folder, name) }]];
+  });
+  /** Oldest first. */
+  const entries = new Map(found.sort(([, a], [, b]) => a.at - b.at));
+
+  async function remove(file: string): Promise<void> {
+    await rm(file, { force: true }).catch((error: unknown) => log.warn({ file, error }, 'an acknowledged vote was not removed'));
+  }
+
+  async function forget(key: string): Promise<void> {
+    const entry = entries.get(key);
+    if (entry === undefined) return;
+    entries.delete(key);
+    await entry.moved;
+    await remove(entry.file);
+  }
+
+  async function tidy(): Promise<void> {
+    for (const [key, { at }] of entries) {
+      if (entries.size <= most && at >= oldest()) return;
+      await forget(key);
+    }
+  }
+
+  await tidy();
+  return {
+    async keep(key, at, from) {
+      const file = path.join(folder, `${Math.round(at)}-${key}`);
+      // A database that lost a lease may give its fence again.
+      const moved = forget(key)
+        .then(() => rename(from, file))
+        .catch((error: unknown) => {
+          log.warn({ fence: key, error }, 'an acknowledged vote is not kept');
+          return remove(from);
+        });
+      entries.set(key, { at, file, moved });
+      await moved;
+      await tidy();
+    },
+    async takeOut(key, file) {
+      const entry = entries.get(key);
+      if (entry === undefined) return false;
+      entries.delete(key);
+      await entry.moved;
+      try {
+        await rename(entry.file, file);
+        return true;
+      } catch (error) {
+        log.warn({ fence: key, error }, 'an acknowledged vote cannot be sent again');
+        return false;
+      }
+    },
+    tidy,
+  };
+}

@@ -1,0 +1,92 @@
+import type { RunCommand, VoteMessage } from '#actors/contract/agent-link.ts';
+import { fenceText } from '#actors/contract/primitives.ts';
+import type { MemoryDatabase } from '#actors/store/memory/memory-store.ts';
+import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '#actors/store/shard-rules.ts';
+
+import type { Violations } from './world.ts';
+
+/** For so long after a fail-over, actors may still act on what the database has forgotten. */
+const STALE_MS = 3_000;
+
+interface Acknowledged {
+  readonly device: string;
+  readonly vote: VoteMessage;
+  /** `lost`: a fail-over took it off the record. `again`: its agent has sent it again since. */
+  state: 'kept' | 'lost' | 'again';
+}
+
+/**
+ * No acknowledged vote is lost. One that a fail-over takes off the record is owed: its agent sends it again before it computes the shard
+ * again, and the grid counts it. It is excused only when its lease was lost too, or its shard takes it no more.
+ */
+export class VotePromises {
+  readonly #violations: Violations;
+  readonly #database: MemoryDatabase;
+  readonly #now: () => number;
+  /** By device and signature and fence: a fence that was lost may be given again. */
+  readonly #votes = new Map<string, Acknowledged>();
+  #failedOverAt = -Infinity;
+
+  constructor(violations: Violations, database: MemoryDatabase, now: () => number) {
+    this.#violations = violations;
+    this.#database = database;
+    this.#now = now;
+  }
+
+  /** `isForgotten`: a fail-over took it off the record while the answer was on its way. */
+  acknowledged(device: string, vote: VoteMessage, isForgotten = false): void {
+    this.#votes.set(keyOf(device, vote), { device, vote, state: isForgotten ? 'lost' : 'kept' });
+  }
+
+  failedOver(): void {
+    this.#failedOverAt = this.#now();
+    for (const one of this.#votes.values()) if (!this.#isOnRecord(one)) one.state = 'lost';
+  }
+
+  sentAgain(device: string, vote: VoteMessage): void {
+    const one = this.#votes.get(keyOf(device, vote));
+    if (one?.state === 'lost') one.state = 'again';
+  }
+
+  obeyed(device: string, { job, shard }: RunCommand): void {
+    if (this.#failedOverAt === -Infinity || this.#now() - this.#failedOverAt < STALE_MS) return;
+    for (const one of this.#votes.values()) {
+      if (one.state !== 'lost' || one.device !== device || one.vote.job !== job || one.vote.shard !== shard) continue;
+      if (this.#isOwed(one, VOTING_ATTEMPT_STATES)) this.#add(one, 'was lost, and its agent computes it anew instead of sending it again');
+    }
+  }
+
+  /** A refusal ends the attempt, so that is no excuse here. */
+  refused(device: string, vote: VoteMessage): void {
+    const one = this.#votes.get(keyOf(device, vote));
+    if (one?.state === 'again' && this.#isOwed(one, ['refused'])) this.#add(one, 'was lost, sent again and refused');
+  }
+
+  end(): void {
+    for (const one of this.#votes.values())
+      if (one.state === 'kept' ? !this.#isOnRecord(one) : this.#isOwed(one, VOTING_ATTEMPT_STATES)) this.#add(one, 'is gone');
+  }
+
+  /** Its lease stands in one of these states, its shard is open, and its device has no vote there. */
+  #isOwed({ device, vote }: Acknowledged, states: readonly string[]): boolean {
+    const { attempts, shards, voters, jobs } = this.#database.tables;
+    const attempt = attempts.get(fenceText(vote.fence));
+    const shard = attempt && shards.get(attempt.shardId);
+    if (attempt?.device !== device || shard?.job !== vote.job || shard.index !== vote.shard) return false;
+    const isOver = ['cancelled', 'failed'].includes(jobs.get(vote.job)?.row.state ?? 'failed');
+    return !isOver && states.includes(attempt.state) && OPEN_SHARD_STATES.includes(shard.state) && !voters.has(`${shard.id} ${device}`);
+  }
+
+  #isOnRecord({ device, vote }: Acknowledged): boolean {
+    const votes = this.#database.tables.jobs.get(vote.job)?.votes ?? [];
+    return votes.some((one) => one.refusal === null && one.device === device && one.signature === vote.signature);
+  }
+
+  #add({ device, vote }: Acknowledged, what: string): void {
+    this.#violations.add(`the acknowledged vote ${fenceText(vote.fence)} of ${device} on shard ${vote.shard} ${what}`);
+  }
+}
+
+function keyOf(device: string, { signature, fence }: VoteMessage): string {
+  return `${device} ${signature} ${fenceText(fence)}`;
+}

@@ -1,0 +1,26 @@
+import { describe, expect, it } from 'vitest';
+
+import { withSystem } from '#tests/support/actors.ts';
+
+import { session } from './scene.ts';
+
+const attempt = (seq: number) => ({ fence: { epoch: 1, seq }, job: 'job', index: seq });
+const [RUNNING, VOTED] = [attempt(1), attempt(2)];
+
+describe('a job that finds leases without votes', () => {
+  it.each([
+    { name: 'has the agent asked for the votes that were acknowledged, behind their acknowledgement', feature: 'recall', asks: true },
+    { name: 'asks no older agent, which would end the session over it', feature: 'drain', asks: false },
+  ])('$name', async ({ feature, asks }) => {
+    await withSystem(async (stage) => {
+      const { device, sent } = session(stage, { features: ['batches', feature], held: [RUNNING, VOTED] });
+      await stage.host.settle();
+      sent.length = 0;
+      device.votesAccepted([VOTED.fence]);
+      device.recall([RUNNING.fence, VOTED.fence]);
+      await stage.host.advance(100);
+      const fences = [VOTED.fence];
+      expect(sent).toEqual([{ type: 'votesAccepted', fences }, ...(asks ? [{ type: 'recall', fences }] : [])]);
+    });
+  });
+});

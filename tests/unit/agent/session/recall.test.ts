@@ -1,0 +1,84 @@
+import { readdir } from 'node:fs/promises';
+import path from 'node:path';
+
+import { describe, expect, it } from 'vitest';
+
+import type { VoteMessage } from '#actors/contract/agent-link.ts';
+import { KEEP_MS, openJournal, type Journal } from '#agent/session/journal.ts';
+import type { Log } from '#runtime/observe/log.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+import { fence, openScene, run } from './scene.ts';
+
+const log: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => log };
+
+function vote(seq: number): VoteMessage {
+  const { job, shard } = run(seq);
+  return {
+    type: 'vote',
+    fence: fence(seq),
+    job,
+    shard,
+    output: { sha256: 'a'.repeat(64), size: 0 },
+    seconds: 1,
+    signature: 'b'.repeat(128),
+  };
+}
+
+async function recalled(journal: Journal, ...seqs: readonly number[]): Promise<number[]> {
+  for (const seq of seqs) await journal.recall(fence(seq));
+  return journal.pending().map((one) => one.fence.seq);
+}
+
+describe('an acknowledged vote', () => {
+  it('is sent again when the grid asks for it, and only then; a refused one is not', async () => {
+    const { session, events, told, pass } = await openScene();
+    events.onOpen({ resumed: false });
+    for (const seq of [1, 2, 3]) {
+      await events.onMessage(run(seq));
+      session.finished({ vote: vote(seq) });
+    }
+    await expect.poll(() => told.length).toBe(3);
+    told.length = 0;
+    await events.onMessage({ type: 'votesAccepted', fences: [fence(1), fence(2)] });
+    await events.onMessage({ type: 'voteSettled', fence: fence(3), outcome: 'refused' });
+    expect(await session.report(undefined, { timeoutMs: 5_000 })).toMatchObject({ unsettledVotes: 0 });
+    await events.onMessage({ type: 'recall', fences: [fence(2), fence(3), fence(4)] });
+    await expect.poll(() => told).toEqual([vote(2)]);
+    await events.onMessage({ type: 'voteSettled', fence: fence(2), outcome: 'accepted' });
+    events.onOpen({ resumed: false });
+    await pass(100);
+    expect(told).toHaveLength(1);
+    await events.onMessage({ type: 'recall', fences: [fence(2)] });
+    await expect.poll(() => told).toEqual([vote(2), vote(2)]);
+  });
+
+  it('outlives its agent, for a day', async () => {
+    const folder = await temporaryFolder('journal');
+    let now = 1_000;
+    const open = (): Promise<Journal> => openJournal(folder, log, { clock: { wall: () => now } });
+    const first = await open();
+    for (const seq of [1, 2]) {
+      await first.add(vote(seq));
+      await first.acknowledge(fence(seq));
+    }
+    now += KEEP_MS;
+    const second = await open();
+    expect([await recalled(second), await recalled(second, 1)]).toEqual([[], [1]]);
+    now += 1;
+    await second.tidy();
+    expect(await readdir(path.join(folder, 'acknowledged'))).toEqual([]);
+  });
+
+  it('makes room for newer ones, and takes none from votes that are unsettled', async () => {
+    const folder = await temporaryFolder('journal');
+    const journal = await openJournal(folder, log, { clock: { wall: () => 1_000 }, mostVotes: 2, mostAcknowledged: 2 });
+    await journal.add(vote(1));
+    for (const seq of [2, 3, 4]) {
+      await journal.add(vote(seq));
+      await journal.acknowledge(fence(seq));
+    }
+    expect(await readdir(path.join(folder, 'acknowledged'))).toHaveLength(2);
+    expect(await recalled(journal, 2, 3, 4)).toEqual([1, 3, 4]);
+  });
+});
