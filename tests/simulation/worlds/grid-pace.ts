@@ -16,6 +16,7 @@ export function paceFor(coordinator: SimulatedCoordinator, grid: () => Grid): Pa
       if (what.epochs.size > 0) trace.note(`${coordinator.name} ${what.verb}`);
       for (const one of coordinators.values()) if (reliesOnLease(one, grid())) promises.leased(one.name, calendar.host.clock.wall());
       promises.deadlocked();
+      if (coordinator.system !== null) promises.balanced(coordinator.system);
       // Between what is durable and what is told of it.
       if (what.epochs.size > 0 || what.verb === 'takeOver') strike?.(coordinator, what.verb);
     }

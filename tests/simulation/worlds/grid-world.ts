@@ -252,6 +252,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
         promises.obeyed(agent.id, command);
         seals.obeyed(agent.id, command);
         votes.obeyed(agent.id, command);
+        if (agent.system !== null) promises.balanced(agent.system);
         hearLate(agent, command);
       },
       onSettled,
