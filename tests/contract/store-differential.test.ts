@@ -3,6 +3,8 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createMemoryDatabase, type MemoryDatabase } from '#actors/store/memory/memory-store.ts';
 import type { Pace } from '#actors/store/memory/transaction.ts';
 import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
+import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
+import { realHost } from '#runtime/host.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { type Databases, openDatabases } from './store-databases.ts';
 import { historyOf, ordersOf } from './store-histories.ts';
@@ -41,8 +43,9 @@ async function compare(seed: number): Promise<void> {
   const { orm, close } = await databases.fresh();
   try {
     const memory = createMemoryDatabase({ history: HISTORY });
-    const ours = new Teller(memory.connect(pauses(seed)).store);
-    const theirs = new Teller(createPostgresStore(orm));
+    const connection = memory.connect(pauses(seed));
+    const ours = new Teller(connection.store, connection.cluster(realHost().clock));
+    const theirs = new Teller(createPostgresStore(orm), createPostgresClusterStore(orm.em.fork().getKysely<unknown>()));
     await ours.prepare();
     await theirs.prepare();
     for (const [n, { steps }] of historyOf(seed, ROUNDS).entries()) {

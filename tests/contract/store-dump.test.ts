@@ -13,6 +13,7 @@ import { exportGrid } from '#actors/store/dump/export-grid.ts';
 import { importGrid } from '#actors/store/dump/import-grid.ts';
 import { entities } from '#actors/store/entities.ts';
 import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
+import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
 import { migrate } from '#runtime/database/orm.ts';
 import { shareKey } from '#runtime/identity/keys.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
@@ -40,7 +41,7 @@ async function opened(kind: 'fresh' | 'empty'): Promise<MikroORM> {
 /** A grid with a past, its objects, and an export of it. */
 async function exported(withObjects = true) {
   const orm = await opened('fresh');
-  const teller = new Teller(createPostgresStore(orm));
+  const teller = new Teller(createPostgresStore(orm), createPostgresClusterStore(orm.em.fork().getKysely<unknown>()));
   await teller.prepare();
   for (const { steps } of historyOf(7, 60)) for (const step of steps) await teller.atOnce([step], false);
   const text = 'ü\n"\\ with \u2028 and 😀';

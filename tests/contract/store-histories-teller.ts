@@ -1,8 +1,10 @@
 import type { Lease, Store } from '#actors/store/store.ts';
+import type { ClusterStore, NodeLife } from '#runtime/cluster/cluster-store.ts';
 import { jobId, object } from './store-scene.ts';
 
 export const JOBS = [jobId(1), jobId(2), jobId(3)];
 export const DEVICES = ['a', 'b', 'c', 'd'];
+export const NODES = ['x', 'y'] as const;
 const LATER = 10_000_000;
 
 /** One verb, or two that belong together. */
@@ -28,24 +30,35 @@ export interface Seen {
 /** A store in the middle of a history: what it has answered, and the names by which its numbers are told. */
 export class Teller {
   readonly store: Store;
+  readonly cluster: ClusterStore;
+  /** The newest life of each coordinator. */
+  lives: ReadonlyMap<string, NodeLife> = new Map();
   epochs: ReadonlyMap<number, number> = new Map();
   /** Epochs of the time before somebody else took the partitions. */
   earlier: ReadonlyMap<number, number> = new Map();
   leases: readonly Lease[] = [];
   #names: ReadonlyMap<string, string> = new Map();
 
-  constructor(store: Store) {
+  constructor(store: Store, cluster: ClusterStore) {
     this.store = store;
+    this.cluster = cluster;
   }
 
   /** What has to be there before a history begins: two devices of one owner, one of another, and a trusted one. */
   async prepare(): Promise<void> {
     this.epochs = await this.store.takePartitions('first');
+    for (const node of NODES) await this.join(node);
     for (const [n, id] of DEVICES.entries()) {
       const who = id === 'd' ? { trusted: true } : { owner: id === 'c' ? 'ben' : 'ann' };
       await this.store.createEnrolmentToken({ hash: `token of ${id}`, name: 'office', uses: 1, expiresAt: LATER, createdAt: n, ...who });
       await this.store.enrol(`token of ${id}`, { id, name: id, publicKey: `key of ${id}` }, 1_000);
     }
+  }
+
+  /** Begins a life whose lease outlasts the history. What the life before it owned can be taken. */
+  async join(id: string): Promise<void> {
+    const life = await this.cluster.join({ id, address: id, host: id, publicKey: `key of ${id}`, weight: 1 }, LATER);
+    this.lives = new Map([...this.lives, [id, life]]);
   }
 
   async atOnce(steps: readonly Step[], look: boolean): Promise<Seen> {
@@ -65,10 +78,10 @@ export class Teller {
 
   /** Answers how it forgets all that it learns from here on. */
   bookmark(): () => void {
-    const { epochs, earlier, leases } = this;
+    const { epochs, earlier, leases, lives } = this;
     const names = this.#names;
     return () => {
-      Object.assign(this, { epochs, earlier, leases });
+      Object.assign(this, { epochs, earlier, leases, lives });
       this.#names = names;
     };
   }

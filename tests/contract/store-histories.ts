@@ -3,7 +3,7 @@ import type { JobState } from '#actors/contract/job-states.ts';
 import { partitionOf } from '#actors/store/partition.ts';
 import type { Candidate, Change, Decided, Lease } from '#actors/store/store.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { DEVICES, JOBS, type Step, type Teller } from './store-histories-teller.ts';
+import { DEVICES, JOBS, NODES, type Step, type Teller } from './store-histories-teller.ts';
 import { CAPABILITIES, greedy, object, spec } from './store-scene.ts';
 
 /**
@@ -15,6 +15,8 @@ import { CAPABILITIES, greedy, object, spec } from './store-scene.ts';
 const CLASSES = new Map(DEVICES.map((id, n) => [id, { cpu: ['x', 'x', 'y', null][n] ?? null, gpu: null }]));
 /** More shards than there ever are. */
 const ALL = 100;
+/** An epoch above every calendar: who has seen it gets the same epochs from each store. */
+const FAR_EPOCH = 10 ** 14;
 
 /** Steps that are taken one after the other; or several at once, whose order is then nobody's business. */
 export interface Round {
@@ -241,7 +243,25 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
     };
   }
 
+  /** Partitions of some of the jobs, while others may write to them or take them too. */
+  function takeOver(): Step {
+    const node = pick(NODES);
+    const partitions = [...new Set([job(), job()].map(partitionOf))];
+    const seen = new Map(partitions.map((partition) => [partition, FAR_EPOCH + below(20)]));
+    const restarts = random() < 0.6;
+    return {
+      told: `${node} takes over ${partitions.join(' ')}`,
+      run: (t) => t.cluster.takeOver(t.lives.get(node) ?? { id: node, incarnation: 0 }, partitions, seen),
+      async learn(t, taken: ReadonlyMap<number, number>) {
+        if (taken.size > 0) t.earlier = t.epochs;
+        t.epochs = new Map([...t.epochs, ...taken]);
+        if (restarts) await t.join(node);
+      },
+    };
+  }
+
   function alone(): Step {
+    if (random() < 0.05) return takeOver();
     const id = job();
     const device = pick(DEVICES as [string, ...string[]]);
     const now = (at += 10);
@@ -285,6 +305,7 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
 
   /** One of those that coordinators do at the same time. */
   function beside(): Step {
+    if (random() < 0.15) return takeOver();
     const dice = random();
     if (dice < 0.35) return commit();
     if (dice < 0.5) return votes();

@@ -43,6 +43,7 @@ export function accessVerbs(connection: Connection, tables: Tables, makeSeed: ()
         for (const [partition, epoch] of tables.epochs) {
           taken.set(partition, epoch + 1);
           tx.put(tables.epochs, partition, epoch + 1);
+          if (tables.owners.has(partition)) tx.remove(tables.owners, partition);
         }
         return taken;
       }),
