@@ -58,7 +58,10 @@ export const SamplingOptions = z.strictObject({
   /** OpenAI's: subtracted from a logit for each time, or once, that the token stands in the answer so far (not the prompt). */
   frequencyPenalty: z.number().min(-2).max(2).optional(),
   presencePenalty: z.number().min(-2).max(2).optional(),
-  /** Added to logits before anything else; -100 bans a token, 100 all but forces it. */
+  /**
+   * Added to logits before anything else; -100 bans a token unless a grammar allows no other, 100 all but forces it. Agents without the feature
+   * `added-biases` pass over a bias on an end of the model, and take -100 for minus infinity.
+   */
   logitBias: z
     .array(z.strictObject({ token: Token, bias: z.number().min(-100).max(100) }))
     .max(1024)

@@ -25,7 +25,7 @@ import { Draining } from './draining.ts';
 import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
 import { HeldAttempts, type HeldAttempt, type Offer } from './held-attempts.ts';
 import { inRunBatches } from './run-batches.ts';
-import { commandInItsWords, GENERATION_2, inItsWords, receiptInItsWords, RECEIPTS, refusalOf, taskInItsWords } from './spoken-version.ts';
+import { canAudit, commandInItsWords, GENERATION_2, inItsWords, receiptInItsWords, refusalOf, taskInItsWords } from './spoken-version.ts';
 import { takeBack } from './stray-leases.ts';
 import type { DevicesRef } from './devices.protocol.ts';
 
@@ -452,11 +452,11 @@ export const deviceActor = defineActor({
         const spoken = inItsWords(request, features);
         if (spoken === null) return refuseAsTooOld(generation, owner);
         const kept = note === undefined || !features.has(GENERATION_2) ? {} : { note };
-        const signed = receipt ? receiptInItsWords(features) : {};
+        const signed = receipt ? receiptInItsWords(request, features) : {};
         generations.begin(owner, { type: 'generate', generation, model, ...spoken, ...kept, ...signed }, command, home);
       },
       compute({ generation, model, task, owner }) {
-        if (task.kind === 'audit' && (!features.has(RECEIPTS) || inItsWords(task.request, features) === null))
+        if (task.kind === 'audit' && !canAudit(task.request, features))
           return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
         generations.begin(owner, { type: 'compute', generation, model, task: taskInItsWords(task, features) }, command);
       },

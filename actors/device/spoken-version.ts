@@ -36,6 +36,9 @@ const CONTROL_TOKENS = 'control-tokens';
 /** What agents say that tell a model's thoughts from its answer. */
 const THOUGHTS = 'thoughts';
 
+/** What agents say that add every bias and penalty to its logit as it is, whatever the token. */
+const ADDED_BIASES = 'added-biases';
+
 const FIRST_VERSION = new Set(['messages', 'sampling', 'maxTokens', 'temperature', 'topP', 'seed', 'stop']);
 
 /**
@@ -79,8 +82,23 @@ export function commandInItsWords(command: RunCommand, features: ReadonlySet<str
   };
 }
 
+/**
+ * Whether an agent draws the tokens of a request as auditors do. One that does not still answers it, but neither signs nor audits such answers:
+ * honest devices would be struck. Penalties add up to a ban, which makes a difference only under a grammar.
+ */
+function drawsAlike({ sampling, grammar }: GenerationRequest, features: ReadonlySet<string>): boolean {
+  const isBiased = sampling.logitBias !== undefined || (grammar !== undefined && (sampling.frequencyPenalty ?? 0) > 0);
+  return !isBiased || features.has(ADDED_BIASES);
+}
+
+/** Whether an agent can judge an answer to this request. */
+export function canAudit(request: GenerationRequest, features: ReadonlySet<string>): boolean {
+  return features.has(RECEIPTS) && drawsAlike(request, features) && inItsWords(request, features) !== null;
+}
+
 /** The order for a signed statement, with as much in it as an agent knows. */
-export function receiptInItsWords(features: ReadonlySet<string>): { receipt?: true | 2 } {
+export function receiptInItsWords(request: GenerationRequest, features: ReadonlySet<string>): { receipt?: true | 2 } {
+  if (!drawsAlike(request, features)) return {};
   if (features.has(RECEIPTS_2)) return { receipt: 2 };
   return features.has(RECEIPTS) ? { receipt: true } : {};
 }

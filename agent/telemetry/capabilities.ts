@@ -63,6 +63,7 @@ export function readCapabilities(options: {
       'thoughts',
       'many-stops',
       'control-tokens',
+      'added-biases',
       INPUT_LISTS,
     ],
     site: options.site,

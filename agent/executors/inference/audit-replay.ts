@@ -73,7 +73,9 @@ export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, 
   let stopped = false;
 
   /** Those that the grammar allows, the token among them, without a tail that does not count. */
-  function allowedOf(sorted: readonly Candidate[], token: number): Candidate[] {
+  function allowedOf(all: readonly Candidate[], token: number): Candidate[] {
+    // From the first that is allowed: a bias may put those before it so far ahead that the weights of the rest are rounded away.
+    const sorted = all.slice(all.findIndex((candidate) => candidate.token === token || grammar?.allows(candidate.token) !== false));
     const top = sorted[0]?.logit ?? 0;
     const weightOf = ({ logit }: Candidate): number => Math.exp((logit - top) / (sampling.temperature || 1));
     let unseen = sorted.reduce((sum, candidate) => sum + weightOf(candidate), 0);

@@ -1,6 +1,7 @@
 import type { LlamaModel, Token } from 'node-llama-cpp';
 
 import { tokensDigestOf } from '#actors/contract/answer-receipt.ts';
+import type { SamplingOptions } from '#actors/contract/generation.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
@@ -16,6 +17,7 @@ import { Rounds } from './rounds.ts';
 import { SequencePool } from './sequence-pool.ts';
 import { runTask } from './task-run.ts';
 import { createTokenBatcher } from './token-batcher.ts';
+import { biasProblem } from './token-sampler.ts';
 import type { PromptPart } from './tokenizer.ts';
 
 /**
@@ -211,6 +213,7 @@ export class Generations {
       before,
     );
     try {
+      checkBias(loaded.model, request.sampling);
       const { tokens: prompt, place } = await this.#prompt(request);
       promptTokens = prompt.length;
       const grammar = this.#grammar(request.grammar);
@@ -250,6 +253,12 @@ function plainPrompt(model: LlamaModel, { prompt = '', controlTokens: special = 
 /** Lets whatever else there is have its turn. */
 function turn({ scheduler }: Host): Promise<void> {
   return new Promise((resolve) => scheduler.yieldThen(resolve));
+}
+
+/** The engine would pass over a bias on a token that the model does not have. */
+function checkBias(model: LlamaModel, sampling: SamplingOptions): void {
+  const problem = biasProblem(sampling, model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0);
+  if (problem !== null) throw new Failure('PROMPT', problem);
 }
 
 /** The engine reads behind its tables for a token that the model does not have. */

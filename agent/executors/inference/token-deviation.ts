@@ -10,19 +10,22 @@ import { type Distribution, type Filters, isDrawnById, logitChanges } from './to
 export const FAR = 100;
 /** Places around a filter's end that another machine's filter might end at. */
 const EDGE = 3;
+/** The least probability above 0 in the engine's floats. */
+const LEAST = 2 ** -149;
 
 export interface Candidate {
   readonly token: number;
   readonly logit: number;
 }
 
-/** All tokens that may stand there, likeliest first; equals by id. Those that the request bans are left out. */
+/** All tokens that may stand there, likeliest first; equals by id. Banned ones too: a grammar may allow no others. */
 export function candidatesOf(raw: Distribution, filters: Filters, counts: ReadonlyMap<number, number>): Candidate[] {
   const changes = logitChanges(filters, counts);
   const found: Candidate[] = [];
   for (const [token, probability] of raw) {
     const change = changes.get(token) ?? 0;
-    if (probability > 0 && change > -100) found.push({ token, logit: Math.log(probability) + change });
+    // One that was rounded to 0 may be all that a grammar allows. No bias lifts it: nobody knows from where.
+    if (probability > 0 || change <= 0) found.push({ token, logit: Math.log(Math.max(probability, LEAST)) + change });
   }
   return found.sort((a, b) => b.logit - a.logit || a.token - b.token);
 }
@@ -103,6 +106,8 @@ function distance(
     others += weight;
     seen += 1;
   }
+  // It has every draw. Far behind the likeliest its own weight is rounded to 0, and its share would be no number.
+  if (others === 0) return 0;
   const own = Math.exp(((sorted[place]?.logit ?? 0) - top) / temperature);
   const total = others + own;
   const low = before / total;

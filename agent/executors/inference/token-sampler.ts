@@ -41,6 +41,12 @@ export function logitChanges(filters: Filters, counts: ReadonlyMap<number, numbe
   return changes;
 }
 
+/** Why a model of so many tokens cannot take these biases; null: it can. */
+export function biasProblem({ logitBias }: Pick<Filters, 'logitBias'>, vocabularySize: number): string | null {
+  const bad = logitBias?.find(({ token }) => token >= vocabularySize);
+  return bad === undefined ? null : `logit_bias names the token ${bad.token}, and the model has ${vocabularySize} tokens`;
+}
+
 /** Draws one token. `position` is the token's in the answer: with the seed it decides alone. */
 export function sampleToken(raw: Distribution, options: Filters, counts: ReadonlyMap<number, number>, position: number): number {
   const changes = logitChanges(options, counts);

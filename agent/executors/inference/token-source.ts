@@ -51,11 +51,12 @@ function evaluateOptions(options: SourceOptions): SequenceEvaluateOptions {
   return { ...samplerOptions(options), yieldEogToken: true, ...(grammar === undefined ? {} : { grammarEvaluationState: grammar.state }) };
 }
 
+/**
+ * Not by `TokenBias.set`, which skips the tokens that a model ends with. A ban stays -100: with minus infinity the engine draws any token where a
+ * grammar allows only banned ones, and ends its process over it.
+ */
 function biasOf(model: LlamaModel, changes: ReadonlyMap<number, number>): TokenBias {
-  const bias = TokenBias.for(model);
-  // OpenAI's -100 means never, and the engine's own never is minus infinity.
-  for (const [token, logit] of changes) bias.set(token as Token, logit <= -100 ? 'never' : { logit });
-  return bias;
+  return Object.assign(TokenBias.for(model), { _biases: changes });
 }
 
 /** One run of the engine's sampler, with one seed for all of it. */

@@ -14,6 +14,7 @@ import { hostEnvironment } from '#agent/executors/inference/host-environment.ts'
 import type { LoadOptions } from '#agent/executors/inference/host-protocol.ts';
 import type { ModelFile } from '#agent/executors/inference/model-file.ts';
 import { mostBytes } from '#agent/executors/inference/model-process.ts';
+import { biasProblem } from '#agent/executors/inference/token-sampler.ts';
 import { threadShare } from '#agent/models/thread-share.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
@@ -150,6 +151,9 @@ function createBackend(
     },
     complete(completion) {
       if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
+      // It would pass over such a bias.
+      const problem = biasProblem(completion.request.sampling, file.header.vocabularySize);
+      if (problem !== null) throw new ServedError('PROMPT', problem);
       return completeByLlama(http, completion, manner);
     },
     living: async (signal) => http?.get('/health', Healthy, signal),

@@ -6,6 +6,7 @@ import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
 import type { GenerationRequest } from '#actors/contract/generation.ts';
 import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
 import { FAR } from '#agent/executors/inference/token-deviation.ts';
+import { END_TOKEN, FIRST_BYTE_TOKEN, spell } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';
 
@@ -125,6 +126,49 @@ describe('audits of answers', () => {
       expect(given.outcome).toBe('stop');
       expect(worst(await gapsOf(model, given))).toBeLessThan(NEAR);
     }
+  });
+
+  describe('where a grammar allows nothing but tokens that the request holds back', () => {
+    const TURN_END = 4;
+    const digits = Array.from({ length: 10 }, (_, digit) => [...spell(String(digit)), FIRST_BYTE_TOKEN + 0x30 + digit]).flat();
+    const requestOf = (bias: number, changes: Parameters<typeof sampling>[0]): GenerationRequest => {
+      const logitBias = [{ token: 300, bias: 20 }, ...[END_TOKEN, TURN_END, ...digits].map((token) => ({ token, bias }))];
+      return { prompt: PROMPT, grammar: 'root ::= [0-9]{12}', sampling: sampling({ seedPerPosition: true, logitBias, ...changes }) };
+    };
+
+    it.each([
+      ['the likeliest tokens', {}],
+      ['seeded draws', { temperature: 1, unsortedDraws: true }],
+      ['cold draws from a nucleus', { temperature: 0.2, topP: 0.7 }],
+      ['draws that are reported', { temperature: 1, logprobs: 0 }],
+    ])('finds an honest answer right: any key could have devices struck, by %s', async (_name, changes) => {
+      const { model } = await modelOnTrial({ seed: 1 });
+      await model.load();
+      for (const [seed, bias] of [-100, -100, -40, -20, -18, -16, -14].entries()) {
+        const honest = await answer(model, requestOf(bias, { ...changes, seed }));
+        expect(honest.outcome).toBe('stop');
+        expect(worst(await gapsOf(model, honest)), `bias ${bias}`).toBeLessThan(NEAR);
+      }
+    });
+
+    it('finds an altered token all the same', async () => {
+      const { model } = await modelOnTrial({ seed: 1 });
+      await model.load();
+      const honest = await answer(model, requestOf(-100, {}));
+      for (const [place, token] of honest.tokens.entries()) {
+        const tokens = honest.tokens.with(place, digits.find((other) => other !== token) ?? 0);
+        expect((await gapsOf(model, { ...honest, tokens }))[place]).toBeGreaterThan(NEAR);
+      }
+    });
+  });
+
+  it('finds an end that the request has banned', async () => {
+    const { model } = await modelOnTrial({ recite: ' one two three', ends: true });
+    await model.load();
+    const request = { messages: [{ role: 'user' as const, content: 'Say it.' }], sampling: sampling({ maxTokens: 8 }) };
+    const banned = { ...request, sampling: { ...request.sampling, logitBias: [{ token: END_TOKEN, bias: -100 }] } };
+    expect(worst(await gapsOf(model, await answer(model, banned)))).toBeLessThan(NEAR);
+    expect(worst(await gapsOf(model, { ...(await answer(model, request)), request: banned }))).toBeGreaterThan(1);
   });
 
   it('finds one altered token, an end that came too soon, another prompt, and another model', async () => {

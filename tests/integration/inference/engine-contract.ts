@@ -5,6 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import type { GenerationRequest } from '#actors/contract/generation.ts';
 import type { EngineEvents, EngineProcess, StartEngine } from '#agent/executors/inference/engine-process.ts';
 import type { FromHost, GenerationEnd, LoadOptions } from '#agent/executors/inference/host-protocol.ts';
+import { tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 import { sampling } from './model-on-trial.ts';
 
@@ -149,6 +150,13 @@ export function engineContract(trial: () => Promise<EngineOnTrial>): void {
     const driven = await loaded(await trial());
     const tooLong = driven.generate({ messages: [{ role: 'user', content: 'lighthouse '.repeat(3_000) }] });
     expect(await tooLong.ended).toMatchObject({ outcome: 'failed', code: 'CONTEXT_LENGTH' });
+  });
+
+  it('refuses a bias on a token that the model does not have: it was dropped', async () => {
+    const driven = await loaded(await trial());
+    const logitBias = [{ token: tinyVocabulary().tokens.length, bias: 1 }];
+    const end = await driven.generate({ sampling: sampling({ logitBias }) }).ended;
+    expect(end).toMatchObject({ outcome: 'failed', code: 'PROMPT', reason: expect.stringContaining('logit_bias') });
   });
 
   it('holds an answer to a schema', async () => {

@@ -6,7 +6,7 @@ import type { GenerationRequest, TokenLogprob } from '#actors/contract/generatio
 import { jsonSchemaGrammar } from '#actors/gateway/openai/grammar/json-schema.ts';
 import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
-import { FIRST_BYTE_TOKEN } from '#tests/support/gguf/tiny-vocabulary.ts';
+import { END_TOKEN, FIRST_BYTE_TOKEN, spell } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';
 
@@ -136,6 +136,34 @@ describe('what a request may ask of the engine', () => {
     expect(banned.ids).not.toContain(likeliest);
     const forced = await answer(model, { sampling: sampling({ maxTokens: 3, logitBias: [{ token: likeliest, bias: 100 }] }) });
     expect(forced.ids).toEqual([likeliest, likeliest, likeliest]);
+  });
+
+  describe.each([
+    ['the engine', {}],
+    ['our own sampler', { logprobs: 0 }],
+  ])('where %s draws', (_who, how) => {
+    it('bans and forces the end of the model: a bias on it was dropped', async () => {
+      const { model } = await modelOnTrial({ recite: ' one two three', ends: true });
+      await model.load();
+      const biased = (bias: number): Promise<Answer> =>
+        answer(model, {
+          messages: [{ role: 'user', content: 'Say it.' }],
+          sampling: sampling({ ...how, maxTokens: 8, logitBias: [{ token: END_TOKEN, bias }] }),
+        });
+      expect((await biased(0)).end).toMatchObject({ outcome: 'stop', completionTokens: 3 });
+      expect((await biased(-100)).end).toMatchObject({ outcome: 'length', completionTokens: 8 });
+      expect((await biased(100)).end).toMatchObject({ outcome: 'stop', completionTokens: 0 });
+    });
+
+    it('writes a banned token where the grammar allows no other: the process of the model ended', async () => {
+      const { model } = await modelOnTrial();
+      await model.load();
+      const logitBias = [...spell('7'), FIRST_BYTE_TOKEN + 0x37, END_TOKEN].map((token) => ({ token, bias: -100 }));
+      for (const temperature of [0, 1]) {
+        const given = await answer(model, { grammar: 'root ::= "7"', sampling: sampling({ ...how, temperature, logitBias }) });
+        expect(given).toMatchObject({ text: '7', end: { outcome: 'stop' } });
+      }
+    });
   });
 
   it('reads the marks of the model in a prompt where it shall: code to fill in was completed as if its marks were part of it', async () => {

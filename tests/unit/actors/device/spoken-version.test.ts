@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { ModelTask } from '#actors/contract/generation.ts';
-import { inItsWords, receiptInItsWords, taskInItsWords } from '#actors/device/spoken-version.ts';
+import { canAudit, inItsWords, receiptInItsWords, taskInItsWords } from '#actors/device/spoken-version.ts';
 
 const sampling = { maxTokens: 1, temperature: 0, topP: 1, seed: 1, stop: [] };
 const audit: ModelTask = { kind: 'audit', request: { prompt: 'a', sampling }, tokens: [1], outcome: 'length', likelihoods: [-1, -2] };
@@ -41,11 +41,30 @@ describe('a request that wants thoughts told apart', () => {
   });
 });
 
+describe('a request whose tokens older agents draw in another way', () => {
+  const older = features('generation-2', 'receipts');
+  const newer = features('generation-2', 'receipts', 'added-biases');
+
+  it.each([
+    { prompt: 'a', sampling: { ...sampling, logitBias: [{ token: 2, bias: -100 }] } },
+    { prompt: 'a', sampling: { ...sampling, frequencyPenalty: 2 }, grammar: 'root ::= [0-9]+' },
+  ])('is answered by them, but neither signed nor audited: honest devices would be struck (%#)', (request) => {
+    expect(inItsWords(request, older)).toBe(request);
+    expect([receiptInItsWords(request, older), canAudit(request, older)]).toEqual([{}, false]);
+    expect([receiptInItsWords(request, newer), canAudit(request, newer)]).toEqual([{ receipt: true }, true]);
+  });
+
+  it('is none with penalties alone', () => {
+    const request = { prompt: 'a', sampling: { ...sampling, frequencyPenalty: 2 } };
+    expect([receiptInItsWords(request, older), canAudit(request, older)]).toEqual([{ receipt: true }, true]);
+  });
+});
+
 describe('likelihoods of answers', () => {
   it('are asked only of agents that know them: others end the session over a word that is new to them', () => {
-    expect(receiptInItsWords(features())).toEqual({});
-    expect(receiptInItsWords(features('receipts'))).toEqual({ receipt: true });
-    expect(receiptInItsWords(features('receipts', 'receipts-2'))).toEqual({ receipt: 2 });
+    expect(receiptInItsWords({ prompt: 'a', sampling }, features())).toEqual({});
+    expect(receiptInItsWords({ prompt: 'a', sampling }, features('receipts'))).toEqual({ receipt: true });
+    expect(receiptInItsWords({ prompt: 'a', sampling }, features('receipts', 'receipts-2'))).toEqual({ receipt: 2 });
   });
 
   it('are told only to auditors that know them', () => {
