@@ -77,7 +77,9 @@ export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, 
     // From the first that is allowed: a bias may put those before it so far ahead that the weights of the rest are rounded away.
     const sorted = all.slice(all.findIndex((candidate) => candidate.token === token || grammar?.allows(candidate.token) !== false));
     const top = sorted[0]?.logit ?? 0;
-    const weightOf = ({ logit }: Candidate): number => Math.exp((logit - top) / (sampling.temperature || 1));
+    // The nucleus is a share of the probabilities as they are before the temperature.
+    const temperature = sampling.topP < 1 ? Math.max(1, sampling.temperature) : sampling.temperature || 1;
+    const weightOf = ({ logit }: Candidate): number => Math.exp((logit - top) / temperature);
     let unseen = sorted.reduce((sum, candidate) => sum + weightOf(candidate), 0);
     let seen = 0;
     return sorted.filter((candidate) => {

@@ -162,6 +162,16 @@ describe('audits of answers', () => {
     });
   });
 
+  it('finds cold draws from a nucleus right under a grammar: the nucleus was taken of the few that are likely in the cold', async () => {
+    const { model } = await modelOnTrial({ seed: 1 });
+    await model.load();
+    for (let seed = 0; seed < 20; seed++) {
+      const draws = sampling({ temperature: 0.05, topP: 0.3, seed, maxTokens: 60, seedPerPosition: true, logprobs: 0 });
+      const honest = await answer(model, { prompt: `${PROMPT} ${seed}`, grammar: 'root ::= [a-zA-Z0-9]+', sampling: draws });
+      expect(worst(await gapsOf(model, honest)), `seed ${seed}`).toBeLessThan(NEAR);
+    }
+  });
+
   it('finds an end that the request has banned', async () => {
     const { model } = await modelOnTrial({ recite: ' one two three', ends: true });
     await model.load();
