@@ -257,6 +257,7 @@ export const answersActor = defineActor({
         pool,
         work: { task: auditTaskOf(seen, receipt.statement) },
         usage: quorum === undefined ? ACCOUNT : { tenant, apiKey: quorum.apiKey },
+        tenant,
         notOn,
         readyOnly,
         // Nobody waits for it: it takes no slot from anybody.

@@ -173,11 +173,18 @@ export type GenerationRequest = z.infer<typeof GenerationRequest>;
 /** Characters. */
 export const MOST_NOTE = 100_000;
 
+/**
+ * Whose prompt it is. What was computed of it is used again for that tenant only: the count of cached tokens, and the time that they save, would tell
+ * another one whether he has guessed it. Only for agents with the feature `tenant-caches`.
+ */
+const PromptTenant = z.string().max(200).optional();
+
 export const GenerateMessage = z.strictObject({
   type: z.literal('generate'),
   generation: GenerationId,
   model: z.string().min(1).max(120),
   ...requestFields,
+  tenant: PromptTenant,
   /** Whatever the coordinator wants to read again after a restart of its own. The agent keeps it with the answer's log. */
   note: z.string().max(MOST_NOTE).optional(),
   /**
@@ -240,6 +247,7 @@ export const ComputeMessage = z.strictObject({
   generation: GenerationId,
   model: z.string().min(1).max(120),
   task: ModelTask,
+  tenant: PromptTenant,
 });
 
 const Likelihood = { token: Token, logprob: z.number().max(0), bytes: Bytes.refine((bytes) => bytes.length <= 1024, 'too long') };

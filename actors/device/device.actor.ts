@@ -25,7 +25,9 @@ import { Draining } from './draining.ts';
 import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
 import { HeldAttempts, type HeldAttempt, type Offer } from './held-attempts.ts';
 import { inRunBatches } from './run-batches.ts';
-import { canAudit, commandInItsWords, GENERATION_2, inItsWords, receiptInItsWords, refusalOf, taskInItsWords } from './spoken-version.ts';
+import {
+  canAudit, commandInItsWords, endForItsTenant, GENERATION_2, inItsWords, receiptInItsWords, refusalOf, taskInItsWords, tenantInItsWords,
+} from './spoken-version.ts'; // prettier-ignore
 import { takeBack } from './stray-leases.ts';
 import type { DevicesRef } from './devices.protocol.ts';
 
@@ -312,9 +314,10 @@ export const deviceActor = defineActor({
           models.state(message);
           return changed();
         case 'tokens':
-        case 'generationEnded':
         case 'values':
           return generations.report(message);
+        case 'generationEnded':
+          return generations.report(endForItsTenant(message, features));
         case 'reattached':
           return takeUp(message);
         default:
@@ -448,17 +451,19 @@ export const deviceActor = defineActor({
       unloadModel: ({ model, pool }) => models.unload(model, pool),
       loadModel: (order) => models.load(order),
       keepModel: (model) => models.keeps(model),
-      generate({ generation, model, request, owner, home, note, receipt }) {
+      generate({ generation, model, request, tenant, owner, home, note, receipt }) {
         const spoken = inItsWords(request, features);
         if (spoken === null) return refuseAsTooOld(generation, owner);
         const kept = note === undefined || !features.has(GENERATION_2) ? {} : { note };
         const signed = receipt ? receiptInItsWords(request, features) : {};
-        generations.begin(owner, { type: 'generate', generation, model, ...spoken, ...kept, ...signed }, command, home);
+        const whose = tenantInItsWords(tenant, features);
+        generations.begin(owner, { type: 'generate', generation, model, ...spoken, ...whose, ...kept, ...signed }, command, home);
       },
-      compute({ generation, model, task, owner }) {
+      compute({ generation, model, task, tenant, owner }) {
         if (task.kind === 'audit' && !canAudit(task.request, features))
           return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
-        generations.begin(owner, { type: 'compute', generation, model, task: taskInItsWords(task, features) }, command);
+        const whose = tenantInItsWords(tenant, features);
+        generations.begin(owner, { type: 'compute', generation, model, task: taskInItsWords(task, features), ...whose }, command);
       },
       cancelGeneration(generation) {
         generations.close(generation);

@@ -63,12 +63,14 @@ export const DeviceProtocol = protocol('device', {
     model: string;
     request: GenerationRequest;
     owner: GenerationRef;
+    /** Whose prompt it is. Older coordinators do not say it. */
+    tenant?: string;
     /** Older coordinators do not say it. */
     home?: ModelPoolRef;
     note?: string;
     receipt: boolean;
   }>(),
-  compute: tell<{ generation: string; model: string; task: ModelTask; owner: GenerationRef }>(),
+  compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string; owner: GenerationRef }>(),
   cancelGeneration: tell<string>(),
   /** From itself: whoever asked for this generation has ended, and had nothing more to say. */
   orphaned: tell<string>(),

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
+import type { FromAgent, RunCommand } from '#actors/contract/agent-link.ts';
 import type { GenerationRequest, ModelTask } from '#actors/contract/generation.ts';
 import { INPUT_LISTS } from '#actors/contract/input-list.ts';
 
@@ -39,6 +39,9 @@ const THOUGHTS = 'thoughts';
 /** What agents say that add every bias and penalty to its logit as it is, whatever the token. */
 const ADDED_BIASES = 'added-biases';
 
+/** What agents say that use what they have computed of a prompt again for its tenant only. */
+const TENANT_CACHES = 'tenant-caches';
+
 const FIRST_VERSION = new Set(['messages', 'sampling', 'maxTokens', 'temperature', 'topP', 'seed', 'stop']);
 
 /**
@@ -57,6 +60,18 @@ export function inItsWords(request: GenerationRequest, features: ReadonlySet<str
   const { priority: _priority, ...plain } = { ...request, sampling };
   const given = Object.entries({ ...plain, ...sampling }).filter(([, value]) => value !== undefined);
   return given.every(([name]) => FIRST_VERSION.has(name)) ? plain : null;
+}
+
+/** Whose prompt it is, for an agent that keeps those of tenants apart. */
+export function tenantInItsWords(tenant: string | undefined, features: ReadonlySet<string>): { tenant?: string } {
+  return tenant !== undefined && features.has(TENANT_CACHES) ? { tenant } : {};
+}
+
+type Ended = Extract<FromAgent, { type: 'generationEnded' }>;
+
+/** An end as its tenant may hear it: the tokens that an older agent had cached may be those of another one's prompt. */
+export function endForItsTenant(end: Ended, features: ReadonlySet<string>): Ended {
+  return end.cachedTokens === undefined || features.has(TENANT_CACHES) ? end : { ...end, cachedTokens: 0 };
 }
 
 /** What agents say that make checkpoints of their attempts. */

@@ -44,6 +44,8 @@ export interface GenerationArgs {
   /** Of the model, in tokens: nobody reads a longer prompt. */
   readonly contextSize?: number;
   readonly usage: { readonly tenant: string; readonly apiKey: string };
+  /** Whose prompt it is, where another one pays for it. */
+  readonly tenant?: string;
   /** Another choice of the same reply accounts for the prompt. */
   readonly sharesPrompt?: boolean;
   readonly sink: GenerationSink;
@@ -89,7 +91,7 @@ export const generationActor = defineActor({
   protocol: GenerationProtocol,
   mailbox: { capacity: 8_192 },
   start(context, args: GenerationArgs) {
-    const { generation, pool, sink, model } = args;
+    const { generation, pool, sink, model, tenant = args.usage.tenant } = args;
     let { work } = args;
     const limits = { ...LIMITS, ...args.limits };
     const answer = new AnswerSoFar(args.shown !== undefined);
@@ -127,7 +129,7 @@ export const generationActor = defineActor({
       abandon();
       drop(true);
     });
-    const prompt = 'request' in work ? promptChain(work.request) : undefined;
+    const prompt = 'request' in work ? promptChain(work.request, tenant) : undefined;
     if (args.revived === undefined) seek();
     else takeUp(args.revived);
 
@@ -257,11 +259,12 @@ export const generationActor = defineActor({
       const owner = context.self;
       const admission =
         'task' in work
-          ? ref.compute({ generation: id, model, task: work.task, owner })
+          ? ref.compute({ generation: id, model, task: work.task, tenant, owner })
           : ref.generate({
               generation: id,
               model,
               request: requestAt(work.request, log, answer.textLength),
+              tenant,
               owner,
               home: pool,
               receipt: args.answers !== null,
@@ -315,11 +318,10 @@ export const generationActor = defineActor({
       abandon();
       drop(false);
       forgetCleanup();
-      const { tenant, apiKey } = args.usage;
       const at = context.clock.wall();
       const counted = args.sharesPrompt === true ? 0 : promptTokens;
       const outlives = args.shown !== undefined;
-      const used = { id: generation, tenant, apiKey, model, device, promptTokens: counted, completionTokens, outcome, at, outlives };
+      const used = { id: generation, ...args.usage, model, device, promptTokens: counted, completionTokens, outcome, at, outlives };
       if (args.usageLog.record(used) !== 'accepted') args.services.log.error({ used }, 'usage not recorded');
       deliver();
       context.stop();

@@ -20,10 +20,14 @@ function textsOf({ messages = [], prompt, toolUse }: GenerationRequest): readonl
   return texts;
 }
 
-export function promptChain(request: GenerationRequest): PromptChain {
+/** Prompts of two tenants never begin alike: no replica uses one for the other. */
+export function promptChain(request: GenerationRequest, tenant = ''): PromptChain {
   const chain: number[] = [];
   // FNV-1a over UTF-16 units, going on from block to block.
   let hash = 0x811c_9dc5;
+  for (let i = 0; i < tenant.length; i++) hash = Math.imul(hash ^ tenant.charCodeAt(i), 0x0100_0193);
+  // No name has this character, so no text can stand for the rest of a longer one.
+  hash = Math.imul(hash ^ 0x20, 0x0100_0193);
   let length = 0;
   for (const text of textsOf(request)) {
     for (let i = 0; i < text.length; i++) {

@@ -241,7 +241,7 @@ export const modelsActor = defineActor({
         // Their models end when nothing is generated any more.
         for (const { handle } of generations.values()) handle.cancel();
       },
-      generate({ generation, model, request, note, receipt }) {
+      generate({ generation, model, request, tenant, note, receipt }) {
         const served = hosts.get(model);
         if (served === undefined) return failed(generation, 'the model is not loaded here');
         if (note !== undefined) logs.open({ generation, model, request, note, cancel: () => handle.cancel() });
@@ -254,7 +254,7 @@ export const modelsActor = defineActor({
         });
         const signer = receipt && createAnswerSigner(signatory, { generation, ...partsOf(served.offer), request });
         const handle = served.inference.generate(
-          { generation, request, likelihoods: receipt === 2 },
+          { generation, request, tenant, likelihoods: receipt === 2 },
           {
             tokens(from, tokens, text, logprobs) {
               signer?.said(tokens, text);
@@ -269,7 +269,7 @@ export const modelsActor = defineActor({
         );
         begun(generation, served.inference, handle);
       },
-      compute({ generation, model, task }) {
+      compute({ generation, model, task, tenant }) {
         const inference = hosts.get(model)?.inference;
         if (inference === undefined) return failed(generation, 'the model is not loaded here');
         const sink: GenerationSink = {
@@ -278,7 +278,7 @@ export const modelsActor = defineActor({
           alive: () => send({ type: 'values', generation, from: 0 }),
           ended: (end) => tellEnd(generation, end),
         };
-        begun(generation, inference, inference.compute({ generation, task }, sink));
+        begun(generation, inference, inference.compute({ generation, task, tenant }, sink));
       },
       cancel(generation) {
         generations.get(generation)?.handle.cancel();

@@ -23,10 +23,11 @@ export const ModelsProtocol = protocol('agent-models', {
     generation: string;
     model: string;
     request: GenerationRequest;
+    tenant?: string | undefined;
     note: string | undefined;
     receipt: z.infer<typeof GenerateMessage>['receipt'];
   }>(),
-  compute: tell<{ generation: string; model: string; task: ModelTask }>(),
+  compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string | undefined }>(),
   cancel: tell<string>(),
   /** Somebody came to this machine, or left it. */
   inUse: tell(),

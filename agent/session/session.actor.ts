@@ -371,13 +371,13 @@ export const sessionActor = defineActor({
           models.unload(message.model);
           return;
         case 'generate': {
-          const { type: _type, generation, model, note, receipt, ...request } = message;
-          models.generate({ generation, model, request, note, receipt });
+          const { type: _type, generation, model, tenant, note, receipt, ...request } = message;
+          models.generate({ generation, model, request, tenant, note, receipt });
           return;
         }
         case 'compute': {
-          const { generation, model, task } = message;
-          models.compute({ generation, model, task });
+          const { generation, model, task, tenant } = message;
+          models.compute({ generation, model, task, tenant });
           return;
         }
         case 'reattach':

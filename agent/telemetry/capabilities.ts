@@ -64,6 +64,7 @@ export function readCapabilities(options: {
       'many-stops',
       'control-tokens',
       'added-biases',
+      'tenant-caches',
       INPUT_LISTS,
     ],
     site: options.site,

@@ -18,6 +18,7 @@ import type { TaskValues } from './host-protocol.ts';
 
 export interface AuditOptions extends ReplayOptions {
   readonly pool: SequencePool;
+  readonly tenant: string | undefined;
   /** In tokens, checked to fit the context together with the answer. @throws Failure */
   readonly promptOf: (request: GenerationRequest) => Promise<PromptTokens>;
   readonly cancelled: AbortSignal;
@@ -56,7 +57,7 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
   const { tokens: prompt, place } = await options.promptOf({ ...task.request, resume: { tokens: read, textLength: 0 } });
   count(prompt.length + task.tokens.length);
   const replay = createReplay(task, options, place);
-  const { sequence, cached } = await pool.acquire(prompt, false);
+  const { sequence, cached } = await pool.acquire(prompt, options.tenant, false);
   try {
     // In the pieces in which a prompt is read before its answer, so that it comes out the same.
     const before = rounds.piecesOf(prompt.slice(cached));

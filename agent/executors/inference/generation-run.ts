@@ -19,6 +19,7 @@ import { createTokenSource, type TokenSource } from './token-source.ts';
 export interface RunOptions {
   readonly loaded: LoadedModel;
   readonly pool: SequencePool;
+  readonly tenant: string | undefined;
   readonly prompt: readonly Token[];
   /** Where the prompt leaves the model. */
   readonly place: Place;
@@ -57,7 +58,7 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
   const { pool, request, cancelled } = options;
   const before = (request.resume?.tokens ?? []).map((token) => token as Token);
   const tokens = [...options.prompt, ...before];
-  const { sequence, cached } = await pool.acquire(tokens, request.deterministic === true);
+  const { sequence, cached } = await pool.acquire(tokens, options.tenant, request.deterministic === true);
   try {
     const { rounds } = options;
     // What was computed one by one elsewhere is here too where it shall give the same bytes: in a batch its sums come out differently.

@@ -174,13 +174,14 @@ export class Generations {
   }
 
   /** Never rejects. */
-  async #compute({ id, task }: ComputeCommand, cancelled: AbortSignal): Promise<GenerationEnd> {
+  async #compute({ id, task, tenant }: ComputeCommand, cancelled: AbortSignal): Promise<GenerationEnd> {
     const { host, loaded, evaluating, send } = this.#options;
     let promptTokens = 0;
     try {
       return await runTask(task, {
         loaded,
         pool: this.#pool,
+        tenant,
         promptOf: (asked) => this.#prompt(asked),
         grammarOf: (text) => this.#grammar(text),
         cancelled,
@@ -200,7 +201,7 @@ export class Generations {
   /** Never rejects. */
   async #run(command: GenerateCommand, { credit, cancel }: Generation): Promise<GenerationEnd> {
     const { host, loaded, send } = this.#options;
-    const { request } = command;
+    const { request, tenant } = command;
     const before = request.resume?.tokens.length ?? 0;
     let promptTokens = 0;
     let completionTokens = before;
@@ -220,7 +221,7 @@ export class Generations {
       const pool = this.#pool;
       const rounds = (request.priority ?? 0) < 0 ? this.#rounds.later : this.#rounds;
       const { likelihoods, ...result } = await runGeneration({
-        loaded, pool, prompt, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
+        loaded, pool, tenant, prompt, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
       }); // prettier-ignore
       const proof = { prompt: tokensDigestOf(prompt, sha256), ...loaded.origin, ...(likelihoods && { likelihoods: [...likelihoods] }) };
       return { ...result, promptTokens, proof };

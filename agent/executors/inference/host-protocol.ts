@@ -26,6 +26,8 @@ export interface LoadOptions {
 export interface GenerateCommand {
   readonly id: string;
   readonly request: GenerationRequest;
+  /** Whose prompt it is: what was computed of it is used again for the same one only. */
+  readonly tenant?: string | undefined;
   /** Its end tells how likely other tokens were behind it: one token more to compute. */
   readonly likelihoods?: boolean | undefined;
   /** Tokens that may be sent before more credit comes. */
@@ -35,6 +37,7 @@ export interface GenerateCommand {
 export interface ComputeCommand {
   readonly id: string;
   readonly task: ModelTask;
+  readonly tenant?: string | undefined;
 }
 
 /** What a task computed: see contract/generation.ts. `from` is the index of the first. */

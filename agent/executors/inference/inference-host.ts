@@ -29,6 +29,8 @@ export interface GenerateRequest {
   /** A UUID that no other running generation has. */
   readonly generation: string;
   readonly request: GenerationRequest;
+  /** Whose prompt it is: what was computed of it is used again for the same one only. */
+  readonly tenant?: string | undefined;
   /** Whether its proof is to have likelihoods: one token more to compute. */
   readonly likelihoods?: boolean | undefined;
 }
@@ -37,6 +39,7 @@ export interface ComputeRequest {
   /** A UUID that no other running generation or task has. */
   readonly generation: string;
   readonly task: ModelTask;
+  readonly tenant?: string | undefined;
 }
 
 export interface GenerationHandle {
@@ -362,8 +365,8 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       return gpus;
     },
     load,
-    generate({ generation, request, likelihoods }, sink) {
-      const message = { type: 'generate', id: generation, request, likelihoods, credit: limits.credit } as const;
+    generate({ generation, request, tenant, likelihoods }, sink) {
+      const message = { type: 'generate', id: generation, request, tenant, likelihoods, credit: limits.credit } as const;
       return begin(generation, sink, request.resume?.tokens.length ?? 0, message);
     },
     useThreads(threads) {
@@ -371,7 +374,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       threadsNow = threads;
       session.process.send({ type: 'threads', threads });
     },
-    compute: ({ generation, task }, sink) => begin(generation, sink, 0, { type: 'compute', id: generation, task }),
+    compute: ({ generation, task, tenant }, sink) => begin(generation, sink, 0, { type: 'compute', id: generation, task, tenant }),
     unload,
   };
 }

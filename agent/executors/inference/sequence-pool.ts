@@ -9,6 +9,13 @@ interface Slot {
   used: number;
 }
 
+/** An idle sequence that begins like a prompt. */
+interface Match {
+  readonly index: number;
+  /** Next to nothing of what it holds would be lost. */
+  readonly continues: boolean;
+}
+
 /** A sequence that holds the beginning of the prompt already. */
 export interface Acquired {
   readonly sequence: LlamaContextSequence;
@@ -19,11 +26,13 @@ export interface Acquired {
 /**
  * The sequences of one context. A finished one keeps what it computed, so that the next prompt that begins alike, as every turn
  * of a chat does, computes only the rest. A prompt that continues one goes on with it; another takes an empty sequence, else the one
- * with the longest common beginning, else the one that was used longest ago.
+ * with the longest common beginning, else the one that was used longest ago. To another tenant a sequence holds nothing.
  */
 export class SequencePool {
   readonly #context: LlamaContext;
   readonly #idle: Slot[] = [];
+  /** Whose prompt each of them holds. */
+  readonly #tenants = new WeakMap<LlamaContextSequence, string | undefined>();
   #left: number;
   #clock = 0;
 
@@ -33,11 +42,12 @@ export class SequencePool {
   }
 
   /** @param fresh nothing of an earlier prompt is used: the arithmetic of what is kept depends on how it was batched */
-  async acquire(prompt: readonly Token[], fresh: boolean): Promise<Acquired> {
-    const slot = this.#choose(prompt, fresh);
-    const { sequence } = slot;
+  async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean): Promise<Acquired> {
+    const { sequence } = this.#choose(fresh ? undefined : this.#bestMatch(prompt, tenant));
+    const isForeign = sequence.nextTokenIndex > 0 && this.#tenants.get(sequence) !== tenant;
+    this.#tenants.set(sequence, tenant);
     try {
-      if (fresh) await sequence.clearHistory();
+      if (fresh || isForeign) await sequence.clearHistory();
       else {
         const keep = Math.min(commonLength(sequence.contextTokens, prompt), prompt.length - 1);
         if (keep < sequence.nextTokenIndex) await sequence.eraseContextTokenRanges([{ start: keep, end: sequence.nextTokenIndex }]);
@@ -61,8 +71,7 @@ export class SequencePool {
     this.#left += 1;
   }
 
-  #choose(prompt: readonly Token[], fresh: boolean): Slot {
-    const best = fresh ? undefined : this.#bestMatch(prompt);
+  #choose(best: Match | undefined): Slot {
     // A prompt that only begins like another chat, as all do that share their instructions, leaves that chat what it has.
     if ((best === undefined || !best.continues) && this.#left > 0) {
       this.#left -= 1;
@@ -74,9 +83,10 @@ export class SequencePool {
   }
 
   /** The idle sequence that shares most with a prompt; the oldest among those where it is about as much. */
-  #bestMatch(prompt: readonly Token[]): { readonly index: number; readonly continues: boolean } | undefined {
+  #bestMatch(prompt: readonly Token[], tenant: string | undefined): Match | undefined {
     let best: { index: number; steps: number; used: number; continues: boolean } | undefined;
     for (const [index, { sequence, used }] of this.#idle.entries()) {
+      if (this.#tenants.get(sequence) !== tenant) continue;
       const held = sequence.contextTokens;
       const common = commonLength(held, prompt);
       const steps = Math.floor(common / WORTH_TOKENS);

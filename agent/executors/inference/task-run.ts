@@ -18,6 +18,7 @@ type ScoreTask = Extract<ModelTask, { kind: 'score' }>;
 export interface TaskOptions {
   readonly loaded: LoadedModel;
   readonly pool: SequencePool;
+  readonly tenant: string | undefined;
   /** The prompt of a score task in tokens, checked to fit the context together with the tokens to score. @throws Failure */
   readonly promptOf: (task: PromptRequest) => Promise<PromptTokens>;
   readonly grammarOf: AuditOptions['grammarOf'];
@@ -93,7 +94,7 @@ async function score(task: ScoreTask, options: TaskOptions): Promise<void> {
   count(prompt.length + task.tokens.length);
   const tokens = task.tokens.map((token) => token as Token);
   const atOnce = distributionsAtOnce(loaded);
-  const { sequence, cached } = await pool.acquire(prompt, false);
+  const { sequence, cached } = await pool.acquire(prompt, options.tenant, false);
   try {
     const last = prompt.length - 1;
     await prefill(sequence, rounds.piecesOf(prompt.slice(cached, last)), options);

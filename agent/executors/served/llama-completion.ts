@@ -7,6 +7,7 @@ import { type ThoughtForm, thoughtFormOf } from '#agent/executors/inference/thou
 import { type HttpClient, parse, ServedError } from './http-client.ts';
 import { llamaPrompt, tokenize } from './llama-prompt.ts';
 import type { Completion, CompletionEnd } from './served-engine.ts';
+import { ServerSlots } from './server-slots.ts';
 
 /** llama-server's `/completion`, asked with tokens and answered with tokens, so that an answer can begin or go on elsewhere. */
 
@@ -37,14 +38,15 @@ function refuseUnsupported({ deterministic, grammar, resume }: GenerationRequest
     throw new ServedError('NOT_READY', 'llama-server cannot go on inside a grammar');
 }
 
-function bodyOf({ sampling, grammar, resume }: GenerationRequest, prompt: readonly number[]): Record<string, unknown> {
+type Body = Readonly<Record<string, unknown>> & { readonly prompt: readonly number[] };
+
+function bodyOf({ sampling, grammar, resume }: GenerationRequest, prompt: readonly number[]): Body {
   const before = resume?.tokens.length ?? 0;
   return {
     prompt,
     stream: true,
     return_tokens: true,
     return_progress: true,
-    cache_prompt: true,
     n_predict: sampling.maxTokens - before,
     // In the order of our own engine; what is not named is not used.
     samplers: ['penalties', 'top_k', 'top_p', 'min_p', 'temperature'],
@@ -88,8 +90,9 @@ export async function completeByLlama(
   http: HttpClient,
   completion: Completion,
   { thoughts, isSpaced }: LlamaManner = { thoughts: null, isSpaced: false },
+  slots = new ServerSlots(1),
 ): Promise<CompletionEnd> {
-  const { request, options, batcher, take, heard, signal } = completion;
+  const { request, options, batcher, take, signal } = completion;
   refuseUnsupported(request);
   const form = request.thinking === undefined ? null : thoughts;
   const { tokens: prompt, place } = await llamaPrompt(http, request, signal, form);
@@ -126,11 +129,7 @@ export async function completeByLlama(
     // Of control tokens it tells no others.
     ...(form === null ? {} : { preserved_tokens: form.marks }),
   };
-  for await (const data of http.events('/completion', body, signal)) {
-    heard();
-    const event = parse(Event, data);
-    if (event.error !== undefined) throw new ServedError('ENGINE', event.error.message);
-    if (event.prompt_progress !== undefined) continue;
+  for await (const event of answerEvents(http, body, completion, slots)) {
     const shown = show(event.content);
     const { logprobs } = request.sampling;
     const count = (event.tokens_predicted ?? 0) - predicted;
@@ -152,6 +151,28 @@ export async function completeByLlama(
     return ended(event.stop_type === 'limit' ? 'length' : 'stop', event.timings?.cache_n);
   }
   throw new ServedError('UPSTREAM', 'the stream ended before the answer did');
+}
+
+/** What the server says once it has read the prompt, in a slot that holds nothing of another tenant by then. */
+async function* answerEvents(
+  http: HttpClient,
+  body: Body,
+  { tenant, heard, signal }: Completion,
+  slots: ServerSlots,
+): AsyncGenerator<z.infer<typeof Event>> {
+  const slot = await slots.take(body.prompt, tenant);
+  try {
+    for await (const data of http.events('/completion', { ...body, id_slot: slot.id, cache_prompt: slot.isOwn }, signal)) {
+      heard();
+      const event = parse(Event, data);
+      if (event.error !== undefined) throw new ServedError('ENGINE', event.error.message);
+      if (event.prompt_progress !== undefined) continue;
+      slot.read();
+      yield event;
+    }
+  } finally {
+    slot.release();
+  }
 }
 
 /**

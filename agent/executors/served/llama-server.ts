@@ -24,6 +24,7 @@ import { completeByLlama, type LlamaManner, mannerOf } from './llama-completion.
 import { type ServedBackend, serveEngine } from './served-engine.ts';
 import { computeByHttp } from './served-tasks.ts';
 import { guardServer } from './server-guard.ts';
+import { ServerSlots } from './server-slots.ts';
 
 /** How often a server that is loading its model is asked whether it has. */
 const POLL_MS = 100;
@@ -63,6 +64,7 @@ function createBackend(
   let closed = false;
   let lastLine = '';
   let manner: LlamaManner | undefined;
+  let slots: ServerSlots | undefined;
 
   function start(port: number, key: string, load: LoadOptions): void {
     const { modelPath, contextSize, sequences, threads, gpu, adapter } = load;
@@ -84,7 +86,7 @@ function createBackend(
       ...hostEnvironment(process.env, visible),
       // The key would be visible to every program of the machine among the arguments.
       LLAMA_API_KEY: key,
-      // By itself it keeps up to 8 GiB of old prompts, which nobody has counted. A release that knows no such cache has no such option either.
+      // By itself it keeps up to 8 GiB of old prompts of all tenants, which nobody has counted. A release that knows no such cache has no such option either.
       LLAMA_ARG_CACHE_RAM: '0',
       // Nor has anybody counted these: of models that look back through a window or a state it keeps 32 earlier ones for each generation, often
       // 100 MB each.
@@ -140,6 +142,7 @@ function createBackend(
       const port = await freePort();
       if (closed) throw new Error('it was unloaded meanwhile');
       start(port, key, load);
+      slots = new ServerSlots(load.sequences);
       http = createHttpClient(`http://127.0.0.1:${port}`, key);
       await ready(http, signal);
       const props = await http.get('/props', Props, signal);
@@ -154,7 +157,7 @@ function createBackend(
       // It would pass over such a bias.
       const problem = biasProblem(completion.request.sampling, file.header.vocabularySize);
       if (problem !== null) throw new ServedError('PROMPT', problem);
-      return completeByLlama(http, completion, manner);
+      return completeByLlama(http, completion, manner, slots);
     },
     living: async (signal) => http?.get('/health', Healthy, signal),
     async compute(task) {

@@ -12,6 +12,8 @@ import type { ServedTask } from './served-tasks.ts';
 /** What a generation of a served engine works with. */
 export interface Completion {
   readonly request: GenerationRequest;
+  /** Whose prompt it is. */
+  readonly tenant?: string | undefined;
   readonly options: LoadOptions;
   readonly batcher: TokenBatcher;
   /** Waits until the consumer wants a token more. */
@@ -86,7 +88,7 @@ export function serveEngine(
     }
   }
 
-  async function generate({ id, request, credit: initial }: Extract<ToHost, { type: 'generate' }>): Promise<void> {
+  async function generate({ id, request, tenant, credit: initial }: Extract<ToHost, { type: 'generate' }>): Promise<void> {
     const cancel = new AbortController();
     const credit = new Credit(initial);
     generations.set(id, { cancel, credit });
@@ -113,7 +115,7 @@ export function serveEngine(
     let end: GenerationEnd;
     try {
       if (loaded === undefined) throw new ServedError('NOT_READY', 'the model is not loaded');
-      const result = await backend.complete({ request, options: loaded, batcher, take, heard, signal: cancel.signal });
+      const result = await backend.complete({ request, tenant, options: loaded, batcher, take, heard, signal: cancel.signal });
       batcher.flush();
       end = result;
     } catch (error) {

@@ -44,7 +44,6 @@ const Chunk = z.object({
     .object({
       prompt_tokens: Count,
       completion_tokens: Count.nullish(),
-      prompt_tokens_details: z.object({ cached_tokens: Count.nullish() }).nullish(),
     })
     .nullish(),
   error: z.unknown().optional(),
@@ -255,6 +254,7 @@ export async function completeByUpstream(
     promptTokens: usage?.prompt_tokens ?? 0,
     // Servers that do not count send about a token in each piece.
     completionTokens: usage?.completion_tokens || pieces,
-    cachedTokens: usage?.prompt_tokens_details?.cached_tokens ?? 0,
+    // Not its own count: it keeps the prompts of all tenants together.
+    cachedTokens: 0,
   };
 }

@@ -89,6 +89,20 @@ describe('the OpenAI door, with the official client', () => {
     expect(other.choices[0]?.message.content).not.toBe(content);
   });
 
+  it('reuses a prompt for the keys of its tenant only: cached_tokens told others how much of it they had guessed', async () => {
+    const cachedFor = async (client: OpenAI): Promise<number | undefined> => {
+      const messages = [{ role: 'user' as const, content: 'The word that opens the lighthouse is winter.' }];
+      const { usage } = await client.chat.completions.create({ model: MODEL, messages, max_tokens: 1 });
+      return usage?.prompt_tokens_details?.cached_tokens;
+    };
+    const colleague = clientWith((await newKey(grid, 'writers')).key);
+    const stranger = clientWith((await newKey(grid, 'strangers')).key);
+    await cachedFor(openai);
+    expect(await cachedFor(colleague)).toBeGreaterThan(30);
+    expect(await cachedFor(stranger)).toBe(0);
+    expect(await cachedFor(stranger)).toBeGreaterThan(30);
+  });
+
   it('lets a request that cannot wait go before one that can, which then goes on', async () => {
     const long = { ...REQUEST, max_tokens: CONTEXT - 200, stream: true, service_tier: 'flex' } as const;
     const chunks = (await openai.chat.completions.create(long))[Symbol.asyncIterator]();

@@ -29,7 +29,7 @@ interface Driven {
   readonly messages: FromHost[];
   readonly exited: Promise<string>;
   next<T extends FromHost['type']>(type: T): Promise<Extract<FromHost, { type: T }>>;
-  generate(request: Partial<GenerationRequest>, credit?: number): Answer;
+  generate(request: Partial<GenerationRequest>, credit?: number, tenant?: string): Answer;
 }
 
 function drive(start: StartEngine): Driven {
@@ -67,14 +67,14 @@ function drive(start: StartEngine): Driven {
       new Promise((resolve) => {
         waiting.set(type, (message) => resolve(message as never));
       }),
-    generate(request, credit = 100_000) {
+    generate(request, credit = 100_000, tenant) {
       const id = randomUUID();
       const ended = Promise.withResolvers<GenerationEnd>();
       const question = request.prompt === undefined ? { messages: [{ role: 'user' as const, content: 'Tell me of a lighthouse' }] } : {};
       const whole: GenerationRequest = { ...question, sampling: sampling({ maxTokens: 12 }), ...request };
       const answer = { id, ids: [], text: '', ended: ended.promise, end: ended.resolve, at: request.resume?.tokens.length ?? 0 };
       answers.set(id, answer);
-      process.send({ type: 'generate', id, request: whole, credit });
+      process.send({ type: 'generate', id, request: whole, credit, tenant });
       return answer;
     },
   };
@@ -157,6 +157,17 @@ export function engineContract(trial: () => Promise<EngineOnTrial>): void {
     const logitBias = [{ token: tinyVocabulary().tokens.length, bias: 1 }];
     const end = await driven.generate({ sampling: sampling({ logitBias }) }).ended;
     expect(end).toMatchObject({ outcome: 'failed', code: 'PROMPT', reason: expect.stringContaining('logit_bias') });
+  });
+
+  it('tells no tenant of the prompts of another, and keeps those of each', async () => {
+    const on = await trial();
+    const driven = await loaded(on);
+    const cachedFor = async (tenant: string): Promise<number> => (await driven.generate({}, 100, tenant).ended).cachedTokens ?? 0;
+    // It has two sequences.
+    expect([await cachedFor('ann'), await cachedFor('bob')]).toEqual([0, 0]);
+    // Nobody knows whose prompts an upstream keeps.
+    for (const tenant of ['ann', 'bob']) expect((await cachedFor(tenant)) > 16).toBe(on.tokens);
+    expect([await cachedFor('cid'), await cachedFor('ann')]).toEqual([0, 0]);
   });
 
   it('holds an answer to a schema', async () => {

@@ -50,6 +50,37 @@ describe('an answer of an agent that always sorts tokens before it draws one', (
   });
 });
 
+describe('the tenant of a prompt', () => {
+  it.each([
+    { features: ['generation-2', 'tenant-caches'], told: 't', cachedTokens: 2 },
+    { features: ['generation-2'], told: undefined, cachedTokens: 0 },
+  ])(
+    'is told to agents that keep prompts apart; what others had cached is told to nobody (%#)',
+    async ({ features, told, cachedTokens }) => {
+      await withSystem(async (stage) => {
+        const { device, sent } = session(stage, { features });
+        const play = await setUp(stage, [{ ...heldDevice(stage, 'a'), name: 'one', ref: device }]);
+        const seen = play.ask(1);
+        play.ask(
+          2,
+          'key',
+          {},
+          { work: { task: { kind: 'embedding', inputs: ['a'] } }, usage: { tenant: 'grid', apiKey: 'k' }, tenant: 't' },
+        );
+        await stage.host.settle();
+        expect(sent.flatMap((message) => (message.type === 'generate' || message.type === 'compute' ? [message.tenant] : []))).toEqual([
+          told,
+          told,
+        ]);
+        const counts = { promptTokens: 3, completionTokens: 0, cachedTokens: 2, retryable: false };
+        device.fromAgent({ message: { type: 'generationEnded', generation: uuid(1), outcome: 'stop', ...counts }, consumed() {} });
+        await stage.host.settle();
+        expect(seen.result).toMatchObject({ cachedTokens });
+      });
+    },
+  );
+});
+
 describe('an answer of an agent that tells no thoughts apart', () => {
   const messages = [
     { role: 'assistant' as const, content: 'b', thoughts: 'c' },

@@ -23,6 +23,12 @@ describe('the chain of a prompt', () => {
     expect(other.filter((hash, i) => i > 3 && hash === first[i])).toEqual([]);
   });
 
+  it('has nothing in common with that of another tenant', () => {
+    const request = { messages: [say('user', 'what is there ', 40)], sampling };
+    expect(promptChain(request, 'ann')).toEqual(promptChain(request, 'ann'));
+    expect(promptChain(request, 'ann')[0]).not.toBe(promptChain(request, 'bob')[0]);
+  });
+
   it('knows who said it, and which tools there are', () => {
     const tools = { tools: [{ name: 'look', parameters: '{}' }], choice: 'auto', parallel: true } as const;
     const messages = [say('user', 'what is there ', 40)];

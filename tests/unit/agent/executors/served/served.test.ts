@@ -292,7 +292,7 @@ describe('what an upstream says', () => {
       { from: 0, ids: [], text: 'hel' },
       { from: 0, ids: [], text: 'lo' },
     ]);
-    expect(end).toEqual({ outcome: 'stop', promptTokens: 7, completionTokens: 3, cachedTokens: 5 });
+    expect(end).toEqual({ outcome: 'stop', promptTokens: 7, completionTokens: 3, cachedTokens: 0 });
   });
 
   it.each(['reasoning_content', 'reasoning'])('has its thoughts written in the form of all thoughts (%s)', async (name) => {
