@@ -7,6 +7,9 @@ import { BABBLER, startConformanceGrid, type ConformanceGrid } from './conforman
 /**
  * Draws are as likely as the model says: Pearson's chi-square test of first tokens against the softmax that the same model reports, cut
  * and sharpened as asked. Seeds are fixed, so a run either passes always or never.
+ *
+ * A request for log-probabilities is drawn by our own sampler, any other by the engine's. Of that one the client sees only the text, so tokens are told
+ * apart by their texts for both.
  */
 
 const DRAWS = 1_024;
@@ -20,38 +23,38 @@ function critical(freedom: number): number {
 }
 
 interface Choice {
-  readonly logprobs: {
-    readonly content: readonly { token: string; bytes: number[]; logprob: number; top_logprobs: { bytes: number[]; logprob: number }[] }[];
-  };
+  readonly message: { readonly content: string };
+  readonly logprobs: { readonly content: readonly { top_logprobs: { token: string; logprob: number }[] }[] };
 }
 
-describe('draws', () => {
-  let under: ConformanceGrid;
-  let likely: { token: string; logprob: number }[];
+let under: ConformanceGrid;
+let likely: { token: string; logprob: number }[];
 
-  beforeAll(async () => {
-    under = await startConformanceGrid();
-    const [choice] = await ask({ temperature: 0, top_logprobs: 20 });
-    likely = (choice?.logprobs.content[0]?.top_logprobs ?? []).map(({ bytes, logprob }) => ({ token: String(bytes), logprob }));
-    expect(likely).toHaveLength(20);
-  });
-  afterAll(() => under.end());
+beforeAll(async () => {
+  under = await startConformanceGrid();
+  const [choice] = await ask({ temperature: 0, logprobs: true, top_logprobs: 20 });
+  // The first word's space is not shown.
+  likely = (choice?.logprobs.content[0]?.top_logprobs ?? []).map(({ token, logprob }) => ({ token: token.trimStart(), logprob }));
+  expect(new Set(likely.map(({ token }) => token)).size).toBe(20);
+});
+afterAll(() => under.end());
 
-  async function ask(options: object): Promise<Choice[]> {
-    const messages = [{ role: 'user', content: 'hi' }];
-    const body = { model: BABBLER, messages, max_tokens: 1, logprobs: true, ...options };
-    const { status, body: answered } = await call(under.grid.url, 'POST', '/v1/chat/completions', { key: under.key, body });
-    expect(status, JSON.stringify(answered)).toBe(200);
-    return answered['choices'] as Choice[];
-  }
+async function ask(options: object): Promise<Choice[]> {
+  const body = { model: BABBLER, messages: [{ role: 'user', content: 'hi' }], max_tokens: 1, ...options };
+  const { status, body: answered } = await call(under.grid.url, 'POST', '/v1/chat/completions', { key: under.key, body });
+  expect(status, JSON.stringify(answered)).toBe(200);
+  return answered['choices'] as Choice[];
+}
 
+describe.each([
+  ['our own sampler', true],
+  ['the engine', false],
+])('draws of %s', (_who, logprobs) => {
   async function drawn(options: object): Promise<Map<string, number>> {
     const counts = new Map<string, number>();
     for (let round = 0; round < DRAWS / CHOICES; round++) {
-      for (const { logprobs } of await ask({ n: CHOICES, seed: 1_000 + round, ...options })) {
-        const token = String(logprobs.content[0]?.bytes);
-        counts.set(token, (counts.get(token) ?? 0) + 1);
-      }
+      for (const { message } of await ask({ n: CHOICES, seed: 1_000 + round, logprobs, ...options }))
+        counts.set(message.content, (counts.get(message.content) ?? 0) + 1);
     }
     return counts;
   }
@@ -79,6 +82,15 @@ describe('draws', () => {
       expectSoftmax(await drawn({ temperature, top_k: KEPT }), likely.slice(0, KEPT), temperature);
     });
   }
+
+  it('follow the softmax of all tokens where nothing is cut', async () => {
+    const kept = likely.slice(0, KEPT);
+    const counts = await drawn({ temperature: 1 });
+    const own = kept.map(({ token }) => [token, counts.get(token) ?? 0] as const);
+    const others = own.reduce((left, [, count]) => left - count, DRAWS);
+    const rest = { token: 'any other', logprob: Math.log(kept.reduce((left, { logprob }) => left - Math.exp(logprob), 1)) };
+    expectSoftmax(new Map([...own, [rest.token, others]]), [...kept, rest], 1);
+  });
 
   it('stay in the nucleus of top_p', async () => {
     // The engine cuts by top_k first, and top_p is a share of what is left.
