@@ -40,6 +40,12 @@ const TOOLS: readonly Tool[] = [
     without: 'GPU kernels (tests/unit/agent, tests/integration)',
   },
   {
+    name: 'vulkan',
+    command: process.execPath,
+    args: ['-e', `require('node:fs').accessSync(process.env.CORPGRID_VULKAN ?? '')`],
+    without: 'a model on two GPUs, with the driver that CORPGRID_VULKAN names (tests/integration/inference, docs/gpus.md)',
+  },
+  {
     name: 'llama-server',
     command: process.env['CORPGRID_LLAMA_SERVER'] ?? 'llama-server',
     args: ['--version'],

@@ -8,7 +8,7 @@ const ROOT = path.join(import.meta.dirname, '../..');
 const FILES = ['presence-redis.test', 'node-presence.test', 'objects-s3.test', 'guarantees.test'];
 
 function testWithoutTools(required: string) {
-  const env = { ...process.env, PATH: path.join(ROOT, 'nowhere'), CORPGRID_REQUIRE: required };
+  const env = { ...process.env, PATH: path.join(ROOT, 'nowhere'), CORPGRID_VULKAN: '', CORPGRID_REQUIRE: required };
   return spawnSync(process.execPath, [path.join(ROOT, 'scripts/test.ts'), ...FILES], { env, encoding: 'utf8' });
 }
 
@@ -16,6 +16,7 @@ describe('npm test on a machine without servers', () => {
   it('leaves out what it says that it leaves out: those tests ran, and failed', () => {
     const { status, stdout } = testWithoutTools('');
     expect(stdout).toContain('left out for want of redis-server');
+    expect(stdout).toContain('left out for want of vulkan');
     expect(stdout).toMatch(/\n[1-9]\d* passed, 0 failed\n$/);
     expect(status).toBe(0);
   });

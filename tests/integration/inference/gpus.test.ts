@@ -15,7 +15,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
  * CORPGRID_VULKAN names the file that describes a Vulkan driver (Mesa's lavapipe), that driver, twice: there the engine really computes on
  * two GPUs. docs/gpus.md tells how to run it.
  */
-const VULKAN = process.env['CORPGRID_VULKAN'];
+const VULKAN = process.env['CORPGRID_VULKAN'] ?? '';
 const MIB = 1024 ** 2;
 
 async function startMachine(grid: Grid, options: AgentStart): Promise<string> {
@@ -63,53 +63,51 @@ describe('a machine whose GPUs no engine is there for', () => {
   });
 });
 
-if (VULKAN !== undefined) {
-  describe('a machine with two GPUs', () => {
-    it('computes on both what neither can hold alone, and on one what it can', async () => {
-      const grid = await startTestGrid();
-      const systemRoot = path.join(grid.folder, 'machine');
-      // 600 MiB are free on each, of which the driver takes 512. The estimate for any model is 97 or more, and two thirds of it fit.
-      for (const address of ['0000:03:00.0', '0000:04:00.0']) {
-        const folder = path.join(systemRoot, 'sys/bus/pci/devices', address);
-        await mkdir(folder, { recursive: true });
-        const files = {
-          class: '0x030000',
-          vendor: '0x1002',
-          device: '0x744c',
-          mem_info_vram_total: 2_048 * MIB,
-          mem_info_vram_used: 1_448 * MIB,
-        };
-        for (const [name, text] of Object.entries(files)) await writeFile(path.join(folder, name), `${text}\n`);
-      }
-      const drivers = await twice(VULKAN, grid.folder);
-      const environment = { VK_DRIVER_FILES: drivers, VK_ICD_FILENAMES: drivers, GGML_VK_VISIBLE_DEVICES: '0,1' };
-      const device = await startMachine(grid, { systemRoot, environment, models: [] });
-      const file = path.join(grid.folder, 'tiny.gguf');
-      expect(await grid.corpgrid('models', 'pull', file)).toMatchObject({ code: 0 });
-      // The driver compiles for minutes on a busy machine, longer than a client waits.
-      const load = async (): Promise<void> => {
-        expect(await grid.corpgrid('models', 'load', 'tiny')).toMatchObject({ code: 0 });
-        const isReady = async (): Promise<boolean> => (await grid.client.device(device)).models[0]?.state === 'ready';
-        await waitUntil('the model is loaded', isReady, 280_000);
+describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
+  it('computes on both what neither can hold alone, and on one what it can', async () => {
+    const grid = await startTestGrid();
+    const systemRoot = path.join(grid.folder, 'machine');
+    // 600 MiB are free on each, of which the driver takes 512. The estimate for any model is 97 or more, and two thirds of it fit.
+    for (const address of ['0000:03:00.0', '0000:04:00.0']) {
+      const folder = path.join(systemRoot, 'sys/bus/pci/devices', address);
+      await mkdir(folder, { recursive: true });
+      const files = {
+        class: '0x030000',
+        vendor: '0x1002',
+        device: '0x744c',
+        mem_info_vram_total: 2_048 * MIB,
+        mem_info_vram_used: 1_448 * MIB,
       };
+      for (const [name, text] of Object.entries(files)) await writeFile(path.join(folder, name), `${text}\n`);
+    }
+    const drivers = await twice(VULKAN, grid.folder);
+    const environment = { VK_DRIVER_FILES: drivers, VK_ICD_FILENAMES: drivers, GGML_VK_VISIBLE_DEVICES: '0,1' };
+    const device = await startMachine(grid, { systemRoot, environment, models: [] });
+    const file = path.join(grid.folder, 'tiny.gguf');
+    expect(await grid.corpgrid('models', 'pull', file)).toMatchObject({ code: 0 });
+    // The driver compiles for minutes on a busy machine, longer than a client waits.
+    const load = async (): Promise<void> => {
+      expect(await grid.corpgrid('models', 'load', 'tiny')).toMatchObject({ code: 0 });
+      const isReady = async (): Promise<boolean> => (await grid.client.device(device)).models[0]?.state === 'ready';
+      await waitUntil('the model is loaded', isReady, 280_000);
+    };
 
-      await load();
-      expect(await answer(grid)).toBe('abcdefgh');
-      const lies = async (): Promise<unknown> => (await grid.client.device(device)).models[0]?.gpus;
-      expect(await lies()).toEqual([0, 1]);
-      const [first, second] = (await grid.client.device(device)).gpus.map((gpu) => gpu.modelBytes);
-      expect(first).toBeGreaterThan(0);
-      expect(second).toBeGreaterThan(0);
+    await load();
+    expect(await answer(grid)).toBe('abcdefgh');
+    const lies = async (): Promise<unknown> => (await grid.client.device(device)).models[0]?.gpus;
+    expect(await lies()).toEqual([0, 1]);
+    const [first, second] = (await grid.client.device(device)).gpus.map((gpu) => gpu.modelBytes);
+    expect(first).toBeGreaterThan(0);
+    expect(second).toBeGreaterThan(0);
 
-      await grid.corpgrid('models', 'unload', 'tiny');
-      await writeFile(path.join(systemRoot, 'sys/bus/pci/devices/0000:04:00.0/mem_info_vram_used'), '0\n');
-      await waitUntil('the second has room', async () => (await grid.client.device(device)).gpus[1]?.usedBytes === 0);
-      await load();
-      expect(await answer(grid)).toBe('abcdefgh');
-      expect(await lies()).toEqual([1]);
-    });
+    await grid.corpgrid('models', 'unload', 'tiny');
+    await writeFile(path.join(systemRoot, 'sys/bus/pci/devices/0000:04:00.0/mem_info_vram_used'), '0\n');
+    await waitUntil('the second has room', async () => (await grid.client.device(device)).gpus[1]?.usedBytes === 0);
+    await load();
+    expect(await answer(grid)).toBe('abcdefgh');
+    expect(await lies()).toEqual([1]);
   });
-}
+});
 
 /** The loader takes a driver once: the same one under another name is another GPU. */
 async function twice(description: string, folder: string): Promise<string> {
