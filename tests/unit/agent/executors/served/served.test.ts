@@ -1,7 +1,7 @@
 import { Template } from '@huggingface/jinja';
 import { describe, expect, it } from 'vitest';
 
-import { type GenerationRequest, NO_TOKEN_LIMIT } from '#actors/contract/generation.ts';
+import { type GenerationRequest, NO_TOKEN_LIMIT, positionSeed } from '#actors/contract/generation.ts';
 import { createTokenBatcher, type TokenBatch } from '#agent/executors/inference/token-batcher.ts';
 import { thoughtFormOf } from '#agent/executors/inference/thoughts.ts';
 import { createHttpClient, ServedError } from '#agent/executors/served/http-client.ts';
@@ -94,7 +94,7 @@ describe('what a llama-server says', () => {
     const { batches, end } = await run(llama(server.url), { resume: { tokens: [261], textLength: 1 } });
     expect(batches).toMatchObject([{ from: 1, ids: [378], text: 'a time' }]);
     expect(end).toMatchObject({ promptTokens: 3, completionTokens: 2 });
-    expect(server.calls.at(-1)).toMatchObject({ body: { prompt: [1, 403, 407, 261], n_predict: 3 } });
+    expect(server.calls.at(-1)).toMatchObject({ body: { prompt: [1, 403, 407, 261], n_predict: 3, seed: positionSeed(1, 1) } });
   });
 
   it('repeated a character of an answer that our own engine had begun, which leaves the space out that some vocabularies put first', async () => {
