@@ -1,3 +1,5 @@
+import { callsAsText } from '#actors/contract/tool-text.ts';
+
 /** One streamed answer, as a client sees it. */
 
 export interface Token {
@@ -9,6 +11,7 @@ export interface Streamed {
   /** What was sent as content, and as arguments of the calls. */
   readonly content: string;
   readonly calls: readonly { name: string; arguments: string }[];
+  /** None unless log-probabilities were asked for. */
   readonly tokens: readonly Token[];
   readonly finish: string | null;
   readonly promptTokens: number | null;
@@ -44,7 +47,7 @@ export interface Door {
   readonly key: string;
 }
 
-/** Asks, reads to the end, and tells `heard` of each arrival: the tokens so far and the device that answers. */
+/** Asks, reads to the end, and tells `heard` of each arrival: the tokens so far, or where they are not told the characters, and the device that answers. */
 export async function stream(
   { url, key }: Door,
   body: object,
@@ -53,7 +56,7 @@ export async function stream(
   const response = await fetch(`${url}/v1/chat/completions`, {
     method: 'POST',
     headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json' },
-    body: JSON.stringify({ ...body, stream: true, stream_options: { include_usage: true }, logprobs: true }),
+    body: JSON.stringify({ ...body, stream: true, stream_options: { include_usage: true } }),
   });
   const device = response.headers.get('x-corpgrid-device') ?? '';
   const seen = {
@@ -76,7 +79,7 @@ export async function stream(
     held = events.pop() ?? '';
     for (const event of events) read(event, seen);
     seen.arrivals.push(performance.now());
-    heard(seen.tokens.length, device);
+    heard(seen.tokens.length || seen.content.length + (seen.calls[0]?.arguments.length ?? 0), device);
   }
   return seen;
 }
@@ -108,4 +111,9 @@ function read(
 
 export function textOf(tokens: readonly Token[]): string {
   return Buffer.from(tokens.flatMap(({ bytes }) => [...bytes])).toString('utf8');
+}
+
+/** All that the client got, as the model wrote it. */
+export function writtenOf({ content, calls }: Streamed): string {
+  return content + callsAsText(calls);
 }

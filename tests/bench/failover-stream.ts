@@ -1,11 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { AnswerReceipt } from '#actors/contract/answer-receipt.ts';
+import { AnswerReceipt, type AnswerStatement, textDigestOf } from '#actors/contract/answer-receipt.ts';
 import type { UsageSum } from '#actors/store/usage-verbs.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';
-import { type Door, stream, type Streamed, textOf } from './failover-stream-answer.ts';
+import { type Door, stream, type Streamed, textOf, writtenOf } from './failover-stream-answer.ts';
 import { CONTEXT, type Fault, FAULTS, type Fleet, MODEL, startFleet } from './failover-stream-fleet.ts';
 import { startReader } from './failover-stream-reader.ts';
 
@@ -31,9 +32,17 @@ function numbersIn(tokens: number): { least: number; most: number } {
   return { least, most: least + 5 };
 }
 
-function bodyOf({ kind, seed, deterministic, tokens }: Asked): object {
+function bodyOf({ kind, seed, deterministic, logprobs, tokens }: Asked): object {
   const messages = [{ role: 'user', content: QUESTION }];
-  const base = { model: MODEL, messages, seed, max_tokens: tokens, temperature: 0.9, ...(deterministic ? { deterministic } : {}) };
+  const base = {
+    model: MODEL,
+    messages,
+    seed,
+    max_tokens: tokens,
+    temperature: 0.9,
+    logprobs,
+    ...(deterministic ? { deterministic } : {}),
+  };
   if (kind === 'greedy') return { ...base, temperature: 0 };
   if (kind === 'sampled') return { ...base, top_k: 5 };
   const { least, most } = numbersIn(tokens);
@@ -46,34 +55,47 @@ function bodyOf({ kind, seed, deterministic, tokens }: Asked): object {
 }
 
 /** What is wrong with an answer, or null. `whole` is the unfailed run's, which it has to equal byte for byte. */
-function faultOf({ kind, tokens: wanted }: Asked, answer: Streamed, whole: Streamed | null): string | null {
-  const { content, calls, tokens, finish, completionTokens, done, error } = answer;
+function faultOf({ kind, logprobs, tokens: wanted }: Asked, answer: Streamed, whole: Streamed | null): string | null {
+  const { content, calls, finish, completionTokens, done, error } = answer;
   if (error !== null) return error;
   if (!done) return 'the stream ended without [DONE]';
-  if (completionTokens !== tokens.length) return `${tokens.length} tokens came, and usage says ${completionTokens}`;
-  const text = textOf(tokens);
   if (kind === 'tool call') {
     const [call, ...more] = calls;
     if (call === undefined || more.length > 0 || finish !== 'tool_calls') return `no one call but ${JSON.stringify({ calls, finish })}`;
     if (!isList(call.arguments, wanted)) return `arguments are not valid: ${call.arguments}`;
-    if (!text.includes(call.arguments)) return 'the arguments are not what the tokens say';
-  } else {
-    // The first word's space is not shown.
-    if (content.trimStart() !== text.trimStart()) return 'the text is not what the tokens say';
-    if (kind === 'JSON schema' && (finish !== 'stop' || !isList(content, wanted))) return `${finish}: not valid: ${content}`;
-    if (kind !== 'JSON schema' && (finish !== 'length' || tokens.length !== wanted)) return `${finish} after ${tokens.length} tokens`;
-  }
-  if (whole !== null && whole.promptTokens !== answer.promptTokens)
-    return `usage says a prompt of ${answer.promptTokens} tokens, and ${whole.promptTokens} in the unfailed run`;
-  if (whole !== null && textOf(whole.tokens) !== text) return `not the unfailed run: ${partingOf(answer, whole)}`;
-  return null;
+  } else if (kind === 'JSON schema') {
+    if (finish !== 'stop' || !isList(content, wanted)) return `${finish}: not valid: ${content}`;
+  } else if (finish !== 'length' || completionTokens !== wanted) return `${finish} after ${completionTokens} tokens`;
+  return (logprobs ? faultOfTokens(answer) : null) ?? (whole === null ? null : differenceOf(answer, whole));
 }
 
-/** Where two answers part, for people. */
-function partingOf(one: Streamed, other: Streamed): string {
-  const at = one.tokens.findIndex((token, n) => String(token.bytes) !== String(other.tokens[n]?.bytes));
-  const shown = [one, other].map(({ tokens }) => `${JSON.stringify(textOf(tokens.slice(at, at + 1)))} (${tokens[at]?.logprob})`);
-  return `token ${at} is ${shown.join(' and ')}`;
+function faultOfTokens(answer: Streamed): string | null {
+  const { tokens, completionTokens } = answer;
+  if (completionTokens !== tokens.length) return `${tokens.length} tokens came, and usage says ${completionTokens}`;
+  // The first word's space is not shown.
+  return writtenOf(answer).trimStart() === textOf(tokens).trimStart() ? null : 'the text is not what the tokens say';
+}
+
+function differenceOf(answer: Streamed, whole: Streamed): string | null {
+  const [text, unfailed] = [writtenOf(answer), writtenOf(whole)];
+  if (text !== unfailed || textOf(answer.tokens) !== textOf(whole.tokens)) {
+    let at = 0;
+    while (at < text.length && text[at] === unfailed[at]) at += 1;
+    return `not the unfailed run: at ${at} it has ${[text, unfailed].map((each) => JSON.stringify(each.slice(at, at + 20))).join(' for ')}`;
+  }
+  const count = (['promptTokens', 'completionTokens'] as const).find((name) => answer[name] !== whole[name]);
+  return count === undefined ? null : `usage says ${answer[count]} ${count}, and ${whole[count]} in the unfailed run`;
+}
+
+/**
+ * What the client got against what the last device signed, which the auditor holds against the tokens. It needs no log-probabilities: a piece that
+ * was lost or repeated before the move shifts the signed part, and one behind it changes that.
+ */
+function faultAgainst(statement: AnswerStatement, answer: Streamed): string | null {
+  if (textDigestOf(writtenOf(answer).slice(statement.textFrom), sha256) !== statement.text)
+    return 'the text is not the one that was signed';
+  const count = (['promptTokens', 'completionTokens'] as const).find((name) => answer[name] !== statement[name]);
+  return count === undefined ? null : `usage says ${answer[count]} ${count}, and ${statement[count]} were signed`;
 }
 
 function isList(text: string, tokens: number): boolean {
@@ -98,7 +120,8 @@ interface Judged {
  * Of a batched answer nobody can say what its bytes should be, but what each token should be behind those before it: another machine computes
  * all of them again, and the grid judges them as it judges any answer that it audits.
  */
-async function judge({ url, key }: Door, { receipt, error }: Streamed): Promise<Judged> {
+async function judge({ url, key }: Door, answer: Streamed): Promise<Judged> {
+  const { receipt, error } = answer;
   if (error !== null) return { objection: error, movedAt: 0 };
   const deadline = performance.now() + AUDITED_MS;
   let movedAt = 0;
@@ -108,7 +131,8 @@ async function judge({ url, key }: Door, { receipt, error }: Streamed): Promise<
     const { statement, manifest } = AnswerReceipt.parse(await response.json());
     const { audit } = manifest;
     movedAt = statement.tokensFrom;
-    if (audit !== null) return { objection: audit.verdict === 'right' ? null : `${audit.verdict}: ${audit.why}`, movedAt };
+    if (audit !== null)
+      return { objection: audit.verdict === 'right' ? faultAgainst(statement, answer) : `${audit.verdict}: ${audit.why}`, movedAt };
     await sleep(50);
   }
   return { objection: 'nobody computed it again', movedAt };
@@ -117,8 +141,8 @@ async function judge({ url, key }: Door, { receipt, error }: Streamed): Promise<
 const COUNTS = ['requests', 'promptTokens', 'completionTokens'] as const;
 type Used = Pick<UsageSum, (typeof COUNTS)[number]>;
 
-function usedBy({ promptTokens, tokens }: Streamed): Used {
-  return { requests: 1, promptTokens: promptTokens ?? 0, completionTokens: tokens.length };
+function usedBy({ promptTokens, completionTokens }: Streamed): Used {
+  return { requests: 1, promptTokens: promptTokens ?? 0, completionTokens: completionTokens ?? 0 };
 }
 
 /** Where the sums that the grid has stored are not those of what its clients got, for people. */
@@ -143,13 +167,15 @@ interface Asked {
   readonly kind: Kind;
   readonly seed: number;
   readonly deterministic: boolean;
+  /** With them the client sees every token, which our own sampler draws. Without them the engine's does, as for most requests. */
+  readonly logprobs: boolean;
   readonly tokens: number;
 }
 
 interface Trial extends Asked {
   readonly number: number;
   readonly fault: Fault;
-  /** The token at which it is struck. */
+  /** The token at which it is struck; without log-probabilities the character. */
   readonly at: number;
 }
 
@@ -216,8 +242,9 @@ export const failoverStream: Benchmark = {
         const outcome = await play(fleet, door, trial);
         const remark = remarkOn(outcome);
         if (remark !== null) {
-          const { number, kind, fault, at, deterministic } = trial;
-          note(`${number}: ${kind}, ${fault} at ${at}, ${deterministic ? 'alone' : 'batched'}: ${remark}`);
+          const { number, kind, fault, at, deterministic, logprobs } = trial;
+          const how = `${deterministic ? 'alone' : 'batched'}, ${logprobs ? 'with' : 'without'} logprobs`;
+          note(`${number}: ${kind}, ${fault} at ${at}, ${how}: ${remark}`);
         }
         const done = outcomes.push(outcome);
         if (done % 20 === 0) note(`${done} of ${trials.length} rounds, ${outcomes.filter(({ wrong }) => wrong === null).length} right`);
@@ -267,12 +294,15 @@ function trialsOf(count: number): readonly Trial[] {
     const [kind = 'greedy', fault = 'host killed'] = [KINDS[n % KINDS.length], FAULTS[n % FAULTS.length]];
     // Half of them, over all kinds and faults.
     const deterministic = Math.floor(n / (KINDS.length * FAULTS.length)) % 2 === n % 2;
+    // Another half, which changes sides once each kind and fault has been played alone and batched.
+    const logprobs = Math.floor(n / (2 * KINDS.length * FAULTS.length)) % 2 === Math.floor(n / KINDS.length) % 2;
     return {
       number: n,
       kind,
       fault,
       seed: 10_000 + n * 10,
       deterministic,
+      logprobs,
       tokens: fault === 'on battery' ? MORE_TOKENS : TOKENS,
       at: 5 + Math.floor(random() * 150),
     };
