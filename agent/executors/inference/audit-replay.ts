@@ -1,4 +1,4 @@
-import { GgmlType } from 'node-llama-cpp';
+import { GgmlType, type Token } from 'node-llama-cpp';
 
 import { type GenerationRequest, type ModelTask, positionSeed } from '#actors/contract/generation.ts';
 
@@ -69,6 +69,8 @@ export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, 
   let grammar = text.thinking ? undefined : ofAnswer;
   const counts = new Map<number, number>();
   const rounding = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
+  // To a grammar an end that only the chat template knows is text: it may have refused the end that was drawn, and allowed another.
+  const isAnyEndGood = ofAnswer === undefined || [...loaded.template.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
   let position = 0;
   let stopped = false;
 
@@ -114,7 +116,8 @@ export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, 
   }
 
   return {
-    expects: (place, drawn) => (place < tokens.length ? drawn === tokens[place] : outcome === 'length' || text.isEnd(drawn)),
+    expects: (place, drawn) =>
+      place < tokens.length ? drawn === tokens[place] : outcome === 'length' || (isAnyEndGood && text.isEnd(drawn)),
     gap(drawn, raw) {
       const token = tokens[position];
       if (token === undefined) return outcome === 'length' || stopped ? 0 : Math.max(0, gapOf(drawn, raw, text.isEnd) - rounding.place);

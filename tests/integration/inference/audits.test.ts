@@ -6,7 +6,7 @@ import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
 import type { GenerationRequest } from '#actors/contract/generation.ts';
 import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
 import { FAR } from '#agent/executors/inference/token-deviation.ts';
-import { END_TOKEN, FIRST_BYTE_TOKEN, spell } from '#tests/support/gguf/tiny-vocabulary.ts';
+import { END_TOKEN, FIRST_BYTE_TOKEN, spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';
 
@@ -170,6 +170,19 @@ describe('audits of answers', () => {
       const honest = await answer(model, { prompt: `${PROMPT} ${seed}`, grammar: 'root ::= [a-zA-Z0-9]+', sampling: draws });
       expect(worst(await gapsOf(model, honest)), `seed ${seed}`).toBeLessThan(NEAR);
     }
+  });
+
+  it('finds an end right where the grammar refuses the one that is drawn first', async () => {
+    // Its turns end with a control token that the engine takes for no end, and so neither does a grammar.
+    const template = "{% for m in messages %}{{ m['content'] + '<|im_start|>' }}{% endfor %}";
+    const { model } = await modelOnTrial({ seed: 1, template });
+    await model.load();
+    const logitBias = tinyVocabulary().tokens.map((_, token) => ({ token, bias: token === 3 ? 100 : -100 }));
+    const request = { messages: [{ role: 'user' as const, content: 'A number.' }], sampling: sampling({ logitBias }) };
+    expect(await answer(model, request)).toMatchObject({ tokens: [], outcome: 'stop' });
+    const honest = await answer(model, { ...request, grammar: 'root ::= [0-9]' });
+    expect(honest.outcome).toBe('stop');
+    expect(worst(await gapsOf(model, honest))).toBeLessThan(NEAR);
   });
 
   it('finds an end that the request has banned', async () => {
