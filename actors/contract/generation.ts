@@ -58,7 +58,10 @@ export const SamplingOptions = z.strictObject({
   /** OpenAI's: subtracted from a logit for each time, or once, that the token stands in the answer so far (not the prompt). */
   frequencyPenalty: z.number().min(-2).max(2).optional(),
   presencePenalty: z.number().min(-2).max(2).optional(),
-  /** Added to logits before anything else; -100 bans a token, 100 all but forces it. */
+  /**
+   * Added to logits before anything else; -100 bans a token unless a grammar allows no other, 100 all but forces it. Agents without the feature
+   * `added-biases` pass over a bias on an end of the model, and take -100 for minus infinity.
+   */
   logitBias: z
     .array(z.strictObject({ token: Token, bias: z.number().min(-100).max(100) }))
     .max(1024)
@@ -170,11 +173,18 @@ export type GenerationRequest = z.infer<typeof GenerationRequest>;
 /** Characters. */
 export const MOST_NOTE = 100_000;
 
+/**
+ * Whose prompt it is. What was computed of it is used again for that tenant only: the count of cached tokens, and the time that they save, would tell
+ * another one whether he has guessed it. Only for agents with the feature `tenant-caches`.
+ */
+const PromptTenant = z.string().max(200).optional();
+
 export const GenerateMessage = z.strictObject({
   type: z.literal('generate'),
   generation: GenerationId,
   model: z.string().min(1).max(120),
   ...requestFields,
+  tenant: PromptTenant,
   /** Whatever the coordinator wants to read again after a restart of its own. The agent keeps it with the answer's log. */
   note: z.string().max(MOST_NOTE).optional(),
   /**
@@ -237,6 +247,7 @@ export const ComputeMessage = z.strictObject({
   generation: GenerationId,
   model: z.string().min(1).max(120),
   task: ModelTask,
+  tenant: PromptTenant,
 });
 
 const Likelihood = { token: Token, logprob: z.number().max(0), bytes: Bytes.refine((bytes) => bytes.length <= 1024, 'too long') };

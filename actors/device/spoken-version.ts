@@ -1,4 +1,4 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
+import type { FromAgent, RunCommand } from '#actors/contract/agent-link.ts';
 import type { GenerationRequest, ModelTask } from '#actors/contract/generation.ts';
 import { INPUT_LISTS } from '#actors/contract/input-list.ts';
 
@@ -36,6 +36,12 @@ const CONTROL_TOKENS = 'control-tokens';
 /** What agents say that tell a model's thoughts from its answer. */
 const THOUGHTS = 'thoughts';
 
+/** What agents say that add every bias and penalty to its logit as it is, whatever the token. */
+const ADDED_BIASES = 'added-biases';
+
+/** What agents say that use what they have computed of a prompt again for its tenant only. */
+const TENANT_CACHES = 'tenant-caches';
+
 const FIRST_VERSION = new Set(['messages', 'sampling', 'maxTokens', 'temperature', 'topP', 'seed', 'stop']);
 
 /**
@@ -54,6 +60,18 @@ export function inItsWords(request: GenerationRequest, features: ReadonlySet<str
   const { priority: _priority, ...plain } = { ...request, sampling };
   const given = Object.entries({ ...plain, ...sampling }).filter(([, value]) => value !== undefined);
   return given.every(([name]) => FIRST_VERSION.has(name)) ? plain : null;
+}
+
+/** Whose prompt it is, for an agent that keeps those of tenants apart. */
+export function tenantInItsWords(tenant: string | undefined, features: ReadonlySet<string>): { tenant?: string } {
+  return tenant !== undefined && features.has(TENANT_CACHES) ? { tenant } : {};
+}
+
+type Ended = Extract<FromAgent, { type: 'generationEnded' }>;
+
+/** An end as its tenant may hear it: the tokens that an older agent had cached may be those of another one's prompt. */
+export function endForItsTenant(end: Ended, features: ReadonlySet<string>): Ended {
+  return end.cachedTokens === undefined || features.has(TENANT_CACHES) ? end : { ...end, cachedTokens: 0 };
 }
 
 /** What agents say that make checkpoints of their attempts. */
@@ -79,8 +97,23 @@ export function commandInItsWords(command: RunCommand, features: ReadonlySet<str
   };
 }
 
+/**
+ * Whether an agent draws the tokens of a request as auditors do. One that does not still answers it, but neither signs nor audits such answers:
+ * honest devices would be struck. Penalties add up to a ban, which makes a difference only under a grammar.
+ */
+function drawsAlike({ sampling, grammar }: GenerationRequest, features: ReadonlySet<string>): boolean {
+  const isBiased = sampling.logitBias !== undefined || (grammar !== undefined && (sampling.frequencyPenalty ?? 0) > 0);
+  return !isBiased || features.has(ADDED_BIASES);
+}
+
+/** Whether an agent can judge an answer to this request. */
+export function canAudit(request: GenerationRequest, features: ReadonlySet<string>): boolean {
+  return features.has(RECEIPTS) && drawsAlike(request, features) && inItsWords(request, features) !== null;
+}
+
 /** The order for a signed statement, with as much in it as an agent knows. */
-export function receiptInItsWords(features: ReadonlySet<string>): { receipt?: true | 2 } {
+export function receiptInItsWords(request: GenerationRequest, features: ReadonlySet<string>): { receipt?: true | 2 } {
+  if (!drawsAlike(request, features)) return {};
   if (features.has(RECEIPTS_2)) return { receipt: 2 };
   return features.has(RECEIPTS) ? { receipt: true } : {};
 }

@@ -65,6 +65,8 @@ export function readCapabilities(options: {
       'control-tokens',
       'stop-epochs',
       'recall',
+      'added-biases',
+      'tenant-caches',
       INPUT_LISTS,
     ],
     site: options.site,

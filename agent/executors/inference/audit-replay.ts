@@ -1,4 +1,4 @@
-import { GgmlType } from 'node-llama-cpp';
+import { GgmlType, type Token } from 'node-llama-cpp';
 
 import { type GenerationRequest, type ModelTask, positionSeed } from '#actors/contract/generation.ts';
 
@@ -69,13 +69,19 @@ export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, 
   let grammar = text.thinking ? undefined : ofAnswer;
   const counts = new Map<number, number>();
   const rounding = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
+  // To a grammar an end that only the chat template knows is text: it may have refused the end that was drawn, and allowed another.
+  const isAnyEndGood = ofAnswer === undefined || [...loaded.template.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
   let position = 0;
   let stopped = false;
 
   /** Those that the grammar allows, the token among them, without a tail that does not count. */
-  function allowedOf(sorted: readonly Candidate[], token: number): Candidate[] {
+  function allowedOf(all: readonly Candidate[], token: number): Candidate[] {
+    // From the first that is allowed: a bias may put those before it so far ahead that the weights of the rest are rounded away.
+    const sorted = all.slice(all.findIndex((candidate) => candidate.token === token || grammar?.allows(candidate.token) !== false));
     const top = sorted[0]?.logit ?? 0;
-    const weightOf = ({ logit }: Candidate): number => Math.exp((logit - top) / (sampling.temperature || 1));
+    // The nucleus is a share of the probabilities as they are before the temperature.
+    const temperature = sampling.topP < 1 ? Math.max(1, sampling.temperature) : sampling.temperature || 1;
+    const weightOf = ({ logit }: Candidate): number => Math.exp((logit - top) / temperature);
     let unseen = sorted.reduce((sum, candidate) => sum + weightOf(candidate), 0);
     let seen = 0;
     return sorted.filter((candidate) => {
@@ -110,7 +116,8 @@ export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, 
   }
 
   return {
-    expects: (place, drawn) => (place < tokens.length ? drawn === tokens[place] : outcome === 'length' || text.isEnd(drawn)),
+    expects: (place, drawn) =>
+      place < tokens.length ? drawn === tokens[place] : outcome === 'length' || (isAnyEndGood && text.isEnd(drawn)),
     gap(drawn, raw) {
       const token = tokens[position];
       if (token === undefined) return outcome === 'length' || stopped ? 0 : Math.max(0, gapOf(drawn, raw, text.isEnd) - rounding.place);

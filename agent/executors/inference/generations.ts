@@ -1,6 +1,7 @@
 import type { LlamaModel, Token } from 'node-llama-cpp';
 
 import { tokensDigestOf } from '#actors/contract/answer-receipt.ts';
+import type { SamplingOptions } from '#actors/contract/generation.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
@@ -16,6 +17,7 @@ import { Rounds } from './rounds.ts';
 import { SequencePool } from './sequence-pool.ts';
 import { runTask } from './task-run.ts';
 import { createTokenBatcher } from './token-batcher.ts';
+import { biasProblem } from './token-sampler.ts';
 import type { PromptPart } from './tokenizer.ts';
 
 /**
@@ -172,13 +174,14 @@ export class Generations {
   }
 
   /** Never rejects. */
-  async #compute({ id, task }: ComputeCommand, cancelled: AbortSignal): Promise<GenerationEnd> {
+  async #compute({ id, task, tenant }: ComputeCommand, cancelled: AbortSignal): Promise<GenerationEnd> {
     const { host, loaded, evaluating, send } = this.#options;
     let promptTokens = 0;
     try {
       return await runTask(task, {
         loaded,
         pool: this.#pool,
+        tenant,
         promptOf: (asked) => this.#prompt(asked),
         grammarOf: (text) => this.#grammar(text),
         cancelled,
@@ -198,7 +201,7 @@ export class Generations {
   /** Never rejects. */
   async #run(command: GenerateCommand, { credit, cancel }: Generation): Promise<GenerationEnd> {
     const { host, loaded, send } = this.#options;
-    const { request } = command;
+    const { request, tenant } = command;
     const before = request.resume?.tokens.length ?? 0;
     let promptTokens = 0;
     let completionTokens = before;
@@ -211,13 +214,14 @@ export class Generations {
       before,
     );
     try {
+      checkBias(loaded.model, request.sampling);
       const { tokens: prompt, place } = await this.#prompt(request);
       promptTokens = prompt.length;
       const grammar = this.#grammar(request.grammar);
       const pool = this.#pool;
       const rounds = (request.priority ?? 0) < 0 ? this.#rounds.later : this.#rounds;
       const { likelihoods, ...result } = await runGeneration({
-        loaded, pool, prompt, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
+        loaded, pool, tenant, prompt, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
       }); // prettier-ignore
       const proof = { prompt: tokensDigestOf(prompt, sha256), ...loaded.origin, ...(likelihoods && { likelihoods: [...likelihoods] }) };
       return { ...result, promptTokens, proof };
@@ -250,6 +254,12 @@ function plainPrompt(model: LlamaModel, { prompt = '', controlTokens: special = 
 /** Lets whatever else there is have its turn. */
 function turn({ scheduler }: Host): Promise<void> {
   return new Promise((resolve) => scheduler.yieldThen(resolve));
+}
+
+/** The engine would pass over a bias on a token that the model does not have. */
+function checkBias(model: LlamaModel, sampling: SamplingOptions): void {
+  const problem = biasProblem(sampling, model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0);
+  if (problem !== null) throw new Failure('PROMPT', problem);
 }
 
 /** The engine reads behind its tables for a token that the model does not have. */
