@@ -3,6 +3,7 @@ import { type LlamaContextSequence, type LlamaModel, type SequenceEvaluateOption
 import { positionSeed, type SamplingOptions } from '#actors/contract/generation.ts';
 
 import type { GrammarState } from './grammar.ts';
+import { reseed } from './reseeding.ts';
 import { type Distribution, isPenalised, logitChanges, sampleToken } from './token-sampler.ts';
 
 /** One answer's tokens, one after the other. */
@@ -77,20 +78,24 @@ function runSource(options: SourceOptions): TokenSource {
   };
 }
 
-/** A run for each token, seeded by its position alone: the sampler's state is nothing that a move to another device would lose. */
+/** Each token is drawn with the seed of its position alone: the sampler's state is nothing that a move to another device would lose. */
 function positionSource(options: SourceOptions): TokenSource {
+  const sampling = { ...options.sampling };
+  const run = runSource({ ...options, sampling });
+  let restore: (() => void) | undefined;
   return {
     async next(previous, position) {
-      const seed = positionSeed(options.sampling.seed, position);
-      const run = options.sequence.evaluate([...previous], { ...evaluateOptions(options), seed });
-      try {
-        const { value, done } = await run.next();
-        return done === true || value === undefined ? null : { token: value };
-      } finally {
-        await run.return();
-      }
+      sampling.seed = positionSeed(options.sampling.seed, position);
+      restore ??= reseed(options.sequence, () => sampling.seed);
+      // Where a run cannot be given another seed, each token has a run of its own.
+      if (restore === undefined) await run.end();
+      return run.next(previous, position);
     },
-    async end() {},
+    end() {
+      restore?.();
+      restore = undefined;
+      return run.end();
+    },
   };
 }
 
