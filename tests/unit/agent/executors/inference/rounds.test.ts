@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { Evaluating } from '#agent/executors/inference/evaluating.ts';
 import { Rounds } from '#agent/executors/inference/rounds.ts';
+import { RowCosts } from '#agent/executors/inference/row-costs.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 /** Rounds of an engine that ends each piece of work when it is told to. */
@@ -113,6 +114,30 @@ it('computes rows apart as long as that takes less time than together', async ()
   // The machine is another one now.
   await times(640, ['a', 'b'], 12, 7);
   expect(await times(100, ['a', 'b'], 12, 7)).toBe(0);
+});
+
+it('went on computing rows apart for thousands of rounds after one slow round together', () => {
+  const costs = new RowCosts();
+  costs.took(1, true, 13);
+  const ways = [400, ...Array.from({ length: 100 }, () => 40)].map((msTogether) => {
+    const apart = costs.isApartBetter(4);
+    costs.took(4, apart, apart ? 52 : msTogether);
+    return apart;
+  });
+  expect(ways).not.toContain(true);
+});
+
+it('computes rows together again from the first try after a busy time', () => {
+  const costs = new RowCosts();
+  const apartOf = (rounds: number, msTogether: number): number =>
+    Array.from({ length: rounds }).filter(() => {
+      const apart = costs.isApartBetter(4);
+      costs.took(4, apart, apart ? 52 : msTogether);
+      return apart;
+    }).length;
+  costs.took(1, true, 13);
+  expect(apartOf(10, 400)).toBe(6);
+  expect(apartOf(1_000, 40)).toBeLessThan(64);
 });
 
 describe('the first token of an answer', () => {
