@@ -2,6 +2,8 @@ import type { LlamaContext, LlamaContextSequence, Token } from 'node-llama-cpp';
 
 /** A shorter common beginning is not worth giving up a warm sequence for: nearly every prompt shares its first few tokens. */
 const WORTH_TOKENS = 16;
+/** To read so many tokens again takes about as long as a few dozen steps take longer when their rows are not computed together. */
+const CHEAP_TOKENS = 128;
 
 interface Slot {
   sequence: LlamaContextSequence;
@@ -27,18 +29,23 @@ export interface Acquired {
  * The sequences of one context. A finished one keeps what it computed, so that the next prompt that begins alike, as every turn
  * of a chat does, computes only the rest. A prompt that continues one goes on with it; another takes an empty sequence, else the one
  * with the longest common beginning, else the one that was used longest ago. To another tenant a sequence holds nothing.
+ *
+ * llama.cpp computes the rows of streams together only where the ids of their sequences follow one another, and each gap is one more way through
+ * all weights. So before the one that was used longest ago goes a neighbour of a running one, where little is lost with it.
  */
 export class SequencePool {
   readonly #context: LlamaContext;
   readonly #idle: Slot[] = [];
   /** Whose prompt each of them holds. */
   readonly #tenants = new WeakMap<LlamaContextSequence, string | undefined>();
-  #left: number;
+  /** The engine does not tell them. It gives them out from 0, but those that were given back first. */
+  readonly #ids = new Map<LlamaContextSequence, number>();
+  readonly #unusedIds: number[];
   #clock = 0;
 
   constructor(context: LlamaContext, sequences: number) {
     this.#context = context;
-    this.#left = sequences;
+    this.#unusedIds = Array.from({ length: sequences }, (_, id) => id);
   }
 
   /** @param fresh nothing of an earlier prompt is used: the arithmetic of what is kept depends on how it was batched */
@@ -68,16 +75,18 @@ export class SequencePool {
   /** Gives it back after a failure: what it holds is not to be trusted. */
   async discard(sequence: LlamaContextSequence): Promise<void> {
     await sequence.dispose();
-    this.#left += 1;
+    this.#unusedIds.unshift(this.#ids.get(sequence) ?? 0);
+    this.#ids.delete(sequence);
   }
 
   #choose(best: Match | undefined): Slot {
     // A prompt that only begins like another chat, as all do that share their instructions, leaves that chat what it has.
-    if ((best === undefined || !best.continues) && this.#left > 0) {
-      this.#left -= 1;
-      return { sequence: this.#context.getSequence(), used: 0 };
+    if ((best === undefined || !best.continues) && this.#unusedIds.length > 0) {
+      const sequence = this.#context.getSequence();
+      this.#ids.set(sequence, this.#unusedIds.shift() ?? 0);
+      return { sequence, used: 0 };
     }
-    const [slot] = this.#idle.splice(best?.index ?? this.#oldest(), 1);
+    const [slot] = this.#idle.splice(best?.index ?? this.#leastMissed(), 1);
     if (slot === undefined) throw new Error('no sequence is free');
     return slot;
   }
@@ -97,10 +106,15 @@ export class SequencePool {
     return best;
   }
 
-  #oldest(): number {
-    let oldest = 0;
-    for (const [index, { used }] of this.#idle.entries()) if (used < (this.#idle[oldest]?.used ?? 0)) oldest = index;
-    return oldest;
+  /** Its place among the idle ones, which stand in the order in which they were used. */
+  #leastMissed(): number {
+    const idle = new Set(this.#idle.map(({ sequence }) => sequence));
+    const running = new Set([...this.#ids].flatMap(([sequence, id]) => (idle.has(sequence) ? [] : [id])));
+    const neighbour = this.#idle.findIndex(({ sequence }) => {
+      const id = this.#ids.get(sequence) ?? 0;
+      return sequence.nextTokenIndex <= CHEAP_TOKENS && (running.has(id - 1) || running.has(id + 1));
+    });
+    return Math.max(0, neighbour);
   }
 }
 

@@ -1,0 +1,31 @@
+import type { LlamaContext, LlamaContextSequence, Token } from 'node-llama-cpp';
+import { expect, it } from 'vitest';
+
+import { SequencePool } from '#agent/executors/inference/sequence-pool.ts';
+
+/** A pool whose sequences have all been used, in this order of their ids, and hold so many tokens each. */
+async function usedPool(order: readonly number[], held: number): Promise<() => Promise<number>> {
+  const made: LlamaContextSequence[] = [];
+  const getSequence = (): LlamaContextSequence => {
+    const sequence = { contextTokens: [], nextTokenIndex: held, clearHistory: async () => {}, eraseContextTokenRanges: async () => {} };
+    made.push(sequence as unknown as LlamaContextSequence);
+    return sequence as unknown as LlamaContextSequence;
+  };
+  const pool = new SequencePool({ getSequence } as unknown as LlamaContext, order.length);
+  const acquire = async (): Promise<number> => made.indexOf((await pool.acquire([1, 2] as Token[], 'tenant', false)).sequence);
+  for (const _ of order) await acquire();
+  for (const id of order) pool.release(made[id] as LlamaContextSequence); // as many were made
+  return acquire;
+}
+
+const ORDER = [5, 0, 7, 2, 4, 1, 6, 3];
+
+it('gives streams that run at once sequences without a gap between their ids', async () => {
+  const acquire = await usedPool(ORDER, 100);
+  expect([await acquire(), await acquire(), await acquire(), await acquire()]).toEqual([5, 4, 6, 7]);
+});
+
+it('gives up no long prompt for that: of those the one that was used longest ago goes', async () => {
+  const acquire = await usedPool(ORDER, 1_000);
+  expect([await acquire(), await acquire(), await acquire(), await acquire()]).toEqual(ORDER.slice(0, 4));
+});
