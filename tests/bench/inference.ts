@@ -44,7 +44,7 @@ export const inference: Benchmark = {
       } catch (error) {
         absent['llama-server'] = error instanceof Error ? error.message : String(error);
       }
-      const measured = await measure(contenders, { rounds: quick ? 2 : 5, answer: quick ? 24 : 96, note });
+      const measured = await measure(contenders, { rounds: quick ? 2 : 5, repeats: quick ? 1 : 4, answer: quick ? 24 : 96, note });
       return { ...findingsOf(measured), absent };
     } finally {
       for (const contender of contenders.values()) await contender.end();
@@ -55,11 +55,16 @@ export const inference: Benchmark = {
 
 interface Settings {
   readonly rounds: number;
+  /** In each round, of what takes a second only: one such time is a tenth off as a rule, and its target leaves a twentieth. */
+  readonly repeats: number;
   readonly answer: number;
   readonly note: (text: string) => void;
 }
 
-async function measure(contenders: ReadonlyMap<string, Contender>, { rounds, answer, note }: Settings): Promise<Map<string, number[]>> {
+async function measure(
+  contenders: ReadonlyMap<string, Contender>,
+  { rounds, repeats, answer, note }: Settings,
+): Promise<Map<string, number[]>> {
   const random = randomFrom(5);
   const word = (): number => FIRST_WORD + Math.floor(random() * (VOCABULARY - FIRST_WORD));
   // No two begin alike, so nobody has any of a prompt computed already.
@@ -67,35 +72,39 @@ async function measure(contenders: ReadonlyMap<string, Contender>, { rounds, ans
   const prompt = (length: number): number[] => [opening++, ...Array.from({ length: length - 1 }, word)];
   const results = new Map<string, number[]>();
   for (const contender of contenders.values()) await contender.generate(prompt(PROMPT_TOKENS), 4);
-  for (let round = 0; round < rounds; round++) {
-    for (const streams of STREAMS) {
-      const prompts = Array.from({ length: streams }, () => prompt(PROMPT_TOKENS));
-      await each(contenders, results, `Tokens${streams}`, round, async (contender) => {
-        const counts = await Promise.all(prompts.map((p) => contender.generate(p, answer)));
-        if (counts.some((count) => count !== answer)) throw new Error(`answers of ${counts.join(', ')} tokens, not of ${answer}`);
-        return streams * answer;
-      });
-    }
+  const answers = async (streams: number): Promise<void> => {
+    const prompts = Array.from({ length: streams }, () => prompt(PROMPT_TOKENS));
+    await each(contenders, results, `Tokens${streams}`, async (contender) => {
+      const counts = await Promise.all(prompts.map((p) => contender.generate(p, answer)));
+      if (counts.some((count) => count !== answer)) throw new Error(`answers of ${counts.join(', ')} tokens, not of ${answer}`);
+      return streams * answer;
+    });
+  };
+  const longPrompt = async (): Promise<void> => {
     const long = prompt(LONG_PROMPT);
-    await each(contenders, results, 'Prompt', round, async (contender) => {
+    await each(contenders, results, 'Prompt', async (contender) => {
       await contender.generate(long, 1);
       return LONG_PROMPT;
     });
+  };
+  for (let round = 0; round < rounds; round++) {
+    for (const streams of STREAMS) for (let n = 0; n < (streams === 1 ? repeats : 1); n++) await answers(streams);
+    for (let n = 0; n < repeats; n++) await longPrompt();
     note(`round ${round + 1} of ${rounds}: ${Array.from(results, ([name, v]) => `${name} ${rounded(v.at(-1) ?? 0)}`).join(', ')}`);
   }
   return results;
 }
 
-/** All contenders with the same work, another one first in each round. */
+/** All contenders with the same work, another one first each time. */
 async function each(
   contenders: ReadonlyMap<string, Contender>,
   results: Map<string, number[]>,
   what: string,
-  round: number,
   work: (contender: Contender) => Promise<number>,
 ): Promise<void> {
   const all = [...contenders];
-  const turned = [...all.slice(round % all.length), ...all.slice(0, round % all.length)];
+  const first = (results.get(`grid${what}`)?.length ?? 0) % all.length;
+  const turned = [...all.slice(first), ...all.slice(0, first)];
   for (const [name, contender] of turned) {
     const from = performance.now();
     const tokens = await work(contender);
