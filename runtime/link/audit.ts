@@ -5,7 +5,7 @@ import { LinkViolation } from './violation.ts';
  * Looks through encoded bytes before the decoder may touch them, so that hostile bytes reach neither its extensions
  * (regular expressions, errors, references, typed arrays) nor its allocations.
  *
- * Accepts the part of MessagePack that `codec.ts` writes: https://github.com/msgpack/msgpack/blob/master/spec.md without
+ * Accepts the part of MessagePack that `encoder.ts` writes: https://github.com/msgpack/msgpack/blob/master/spec.md without
  * extensions, 64-bit integers and 32-bit floats, plus msgpackr's two additions: `d4 72 id keys values` defines record `id`
  * and is its first use; a byte 0x40-0x7f is the record of that id, followed by its values only.
  */

@@ -142,7 +142,7 @@ export function createChannel({ host, limits, socket, version, generation, port 
       controlAck: control.inbox.consumed,
       ack: data.inbox.consumed,
     };
-    if (kind !== KIND.part) return socket.send(layout.write(header, body));
+    if (!buffers.suits(body.length)) return socket.send(layout.write(header, body));
     const frame = layout.write(header, body, buffers.take);
     socket.send(frame, () => buffers.giveBack(frame));
   }

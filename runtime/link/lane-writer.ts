@@ -5,7 +5,7 @@ import type { LinkLimits } from './limits.ts';
 import type { Outbox } from './outbox.ts';
 import { FIRST_VERSION } from './version.ts';
 
-/** The body of one frame. */
+/** The body of one frame, to be copied into it at once. */
 export interface Piece {
   readonly kind: typeof KIND.data | typeof KIND.part;
   readonly first: number;
@@ -63,7 +63,7 @@ function openedInPieces(outbox: Outbox<unknown>, { frameBytes, frameMessages }: 
       if (batch === undefined) return undefined;
       const { first, messages, bytes, offset } = batch;
       if (bytes > batchBytes || offset > 0) return pieceOf({ first, message: openLargeMessage(messages[0], offset) });
-      return { kind: KIND.data, first, body: codec.encode(messages) };
+      return { kind: KIND.data, first, body: codec.encodeLent(messages) };
     },
   };
 }

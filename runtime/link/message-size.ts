@@ -24,7 +24,11 @@ export function messageSize(message: unknown, limit: number): number {
 /** Stops counting beyond `room`: a small message can name the same part so often that the walk would never end. */
 function sizeOf(value: unknown, room: number, depth: number, key: string): number {
   if (typeof value === 'string') return textSize(value);
-  if (typeof value === 'number') return 9;
+  return typeof value === 'number' ? 9 : sizeOfOther(value, room, depth, key);
+}
+
+/** Apart from `sizeOf`, so that V8 inlines that one: texts and numbers then take no call. */
+function sizeOfOther(value: unknown, room: number, depth: number, key: string): number {
   if (value === undefined) return 3;
   if (value === null || typeof value === 'boolean') return 1;
   if (depth >= MAX_DEPTH) throw unsupported(`nesting deeper than ${MAX_DEPTH}`, key);
@@ -51,7 +55,7 @@ function sizeOf(value: unknown, room: number, depth: number, key: string): numbe
 
 /** Header and UTF-8 bytes. For short strings three times the length is near enough and cheaper than looking at them. */
 function textSize(text: string): number {
-  return text.length < 12 ? 3 + text.length * 3 : 5 + Buffer.byteLength(text);
+  return text.length < 24 ? 3 + text.length * 3 : 5 + Buffer.byteLength(text);
 }
 
 function isPlain(value: unknown): value is Record<string, unknown> {

@@ -153,7 +153,7 @@ export class SimulatedNetwork {
       send: (data) => {
         const connection = connectionOf();
         if (end.state !== 'open' || connection === undefined) return;
-        const copy = new Uint8Array(data);
+        const copy = Buffer.from(data);
         const arrive = (): void => peerOf(connection).onMessage(copy);
         this.#travel(connection, end, peerOf(connection), arrive);
         if (this.repeats > 0 && this.#host.random() < this.repeats) this.#travel(connection, end, peerOf(connection), arrive);

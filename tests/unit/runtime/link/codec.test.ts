@@ -1,4 +1,5 @@
 import * as fc from 'fast-check';
+import { Packr } from 'msgpackr';
 import { describe, expect, it } from 'vitest';
 
 import { GridError } from '#runtime/errors.ts';
@@ -55,6 +56,34 @@ describe('the codec', () => {
       }),
       { seed: 1, numRuns: 300 },
     );
+  });
+
+  it('writes the bytes that msgpackr writes, as the releases before did', () => {
+    const edges = [0x1f, 0x20, 0x3f, 0x40, 0x7f, 0x80, 0x81, 0xff, 0x100, 0x8000, 0x8001, 0xffff, 0x10000];
+    const plain = [
+      ...[...edges, 2 ** 31, 2 ** 31 + 1, 2 ** 32 - 1, 2 ** 32, 0.5, Infinity].flatMap((n) => [n, -n]),
+      ...[0, 15, 16, 23, 24, ...edges].flatMap((n) => [
+        'a'.repeat(n),
+        'é'.repeat(n),
+        new Uint8Array(n),
+        Array.from({ length: n }, () => 1),
+      ]),
+    ];
+    const records = [{}, { a: 1 }, { a: 1, b: { a: null } }, { b: undefined, a: [true, false] }, { a: 2 }, {}];
+    const packr = new Packr({ sequential: true, useRecords: true, maxOwnStructures: 64, maxSharedStructures: 0 });
+    const codec = createCodec();
+    for (const value of [...plain, ...records, records]) expect(Buffer.compare(codec.encode(value), packr.pack(value))).toBe(0);
+  });
+
+  it('gives an id to another shape while an object of the first one is still being written', () => {
+    const inner = Array.from({ length: 200 }, (_, n) => ({ [`k${n}`]: n }));
+    const batch = [{ before: 1, inner, behind: 2 }, { before: 3, inner: [], behind: 4 }, ...inner];
+    expect(decode(createCodec().encode(batch))).toEqual(batch);
+  });
+
+  it('leaves nothing of a value that it cannot write to other connections', () => {
+    expect(() => createCodec().encode(['secret', 1n])).toThrow('The link does not carry a bigint.');
+    expect(decode(createCodec().encode(['next']))).toEqual(['next']);
   });
 
   it('holds a bounded number of shapes and recycles them', () => {

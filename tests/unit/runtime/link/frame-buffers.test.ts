@@ -25,7 +25,7 @@ describe('frame buffers', () => {
 
   it('are made anew for what is larger or much smaller, and such ones are not kept', () => {
     const buffers = createFrameBuffers(1_000, 4);
-    for (const size of [1_001, 499]) {
+    for (const size of [1_001, 124]) {
       const odd = buffers.take(size);
       expect(odd).toHaveLength(size);
       buffers.giveBack(odd);
