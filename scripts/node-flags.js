@@ -1,6 +1,4 @@
 /**
- * Flags of Node for a command of the CLI. Plain JavaScript, as with-node.js is.
- *
  * A coordinator makes much that is garbage a moment later: actors, messages and rows of each shard. With the usual 16 MiB of young
  * space too much of it lives to be copied; 64 MiB save a tenth of the coordinator's processor time (docs/dispatch.md). It has them from the
  * start: V8 lets the young space grow by what lives in it, which under many short requests is little, and collects all the time
@@ -8,9 +6,24 @@
  *
  * What lives for a second is in the old space when it dies. V8 would let that come to four times what lives before it looks there again;
  * now it comes to as much as lives (docs/scale.md).
+ */
+const COORDINATOR = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--heap-growing-percent=100'];
+
+/**
+ * For either end of a link. What a socket reads lies outside of V8's heap, and V8 answers every 32 MiB of that with a collection of everything,
+ * which each control message then waits for. With these, collections of the young space free it first (docs/kernel.md). Only for the Node
+ * that they were measured with: one that does not know a flag does not start.
+ */
+const LINKED = { major: 24, flags: ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=128'] };
+
+/**
+ * Flags of Node for a command of the CLI. Plain JavaScript, as with-node.js is.
  * @param {readonly string[]} args the command and its arguments
+ * @param {number} major version of the Node that is to run it; by default that of this one
  * @returns {string[]}
  */
-export function nodeFlags([command]) {
-  return command === 'up' ? ['--min-semi-space-size=64', '--max-semi-space-size=64', '--heap-growing-percent=100'] : [];
+export function nodeFlags([command], major = Number.parseInt(process.versions.node, 10)) {
+  const linked = major === LINKED.major ? LINKED.flags : [];
+  if (command === 'up') return [...COORDINATOR, ...linked];
+  return command === 'agent' ? [...linked] : [];
 }

@@ -93,7 +93,9 @@ if (file === undefined) {
 installIfNeeded();
 const binary = nodeBinary();
 const bin = path.join(modules, '.bin');
-const child = spawn(binary, [...nodeFlags(rest), path.join(ROOT, file), ...rest], {
+// Any other than this one is the Node 24 that was brought.
+const flags = binary === process.execPath ? nodeFlags(rest) : nodeFlags(rest, 24);
+const child = spawn(binary, [...flags, path.join(ROOT, file), ...rest], {
   stdio: 'inherit',
   env: {
     // Compiled code is kept for the next command: a third of its start.

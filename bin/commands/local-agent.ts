@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Coordinator } from '#actors/coordinator.ts';
 
+import { nodeFlags } from '../../scripts/node-flags.js';
 import { ROOT } from './settings.ts';
 
 /** An agent that keeps dying is started again after this long, doubling up to the second figure. */
@@ -31,7 +32,6 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
     // Stopped meanwhile, as by a Ctrl-C while the coordinator was starting: nobody would end the agent any more.
     if (stopping.signal.aborted) return;
     const args = [
-      path.join(ROOT, 'bin', 'corpgrid.ts'),
       'agent',
       '--tied',
       // Who starts a coordinator with an agent wants to see it work, and sits right here.
@@ -43,7 +43,7 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
       '--log',
       level,
     ];
-    const started = spawn(process.execPath, args, {
+    const started = spawn(process.execPath, [...nodeFlags(args), path.join(ROOT, 'bin', 'corpgrid.ts'), ...args], {
       stdio: ['pipe', 'ignore', 'inherit'],
       // The token goes by environment, not by argument: arguments can be read by everybody on the machine.
       env: { ...process.env, CORPGRID_TOKEN: token },
