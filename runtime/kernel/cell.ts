@@ -1,8 +1,8 @@
 import type { AnyChildSpec, Termination } from '#runtime/kernel/actor.ts';
 import type { Activity } from '#runtime/kernel/crash-report.ts';
-import type { DeadLetterReason } from '#runtime/kernel/dead-letters.ts';
+import { type DeadLetterReason, refusalFor } from '#runtime/kernel/dead-letters.ts';
 import { Delay, withinTime } from '#runtime/kernel/delay.ts';
-import { ActorClosed, ActorCrashed, MailboxFull, type Refusal, SetAside, StashFull } from '#runtime/kernel/errors.ts';
+import { SetAside, StashFull } from '#runtime/kernel/errors.ts';
 import type { Flood } from '#runtime/kernel/flood.ts';
 import { noExtras, type Extras } from '#runtime/kernel/extras.ts';
 import { Incarnation, type Cleanup } from '#runtime/kernel/incarnation.ts';
@@ -46,7 +46,7 @@ export type Ending = Omit<Termination, 'path'>;
 /** An actor: its identity and its life. How it takes messages is in `Runner`. */
 export class Cell extends Runner {
   readonly parent: Cell | null;
-  readonly spec: AnyChildSpec;
+  spec: AnyChildSpec;
   readonly ref: ActorRef;
   /** For its parent's supervisor only: its neighbours in start order. */
   older: Cell | null = null;
@@ -414,6 +414,8 @@ export class Cell extends Runner {
   private finish(): void {
     this.forgetRecords();
     this.phase = 'stopped';
+    // Its ref outlives it, if only in a table that a Map has outgrown: V8 would move all that its arguments reach to the old space.
+    if (this.spec.args !== undefined) this.spec = { ...this.spec, args: undefined };
     while (this.takeOut()) {
       const { slotCode, slotBody } = this;
       this.letGo();
@@ -425,6 +427,7 @@ export class Cell extends Runner {
     if (watchers !== null && watchers !== undefined) {
       const termination: Termination = { path: this.path, ...this.ending };
       for (const watch of watchers) watch.terminated(termination);
+      this.more.watchers = null;
     }
     this.release();
   }
@@ -491,9 +494,4 @@ export class Cell extends Runner {
       at: this.kernel.host.clock.wall(),
     });
   }
-}
-
-function refusalFor(reason: DeadLetterReason, path: string, message: string, error: unknown): Refusal {
-  if (reason === 'full') return new MailboxFull(path, message);
-  return reason === 'crashed' ? new ActorCrashed(path, message, error) : new ActorClosed(path, message);
 }

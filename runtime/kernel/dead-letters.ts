@@ -1,3 +1,4 @@
+import { ActorClosed, ActorCrashed, MailboxFull, type Refusal } from '#runtime/kernel/errors.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 
 /**
@@ -53,4 +54,10 @@ export class DeadLetters {
     this.#counts[letter.reason]++;
     this.#onDeadLetter(dated, payload);
   }
+}
+
+/** What an ask ends with that became a dead letter. */
+export function refusalFor(reason: DeadLetterReason, path: string, message: string, error: unknown): Refusal {
+  if (reason === 'full') return new MailboxFull(path, message);
+  return reason === 'crashed' ? new ActorCrashed(path, message, error) : new ActorClosed(path, message);
 }

@@ -4,7 +4,7 @@ import type { Cell } from '#runtime/kernel/cell.ts';
 /** Waits for the end of another actor. Tells it once, or never after it was ended itself. */
 export class Watch {
   readonly #target: Cell;
-  readonly #onTerminated: (termination: Termination) => void;
+  #onTerminated: ((termination: Termination) => void) | null;
 
   constructor(target: Cell, onTerminated: (termination: Termination) => void) {
     this.#target = target;
@@ -15,14 +15,16 @@ export class Watch {
   begin(): void {
     const { termination } = this.#target;
     if (termination === null) this.#target.watch(this);
-    else this.#onTerminated(termination);
+    else this.#onTerminated?.(termination);
   }
 
   end(): void {
     this.#target.unwatch(this);
+    // Tables that the target's set has outgrown still name this watch, and V8 keeps what they reach until it collects everything.
+    this.#onTerminated = null;
   }
 
   terminated(termination: Termination): void {
-    this.#onTerminated(termination);
+    this.#onTerminated?.(termination);
   }
 }

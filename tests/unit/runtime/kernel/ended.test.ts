@@ -1,0 +1,53 @@
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
+import { expect, it } from 'vitest';
+
+import { defineActor } from '#runtime/kernel/actor.ts';
+import { protocol, tell } from '#runtime/kernel/protocol.ts';
+import { ActorRef } from '#runtime/kernel/ref.ts';
+import { Watch } from '#runtime/kernel/watch.ts';
+import { withSystem } from '#tests/support/actors.ts';
+
+const holder = defineActor({
+  protocol: protocol('holder', { end: tell() }),
+  start: (context, _held: object) => ({ end: () => context.stop() }),
+});
+
+/** Hands out an object that only its user holds. */
+function lend<T>(use: (held: object) => T): { readonly user: T; readonly held: WeakRef<object> } {
+  const held = {};
+  return { user: use(held), held: new WeakRef(held) };
+}
+
+async function isCollected(held: WeakRef<object>): Promise<boolean> {
+  // A weak reference holds until the turn of the loop in which it was made or read is over.
+  await new Promise((resolve) => setImmediate(resolve));
+  setFlagsFromString('--expose-gc');
+  (runInNewContext('gc') as () => void)();
+  return held.deref() === undefined;
+}
+
+it('the ref of an actor that had ended kept all that its arguments reached', async () => {
+  await withSystem(async ({ host, system }) => {
+    const { user: ref, held } = lend((args) => system.spawn({ id: 'a', restart: 'temporary', actor: holder, args }));
+    await host.settle();
+    expect(await isCollected(held)).toBe(false);
+    ref.end();
+    await host.settle();
+    expect(await isCollected(held)).toBe(true);
+    expect(ref.path).toBe('/a');
+  });
+});
+
+it('a watch that had ended kept all that its callback reached', async () => {
+  await withSystem(async ({ system }) => {
+    const target = ActorRef.cellOf(system.spawn({ id: 'a', restart: 'temporary', actor: holder, args: {} }));
+    const { user: watch, held } = lend((reached) => new Watch(target, () => void reached));
+    watch.begin();
+    expect(await isCollected(held)).toBe(false);
+    watch.end();
+    expect(await isCollected(held)).toBe(true);
+    watch.end();
+  });
+});
