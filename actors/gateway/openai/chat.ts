@@ -27,7 +27,8 @@ interface Begun {
   readonly chat: ChatRequest;
   readonly head: ChatHead;
   readonly entered: Entered;
-  readonly reading: (index: number) => ChoiceReading;
+  /** One for each choice. */
+  readonly readings: readonly ChoiceReading[];
   readonly start: (sink: ReplySink, shown?: (index: number) => string) => Reply;
 }
 
@@ -38,11 +39,12 @@ async function begin(context: OpenAiContext, call: Call): Promise<Begun> {
   const entered = { found, admitted: { ...admitted, headers: { ...admitted.headers, ...answers.headers } } };
   const id = `chatcmpl-${call.requestId}`;
   const tier = tierFor(call, chat.tier);
+  const reading = readingOf(id, { ...chat, thoughts: true });
   return {
     chat,
     entered,
     head: { id, created: nowInSeconds(context), model: chat.model, tier },
-    reading: readingOf(id, { ...chat, thoughts: true }),
+    readings: answers.names.map((_, index) => reading(index)),
     start: (sink, shown) =>
       startReply(context.args, {
         by: call.by,
@@ -65,8 +67,8 @@ export async function chatWhole(context: OpenAiContext, call: Call): Promise<Who
   return wholeOf(await begin(context, call));
 }
 
-function wholeOf({ chat, head, entered, reading, start }: Begun): Whole {
-  const choices = Array.from({ length: chat.n }, (_, index) => new WholeChoice(index, reading(index)));
+function wholeOf({ head, entered, readings, start }: Begun): Whole {
+  const choices = readings.map((reading, index) => new WholeChoice(index, reading));
   let device: string | undefined;
   const reply = start({
     started: (where) => void (device ??= where),
@@ -93,10 +95,10 @@ export async function serveChat(
 ): Promise<FastifyReply> {
   const begun = await begin(context, call);
   if (!begun.chat.stream) return sendWhole(reply, wholeOf(begun));
-  const { chat, head, entered, reading, start } = begun;
+  const { chat, head, entered, readings, start } = begun;
   const { host } = context.args;
   const withUsage = chat.includeUsage;
-  const choices = Array.from({ length: chat.n }, (_, index) => new ChoiceStream(head, index, { reading: reading(index), withUsage }));
+  const choices = readings.map((reading, index) => new ChoiceStream(head, index, { reading, withUsage }));
   const kept = context.streams.asked(request, head.id, call.by.keyId, chat.n);
   const stream = new EventStream({
     host,

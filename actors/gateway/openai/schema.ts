@@ -215,10 +215,10 @@ function refuse(param: string, why: string): never {
 
 /** Before anything is made of them: a request may bring schemas of megabytes. @throws BadChatRequest */
 function checkSizes(schema: string | undefined, toolUse: ToolUse | undefined): void {
-  const why = `expected at most ${MOST_SCHEMA.toLocaleString('en')} characters`;
-  if (schema !== undefined && schema.length > MOST_SCHEMA) refuse('response_format.json_schema.schema', why);
+  const why = (): string => `expected at most ${MOST_SCHEMA.toLocaleString('en')} characters`;
+  if (schema !== undefined && schema.length > MOST_SCHEMA) refuse('response_format.json_schema.schema', why());
   const long = toolUse?.tools.findIndex(({ parameters }) => parameters.length > MOST_SCHEMA) ?? -1;
-  if (long >= 0) refuse(`tools[${long}].function.parameters`, why);
+  if (long >= 0) refuse(`tools[${long}].function.parameters`, why());
 }
 
 /** @throws BadChatRequest that names where in a strict schema something cannot be enforced */
