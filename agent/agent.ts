@@ -6,7 +6,8 @@ import path from 'node:path';
 import { WebSocket } from 'ws';
 
 import { laneOfReport } from '#actors/contract/agent-lanes.ts';
-import { type Capabilities, ToAgent, type FromAgent } from '#actors/contract/agent-link.ts';
+import type { Capabilities, ToAgent, FromAgent } from '#actors/contract/agent-link.ts';
+import { readToAgent } from '#actors/contract/agent-link-readers.ts';
 import type { RunnableKind } from '#actors/contract/requirements.ts';
 import type { Pause, Vitals } from '#actors/contract/vitals.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
@@ -243,7 +244,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
             key,
             serverKey: membership.gridKey,
             hello,
-            decode: (raw) => ToAgent.parse(raw),
+            decode: readToAgent,
             lane: laneOfReport,
             limits: AGENT_LINK_LIMITS,
             ...events,

@@ -270,20 +270,6 @@ export const TokensMessage = z.strictObject({
   logprobs: z.array(TokenLogprob).max(10_000).optional(),
 });
 
-const PLAIN_FIELDS = 5;
-const PLAIN_ID = /^[0-9a-f]{8}-[0-9a-f]{4}-[1-8][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
-
-/**
- * Whether it is a `TokensMessage`, and one without log-probabilities. Most messages of an agent are, and the schema takes longer over one than
- * everything else that happens to it on its way. False says nothing: ask the schema.
- */
-export function isPlainTokens(raw: unknown): raw is z.infer<typeof TokensMessage> {
-  if (typeof raw !== 'object' || raw === null || Object.keys(raw).length !== PLAIN_FIELDS) return false;
-  const { type, generation, from, tokens, text } = raw as Readonly<Record<string, unknown>>;
-  if (type !== 'tokens' || typeof text !== 'string' || text.length > MOST_TEXT) return false;
-  return typeof generation === 'string' && PLAIN_ID.test(generation) && isToken(from) && isTokenList(tokens, 0, MOST_TOKENS);
-}
-
 /** Results of a task: `from` is the index of the first. Without any it is a sign of life. */
 export const ValuesMessage = z.strictObject({
   type: z.literal('values'),

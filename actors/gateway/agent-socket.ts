@@ -5,8 +5,8 @@ import { WebSocketServer } from 'ws';
 
 import { laneOfCommand } from '#actors/contract/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#actors/contract/agent-limits.ts';
-import { isPlainTokens } from '#actors/contract/generation.ts';
-import { AgentHello, FromAgent, type ToAgent } from '#actors/contract/agent-link.ts';
+import { AgentHello, type FromAgent, type ToAgent } from '#actors/contract/agent-link.ts';
+import { readFromAgent } from '#actors/contract/agent-link-readers.ts';
 import { holdSession } from '#actors/device/held-session.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
@@ -27,7 +27,7 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
   const link = createLinkServer<FromAgent, ToAgent>({
     host,
     key: services.key,
-    decode: (raw) => (isPlainTokens(raw) ? raw : FromAgent.parse(raw)),
+    decode: readFromAgent,
     lane: laneOfCommand,
     limits: GRID_LINK_LIMITS,
     async authenticate(peer) {

@@ -1,7 +1,8 @@
 import { WebSocket } from 'ws';
 
 import { laneOfReport } from '#actors/contract/agent-lanes.ts';
-import { ToAgent, type AgentHello, type EnrolReply, type FromAgent } from '#actors/contract/agent-link.ts';
+import type { ToAgent, AgentHello, EnrolReply, FromAgent } from '#actors/contract/agent-link.ts';
+import { readToAgent } from '#actors/contract/agent-link-readers.ts';
 import { enrolBytes } from '#actors/contract/enrolment.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
@@ -111,7 +112,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
     key,
     serverKey: gridKey,
     hello,
-    decode: (raw) => ToAgent.parse(raw),
+    decode: readToAgent,
     lane: laneOfReport,
     onRoom: () => backlog.room(),
     onOpen: () => opened.resolve(),

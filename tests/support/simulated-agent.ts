@@ -1,4 +1,5 @@
-import { ToAgent, type Capabilities, type FromAgent, type RunCommand, type VoteMessage } from '#actors/contract/agent-link.ts';
+import type { ToAgent, Capabilities, FromAgent, RunCommand, VoteMessage } from '#actors/contract/agent-link.ts';
+import { readToAgent } from '#actors/contract/agent-link-readers.ts';
 import { laneOfReport } from '#actors/contract/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#actors/contract/agent-limits.ts';
 import { fenceText } from '#actors/contract/primitives.ts';
@@ -157,7 +158,7 @@ export class SimulatedAgent {
             key: this.key,
             serverKey,
             hello,
-            decode: (raw) => ToAgent.parse(raw),
+            decode: readToAgent,
             lane: laneOfReport,
             limits: AGENT_LINK_LIMITS,
             entropy: random,

@@ -1,6 +1,7 @@
 import { laneOfCommand } from '#actors/contract/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#actors/contract/agent-limits.ts';
-import { AgentHello, FromAgent, type ToAgent } from '#actors/contract/agent-link.ts';
+import { AgentHello, type FromAgent, type ToAgent } from '#actors/contract/agent-link.ts';
+import { readFromAgent } from '#actors/contract/agent-link-readers.ts';
 import { joinCluster } from '#actors/cluster/join-cluster.ts';
 import { holdSession } from '#actors/device/held-session.ts';
 import { IDLE_LEASE_MS } from '#actors/device/device.state.ts';
@@ -121,7 +122,7 @@ export class SimulatedCoordinator {
     const link = createLinkServer<FromAgent, ToAgent>({
       host,
       key,
-      decode: (raw) => FromAgent.parse(raw),
+      decode: readFromAgent,
       lane: laneOfCommand,
       limits: GRID_LINK_LIMITS,
       async authenticate(peer) {

@@ -1,8 +1,7 @@
-import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { AgentHello, FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
-import { GenerationFailure, isPlainTokens, isRetryable, positionSeed } from '#actors/contract/generation.ts';
+import { GenerationFailure, isRetryable, positionSeed } from '#actors/contract/generation.ts';
 import { callsAsText, toolInstructions } from '#actors/contract/tool-text.ts';
 
 const GENERATION = '00000000-0000-4000-8000-000000000001';
@@ -44,25 +43,6 @@ describe('the contract of generations', () => {
       { ...entry, bytes: 'text' },
     ])
       expect(FromAgent.safeParse({ ...message, logprobs: [wrong] }).success).toBe(false);
-  });
-
-  it('knows plain tokens without the schema, and nothing that the schema would refuse or change', () => {
-    const sound = { type: 'tokens', generation: GENERATION, from: 0, tokens: [1, 0x7fff_ffff], text: 'a' };
-    expect(isPlainTokens(sound)).toBe(true);
-    const value = fc.oneof(fc.jsonValue(), fc.double(), fc.bigInt(), fc.uuid(), fc.constantFrom(undefined, [-1], [0.5], [2 ** 31], NaN));
-    const field = fc.constantFrom(...Object.keys(sound), 'logprobs', 'more');
-    let known = 0;
-    fc.assert(
-      fc.property(fc.array(fc.tuple(field, value), { maxLength: 2 }), fc.option(field), (changes, left) => {
-        const message: Record<string, unknown> = { ...sound, ...Object.fromEntries(changes) };
-        if (left !== null) delete message[left];
-        if (!isPlainTokens(message)) return;
-        known += 1;
-        expect(FromAgent.parse(message)).toEqual(message);
-      }),
-      { numRuns: 5_000, seed: 20260106 },
-    );
-    expect(known).toBeGreaterThan(100);
   });
 
   it('takes no device at its word that used more tokens than there can be: nobody could add up what its key has used', () => {
