@@ -14,12 +14,17 @@ export interface HeldAttempt {
   voted?: true;
 }
 
+/** As many as an agent keeps of acknowledged votes. */
+const MOST_RECALLED = 10_000;
+
 /** The attempts of one session, each with the newest word of it that its job has to answer: a job that starts anew is told again. */
 export class HeldAttempts {
   readonly #held = new Map<string, HeldAttempt>();
   readonly #unanswered = new Map<string, Word>();
-  /** Votes that may come once more: those of an earlier session, of which nobody knows whether they arrived, and recalled ones. */
+  /** Votes that may come once more: those of an earlier session, of which nobody knows whether they arrived. */
   readonly #resent: Set<string>;
+  /** The last ones that were recalled. They may come again and again: several ask for them, and the agent answers each. */
+  readonly #recalled = new Set<string>();
   #voted = 0;
 
   /** @param before fences that the agent brought along */
@@ -70,14 +75,19 @@ export class HeldAttempts {
 
   /** The agent was asked for the votes of these attempts: no offence if one is on record by the time it comes. */
   recalled(fences: readonly Fence[]): void {
-    for (const fence of fences) this.#resent.add(fenceText(fence));
+    for (const fence of fences) this.#recalled.add(fenceText(fence));
+    for (const oldest of this.#recalled) {
+      if (this.#recalled.size <= MOST_RECALLED) return;
+      this.#recalled.delete(oldest);
+    }
   }
 
   /** The agent repeats what it heard nothing of: the first may have been lost on its way to the coordinator of its job. */
   isRepeated(fence: Fence, signature: string): boolean {
     const key = fenceText(fence);
     const known = this.#unanswered.get(key);
-    return this.#resent.delete(key) || (known !== undefined && known.type !== 'offer' && known.signature === signature);
+    if (this.#resent.delete(key) || this.#recalled.has(key)) return true;
+    return known !== undefined && known.type !== 'offer' && known.signature === signature;
   }
 
   /** A word about these attempts; answers those that are here. */

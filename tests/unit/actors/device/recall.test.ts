@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { HeldAttempts } from '#actors/device/held-attempts.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { session } from './scene.ts';
@@ -23,4 +24,17 @@ describe('a job that finds leases without votes', () => {
       expect(sent).toEqual([{ type: 'votesAccepted', fences }, ...(asks ? [{ type: 'recall', fences }] : [])]);
     });
   });
+});
+
+it('a vote that two had recalled was taken for a replay when it came the second time', () => {
+  const attempts = new HeldAttempts([]);
+  attempts.recalled([VOTED.fence]);
+  attempts.recalled([VOTED.fence]);
+  expect([VOTED, VOTED, RUNNING].map(({ fence }) => attempts.isRepeated(fence, 'signed'))).toEqual([true, true, false]);
+});
+
+it('remembers the last 10,000 recalled votes of a session', () => {
+  const attempts = new HeldAttempts([]);
+  attempts.recalled(Array.from({ length: 10_001 }, (_, n) => attempt(n + 1).fence));
+  expect([1, 2, 10_001].map((seq) => attempts.isRepeated(attempt(seq).fence, 'signed'))).toEqual([false, true, true]);
 });
