@@ -38,14 +38,15 @@ export class SequencePool {
   readonly #idle: Slot[] = [];
   /** Whose prompt each of them holds. */
   readonly #tenants = new WeakMap<LlamaContextSequence, string | undefined>();
-  /** The engine does not tell them. It gives them out from 0, but those that were given back first. */
+  /** The engine does not tell them. It gives out those that were given back, in that order, and then the next one from 0 on. */
   readonly #ids = new Map<LlamaContextSequence, number>();
-  readonly #unusedIds: number[];
+  readonly #freedIds: number[] = [];
+  readonly #sequences: number;
   #clock = 0;
 
   constructor(context: LlamaContext, sequences: number) {
     this.#context = context;
-    this.#unusedIds = Array.from({ length: sequences }, (_, id) => id);
+    this.#sequences = sequences;
   }
 
   /** @param fresh nothing of an earlier prompt is used: the arithmetic of what is kept depends on how it was batched */
@@ -75,15 +76,15 @@ export class SequencePool {
   /** Gives it back after a failure: what it holds is not to be trusted. */
   async discard(sequence: LlamaContextSequence): Promise<void> {
     await sequence.dispose();
-    this.#unusedIds.unshift(this.#ids.get(sequence) ?? 0);
+    this.#freedIds.push(this.#ids.get(sequence) ?? 0);
     this.#ids.delete(sequence);
   }
 
   #choose(best: Match | undefined): Slot {
     // A prompt that only begins like another chat, as all do that share their instructions, leaves that chat what it has.
-    if ((best === undefined || !best.continues) && this.#unusedIds.length > 0) {
+    if ((best === undefined || !best.continues) && this.#ids.size < this.#sequences) {
       const sequence = this.#context.getSequence();
-      this.#ids.set(sequence, this.#unusedIds.shift() ?? 0);
+      this.#ids.set(sequence, this.#freedIds.shift() ?? this.#ids.size);
       return { sequence, used: 0 };
     }
     const [slot] = this.#idle.splice(best?.index ?? this.#leastMissed(), 1);
