@@ -10,6 +10,8 @@ const LONGEST_PIECE = 256;
 const SHARE = 16;
 /** By so much a round may be slower for the sake of some of those in it, every time. */
 const BARELY = 1.25;
+/** Rows are dear where a round of all streams takes so many times as long as that of one. */
+const DEAR = 2;
 /** A shorter piece costs the streams less when it goes along with them. */
 const WORTH_A_ROUND = 32;
 
@@ -78,13 +80,15 @@ export class Rounds {
 
   /**
    * The same for a prompt that an answer follows, so that the result of the last piece is read. That takes a round alone: of a short piece the
-   * last token is one by itself where others are at work, and both go along with them.
+   * last token is one by itself where others are at work, and both go along with them. Not where each row takes its time, as on a processor: there
+   * that saves the others little, and the first word would wait for two of their rounds.
    */
   piecesBeforeAnswer<T>(tokens: readonly T[]): (readonly T[])[] {
     const pieces = this.piecesOf(tokens);
     const last = pieces.at(-1) ?? [];
     const isIdle = !this.#running && this.#waiting.length === 0;
-    if (isIdle || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
+    const rowsAreDear = this.#costs.of(this.#options.sequences) > DEAR * this.#costs.of(1) && this.#costs.of(1) > 0;
+    if (isIdle || rowsAreDear || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
     return [...pieces.slice(0, -1), last.slice(0, -1), last.slice(-1)];
   }
 

@@ -257,4 +257,19 @@ describe('the pieces of a prompt', () => {
     void take('a', 1);
     expect([lengthsOf(8), lengthsOf(256), lengthsOf(257), lengthsOf(300)]).toEqual([[7, 1], [256], [256, 1], [256, 44]]);
   });
+
+  it.each([
+    { where: 'each row takes its time', msOfAll: 40, lengths: [8] },
+    { where: 'rows cost next to nothing', msOfAll: 12, lengths: [7, 1] },
+  ])('of a short one are $lengths beside others where $where', async ({ msOfAll, lengths }) => {
+    const { host, rounds, take, end } = setUp();
+    for (const names of [['a'], ['a', 'b', 'c', 'd']]) {
+      for (const name of names) void take(name, 1);
+      await host.settle();
+      await host.advance(names.length === 1 ? 11 : msOfAll);
+      await end(...names);
+    }
+    void take('a', 1);
+    expect(rounds.piecesBeforeAnswer(tokens(8)).map(({ length }) => length)).toEqual(lengths);
+  });
 });
