@@ -1,5 +1,6 @@
 import { once } from 'node:events';
-import { createServer, type AddressInfo } from 'node:net';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 
 import { expect, it, onTestFinished } from 'vitest';
 
@@ -13,9 +14,9 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 it('an agent that cannot connect says why, once: it said nothing', async () => {
   let calls = 0;
-  const nobody = createServer((socket) => {
+  const nobody = createServer((_request, response) => {
     calls += 1;
-    socket.end('HTTP/1.1 404 Not Found\r\n\r\n');
+    response.writeHead(404, { connection: 'close' }).end();
   }).listen(0, '127.0.0.1');
   onTestFinished(() => void nobody.close());
   await once(nobody, 'listening');
