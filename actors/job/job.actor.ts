@@ -12,7 +12,7 @@ import type { Services } from '#actors/services.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';
 import type { ShardProtocol } from '#actors/shard/shard.protocol.ts';
 import { isStaleEpoch } from '#actors/store/stale-epoch.ts';
-import type { ActiveJob, JobRow, Lease, ShardRange } from '#actors/store/store.ts';
+import type { JobRow, Lease, ShardRange } from '#actors/store/store.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
 
@@ -21,6 +21,7 @@ import { CONTROLS, afterVote, isFinal, nextStep, ShardTable, type Control } from
 import { JobProtocol } from './job.protocol.ts';
 import { goneJob, takenJob } from './gone-job.ts';
 import { deleteDamaged } from './damaged-object.ts';
+import { InheritedLeases } from './inherited-leases.ts';
 import { lookAtNeeds, withInputs } from './job-needs.ts';
 import { jobSummary } from './job-view.ts';
 import { makeManifest, type Sealed } from './manifest.ts';
@@ -88,8 +89,7 @@ export const jobActor = defineActor({
     const table = new ShardTable(active.states);
     const mergeInput = new MergeInput(job.spec);
     await readOutputs();
-    /** Attempts from before this life that no device has come back with, by the number of their fence. */
-    const unclaimed = new Map<number, ActiveJob['attempts'][number]>();
+    const inherited = new InheritedLeases(active.attempts);
     const tools = {
       objects: services.objects,
       modules: rememberSigned<Body>(() => context.clock.now()),
@@ -140,10 +140,10 @@ export const jobActor = defineActor({
       args: { services, job, epoch, owner: context.self, commands: (leases) => services.patiently(() => Promise.all(leases.map(command))) },
     });
 
-    expireUnclaimed(active);
+    expireUnclaimed();
     tellPlacement();
     args.devices().reportHeld(job.id);
-    recallVotes(active);
+    if (!inherited.isEmpty) args.devices().recall(inherited.byDevice());
     begin();
     watchDeadline();
     step();
@@ -223,24 +223,15 @@ export const jobActor = defineActor({
       }
     }
 
-    /** A fail-over may have lost votes that were acknowledged. Their leases are open on record again, and their agents still have them. */
-    function recallVotes({ attempts }: ActiveJob): void {
-      const byDevice = Map.groupBy(attempts, ({ device }) => device);
-      const leases = Array.from(byDevice, ([device, own]) => ({ device, fences: own.map(({ fence }) => fence) }));
-      if (leases.length > 0) args.devices().recall(leases);
-    }
-
     /** Attempts from before this activation whose device does not come back lose their lease; they may still vote. */
-    function expireUnclaimed({ attempts }: ActiveJob): void {
-      if (attempts.length === 0) return;
-      for (const attempt of attempts) unclaimed.set(attempt.fence.seq, attempt);
+    function expireUnclaimed(): void {
+      if (inherited.isEmpty) return;
       context.after(GRACE_MS, () => {
-        for (const { fence, index } of unclaimed.values()) {
+        for (const { fence, index } of inherited.giveUp()) {
           if (table.get(index) === 'provisional') continue;
           const reason = 'the device did not come back after the coordinator restarted';
           shards.attempt({ job: job.id, index, fence, event: 'expired', reason });
         }
-        unclaimed.clear();
       });
     }
 
@@ -377,7 +368,10 @@ export const jobActor = defineActor({
         quorum.leased(placed.map((p) => p.lease));
         for (const one of placed) {
           // Leased before this life began and delivered in it: nobody has to come back with it.
-          unclaimed.delete(one.lease.fence.seq);
+          inherited.claimed(one.lease.fence);
+          // The recall at the beginning of this life may have been lost. This one goes the way of the command, and before it.
+          const before = inherited.before(one.lease);
+          if (before.length > 0) one.device.recall(before);
           if (table.get(one.lease.index) === 'pending') table.set(one.lease.index, 'leased');
         }
         shards.leased(placed);
@@ -403,7 +397,7 @@ export const jobActor = defineActor({
       },
       report(reports) {
         for (const { attempt, held, device } of reports) {
-          unclaimed.delete(attempt.fence.seq);
+          inherited.claimed(attempt.fence);
           if (held) shards.adopted({ index: attempt.index, fence: attempt.fence, device });
           else {
             const reason = 'the agent restarted and lost it';

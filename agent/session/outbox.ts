@@ -42,8 +42,8 @@ export interface Outbox {
   upload(fence: Fence, put: SignedRequest | null): void;
   /** Whether the grid has yet to get the output of a vote that waits here. */
   owes(fence: Fence): boolean;
-  /** The grid has no record of these votes: those that were sent or acknowledged go again. */
-  recall(fences: readonly Fence[]): void;
+  /** The grid has no record of these votes: those that were sent or acknowledged go again, and are on their way when this resolves. */
+  recall(fences: readonly Fence[]): Promise<void>;
   /** The vote is settled, or nobody wants it. */
   forget(fence: Fence): void;
   close(): void;
@@ -131,12 +131,10 @@ export function createOutbox({ journal, log, now, after, pipe, send, isConnected
       });
     },
     owes,
-    recall(fences) {
-      pipe(Promise.all(fences.map((fence) => journal.recall(fence))), (recalled) => {
-        if (!recalled.ok) throw recalled.error;
-        for (const fence of fences) sent.delete(fenceText(fence));
-        if (isConnected()) sendDue();
-      });
+    async recall(fences) {
+      await Promise.all(fences.map((fence) => journal.recall(fence)));
+      for (const fence of fences) sent.delete(fenceText(fence));
+      if (isConnected()) sendDue();
     },
     forget(fence) {
       const key = fenceText(fence);

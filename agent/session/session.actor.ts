@@ -361,6 +361,7 @@ export const sessionActor = defineActor({
           for (const fence of message.fences) settle(fence, true);
           return;
         case 'recall':
+          // The next command waits for this: it may be a new lease for the same shard.
           return outbox.recall(message.fences);
         case 'upload':
           return outbox.upload(message.fence, message.put ?? null);

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 
+import { fenceText } from '#actors/contract/primitives.ts';
 import { partitionOf } from '#actors/store/partition.ts';
 import type { Candidate } from '#actors/store/store.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
@@ -84,6 +85,31 @@ it.each(['lives', 'never comes back'])('ends a job whose owner never heard of it
     if (fate === 'lives') return;
     grid.devices[0]?.cut({ loseWork: true });
     await grid.addDevice('bb', honest);
+  });
+});
+
+it('recalls a vote that may have been lost before its device is given the same shard anew', async () => {
+  await play(async (grid, stage) => {
+    const recalledBy: string[][] = [];
+    const answer: Answer = (command, device) => {
+      recalledBy.push([...device.recalled]);
+      return honest(command, device);
+    };
+    const device = await grid.addDevice('aa', answer, { features: ['recall'] });
+    await stage.host.advance(100);
+    grid.refs.placement.hold({ device: device.id, sessionEpoch: 1, why: 'suspended', on: true });
+    await grid.submit(JOB, 1, 1);
+    await stage.host.advance(500);
+    const place = (candidates: readonly Candidate[]) => candidates.map(({ shardId }) => ({ shardId, device: device.id }));
+    const leases = await grid.store.claim({ epochs: grid.epochs, devices: [device.id], limit: 1, at: 1, place });
+    grid.refs.jobs.reload();
+    // What it has been asked by the time that the lease is given up counts as lost.
+    await beat(stage, grid, 15_000);
+    device.recalled.length = 0;
+    grid.refs.placement.hold({ device: device.id, sessionEpoch: 1, why: 'suspended', on: false });
+    await beat(stage, grid, 2_000);
+    expect(recalledBy).toEqual([leases.map(({ fence }) => fenceText(fence))]);
+    expect(leases).toHaveLength(1);
   });
 });
 

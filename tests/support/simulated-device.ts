@@ -25,6 +25,7 @@ export interface OwnCapabilities {
   readonly cpu?: string;
   readonly site?: string;
   readonly sandbox?: SandboxGrade;
+  readonly features?: string[];
 }
 
 const CAPABILITIES = {
@@ -71,6 +72,8 @@ export class SimulatedDevice {
   readonly id: string;
   readonly key: KeyPair;
   readonly settled: { fence: string; outcome: string; reason: string | undefined }[] = [];
+  /** Fences whose votes it was asked to send again. It keeps none. */
+  readonly recalled: string[] = [];
   readonly #host: Host;
   readonly #answer: Answer;
   readonly #own: OwnCapabilities;
@@ -160,6 +163,7 @@ export class SimulatedDevice {
     if (message.type === 'run') this.#run(message);
     if (message.type === 'runs') for (const command of commandsOf(message)) this.#run(command);
     if (message.type === 'votesAccepted') for (const fence of message.fences) this.#settle(fenceText(fence), 'accepted', undefined);
+    if (message.type === 'recall') this.recalled.push(...message.fences.map(fenceText));
     if (message.type === 'stop') this.#running.delete(fenceText(message.fence));
     if (message.type === 'voteSettled') this.#settle(fenceText(message.fence), message.outcome, message.reason);
   }

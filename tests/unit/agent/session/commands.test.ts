@@ -3,28 +3,16 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { type FromAgent, resultPatienceMs, type ToAgent, type VoteMessage } from '#actors/contract/agent-link.ts';
+import { type FromAgent, resultPatienceMs, type ToAgent } from '#actors/contract/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#actors/contract/vitals.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { PATIENCE_MS } from '#agent/session/way.ts';
 
-import { fence, openScene, run, type Scene } from './scene.ts';
+import { fence, openScene, run, vote, type Scene } from './scene.ts';
 
 const MAILBOX = 65_536;
 
 const stop = (seq: number): ToAgent => ({ type: 'stop', partition: 3, fence: fence(seq), reason: 'cancelled' });
-function vote(seq: number): VoteMessage {
-  const { job, shard } = run(seq);
-  return {
-    type: 'vote',
-    fence: fence(seq),
-    job,
-    shard,
-    output: { sha256: 'a'.repeat(64), size: 0 },
-    seconds: 1,
-    signature: 'b'.repeat(128),
-  };
-}
 
 const running = async (session: SessionRef): Promise<number> => (await session.report(undefined, { timeoutMs: 5_000 })).running;
 

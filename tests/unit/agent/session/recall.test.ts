@@ -3,27 +3,13 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import type { VoteMessage } from '#actors/contract/agent-link.ts';
 import { KEEP_MS, openJournal, type Journal } from '#agent/session/journal.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-import { fence, openScene, run } from './scene.ts';
+import { fence, openScene, run, vote } from './scene.ts';
 
 const log: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => log };
-
-function vote(seq: number): VoteMessage {
-  const { job, shard } = run(seq);
-  return {
-    type: 'vote',
-    fence: fence(seq),
-    job,
-    shard,
-    output: { sha256: 'a'.repeat(64), size: 0 },
-    seconds: 1,
-    signature: 'b'.repeat(128),
-  };
-}
 
 async function recalled(journal: Journal, ...seqs: readonly number[]): Promise<number[]> {
   for (const seq of seqs) await journal.recall(fence(seq));
@@ -51,6 +37,25 @@ describe('an acknowledged vote', () => {
     expect(told).toHaveLength(1);
     await events.onMessage({ type: 'recall', fences: [fence(2)] });
     await expect.poll(() => told).toEqual([vote(2), vote(2)]);
+  });
+
+  it('is on its way before the next command is obeyed, however slow the disk', async () => {
+    const slow = Promise.withResolvers<void>();
+    const { session, events, told, began } = await openScene({
+      disk: (journal) => ({ ...journal, recall: (one) => slow.promise.then(() => journal.recall(one)) }),
+    });
+    events.onOpen({ resumed: false });
+    await events.onMessage(run(1));
+    session.finished({ vote: vote(1) });
+    await expect.poll(() => told.length).toBe(1);
+    await events.onMessage({ type: 'votesAccepted', fences: [fence(1)] });
+    void events.onMessage({ type: 'recall', fences: [fence(1)] });
+    const obeyed = events.onMessage(run(2));
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(began).toEqual([1]);
+    slow.resolve();
+    await obeyed;
+    expect(told).toEqual([vote(1), vote(1)]);
   });
 
   it('outlives its agent, for a day', async () => {

@@ -1,6 +1,6 @@
 import { onTestFinished } from 'vitest';
 
-import type { AgentHello, FromAgent, RunCommand } from '#actors/contract/agent-link.ts';
+import type { AgentHello, FromAgent, RunCommand, VoteMessage } from '#actors/contract/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#actors/contract/vitals.ts';
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
@@ -185,5 +185,18 @@ export function run(seq: number): RunCommand {
     framed: false,
     inputDigest: 'b'.repeat(64),
     limits: { memoryMiB: 1, timeoutSeconds: 1, outputMiB: 1 },
+  };
+}
+
+export function vote(seq: number): VoteMessage {
+  const { job, shard } = run(seq);
+  return {
+    type: 'vote',
+    fence: fence(seq),
+    job,
+    shard,
+    output: { sha256: 'a'.repeat(64), size: 0 },
+    seconds: 1,
+    signature: 'b'.repeat(128),
   };
 }
