@@ -42,8 +42,10 @@ export interface Outbox {
   upload(fence: Fence, put: SignedRequest | null): void;
   /** Whether the grid has yet to get the output of a vote that waits here. */
   owes(fence: Fence): boolean;
-  /** The grid has no record of these votes: those that were sent or acknowledged go again, and are on their way when this resolves. */
-  recall(fences: readonly Fence[]): Promise<void>;
+  /** The grid has no record of these votes: those that were sent or acknowledged go again. */
+  recall(fences: readonly Fence[]): void;
+  /** Null unless recalled votes are being read from the disk. What is piped to it runs when they have been sent. */
+  recalling(): Promise<unknown> | null;
   /** The vote is settled, or nobody wants it. */
   forget(fence: Fence): void;
   close(): void;
@@ -64,6 +66,7 @@ export function createOutbox({ journal, log, now, after, pipe, send, isConnected
   const unaddressed = new Set<string>();
   let batches = false;
   let gathering: Timer | null = null;
+  let recalling: Promise<unknown> | null = null;
 
   function owes(fence: Fence): boolean {
     return journal.outputOf(fence) !== null && !stored.has(fenceText(fence));
@@ -131,11 +134,17 @@ export function createOutbox({ journal, log, now, after, pipe, send, isConnected
       });
     },
     owes,
-    async recall(fences) {
-      await Promise.all(fences.map((fence) => journal.recall(fence)));
-      for (const fence of fences) sent.delete(fenceText(fence));
-      if (isConnected()) sendDue();
+    recall(fences) {
+      const reading = Promise.all([recalling, ...fences.map((fence) => journal.recall(fence))]);
+      recalling = reading;
+      pipe(reading, (recalled) => {
+        if (!recalled.ok) throw recalled.error;
+        if (recalling === reading) recalling = null;
+        for (const fence of fences) sent.delete(fenceText(fence));
+        if (isConnected()) sendDue();
+      });
     },
+    recalling: () => recalling,
     forget(fence) {
       const key = fenceText(fence);
       sent.delete(key);

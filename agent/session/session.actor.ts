@@ -361,7 +361,6 @@ export const sessionActor = defineActor({
           for (const fence of message.fences) settle(fence, true);
           return;
         case 'recall':
-          // The next command waits for this: it may be a new lease for the same shard.
           return outbox.recall(message.fences);
         case 'upload':
           return outbox.upload(message.fence, message.put ?? null);
@@ -401,12 +400,11 @@ export const sessionActor = defineActor({
         outbox.send();
         sendBeat();
       },
-      async message({ message, consumed }) {
-        try {
-          await obey(message);
-        } finally {
-          consumed();
-        }
+      message({ message, consumed }) {
+        const carryOut = (): Promise<void> => obey(message).finally(consumed);
+        // A new lease may be for the shard of a recalled vote, which goes first. Beats and other commands do not wait for the disk.
+        const recalling = message.type === 'run' || message.type === 'runs' ? outbox.recalling() : null;
+        return recalling === null ? carryOut() : context.pipe(recalling, carryOut);
       },
       suspended() {
         connected = false;

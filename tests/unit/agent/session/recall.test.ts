@@ -39,22 +39,24 @@ describe('an acknowledged vote', () => {
     await expect.poll(() => told).toEqual([vote(2), vote(2)]);
   });
 
-  it('is on its way before the next command is obeyed, however slow the disk', async () => {
+  it('is on its way before a new lease is taken up, and beats go on while a slow disk reads it', async () => {
     const slow = Promise.withResolvers<void>();
-    const { session, events, told, began } = await openScene({
+    const { session, events, told, began, beats, pass } = await openScene({
       disk: (journal) => ({ ...journal, recall: (one) => slow.promise.then(() => journal.recall(one)) }),
     });
     events.onOpen({ resumed: false });
-    await events.onMessage(run(1));
+    for (const seq of [1, 2]) await events.onMessage(run(seq));
     session.finished({ vote: vote(1) });
     await expect.poll(() => told.length).toBe(1);
     await events.onMessage({ type: 'votesAccepted', fences: [fence(1)] });
     void events.onMessage({ type: 'recall', fences: [fence(1)] });
-    const obeyed = events.onMessage(run(2));
-    await new Promise((resolve) => setImmediate(resolve));
-    expect(began).toEqual([1]);
+    const obeyed = events.onMessage(run(3));
+    await pass(4_000);
+    expect(beats.length).toBeGreaterThan(3);
+    expect(began).toEqual([1, 2]);
     slow.resolve();
     await obeyed;
+    expect(began).toEqual([1, 2, 3]);
     expect(told).toEqual([vote(1), vote(1)]);
   });
 
