@@ -10,7 +10,7 @@ const LONGEST_PIECE = 256;
 const SHARE = 16;
 /** By so much a round may be slower for the sake of some of those in it, every time. */
 const BARELY = 1.25;
-/** Rows are dear where a round of all streams takes so many times as long as that of one. */
+/** Rows are dear where a round of several streams takes so many times as long as that of one. */
 const DEAR = 2;
 /** A shorter piece costs the streams less when it goes along with them. */
 const WORTH_A_ROUND = 32;
@@ -87,7 +87,7 @@ export class Rounds {
     const pieces = this.piecesOf(tokens);
     const last = pieces.at(-1) ?? [];
     const isIdle = !this.#running && this.#waiting.length === 0;
-    const rowsAreDear = this.#costs.of(this.#options.sequences) > DEAR * this.#costs.of(1) && this.#costs.of(1) > 0;
+    const rowsAreDear = this.#costs.dearest > DEAR * this.#costs.of(1) && this.#costs.of(1) > 0;
     if (isIdle || rowsAreDear || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
     return [...pieces.slice(0, -1), last.slice(0, -1), last.slice(-1)];
   }

@@ -39,6 +39,11 @@ export class RowCosts {
     return Number.isFinite(ms) ? ms : 0;
   }
 
+  /** ms that the dearest of all rounds so far takes; 0 as long as there was none. */
+  get dearest(): number {
+    return Math.max(0, ...[...this.#together.keys(), ...this.#apart.keys()].map((rows) => this.of(rows)));
+  }
+
   /** A round took so long. */
   took(rows: number, apart: boolean, ms: number): void {
     const times = apart ? this.#apart : this.#together;

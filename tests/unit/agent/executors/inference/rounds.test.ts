@@ -259,11 +259,12 @@ describe('the pieces of a prompt', () => {
   });
 
   it.each([
-    { where: 'each row takes its time', msOfAll: 40, lengths: [8] },
-    { where: 'rows cost next to nothing', msOfAll: 12, lengths: [7, 1] },
-  ])('of a short one are $lengths beside others where $where', async ({ msOfAll, lengths }) => {
+    { where: 'each row takes its time', all: ['a', 'b', 'c', 'd'], msOfAll: 40, lengths: [8] },
+    { where: 'it does, and the sequences were never all in use', all: ['a', 'b', 'c'], msOfAll: 30, lengths: [8] },
+    { where: 'rows cost next to nothing', all: ['a', 'b', 'c', 'd'], msOfAll: 12, lengths: [7, 1] },
+  ])('of a short one are $lengths beside others where $where', async ({ all, msOfAll, lengths }) => {
     const { host, rounds, take, end } = setUp();
-    for (const names of [['a'], ['a', 'b', 'c', 'd']]) {
+    for (const names of [['a'], all]) {
       for (const name of names) void take(name, 1);
       await host.settle();
       await host.advance(names.length === 1 ? 11 : msOfAll);
