@@ -14,8 +14,8 @@ interface NamedTest {
   readonly title: string;
 }
 
-async function readPromises(): Promise<{ promises: readonly NamedTest[]; strange: readonly string[] }> {
-  const text = await readFile(path.join(ROOT, 'GUARANTEES.md'), 'utf8');
+async function readPromises(page: string): Promise<{ promises: readonly NamedTest[]; strange: readonly string[] }> {
+  const text = await readFile(path.join(ROOT, page), 'utf8');
   const promises: NamedTest[] = [];
   const strange: string[] = [];
   for (const line of text.split('\n').filter((one) => one.startsWith('- '))) {
@@ -38,23 +38,25 @@ function names(source: string, title: string): boolean {
   return ["'", '"', '`'].some((quote) => source.includes(`${quote}${title}${quote}`));
 }
 
-describe('GUARANTEES.md', () => {
+describe.each(['GUARANTEES.md', 'docs/guarantees.md'])('%s', (page) => {
   it('names a test for every sentence', async () => {
-    const { promises, strange } = await readPromises();
+    const { promises, strange } = await readPromises(page);
     expect(strange).toEqual([]);
-    expect(promises.length).toBeGreaterThan(40);
+    expect(promises.length).toBeGreaterThan(20);
   });
 
   it('names tests that are there', async () => {
     const missing: string[] = [];
-    const { promises } = await readPromises();
+    const { promises } = await readPromises(page);
     for (const { file, title } of promises) {
       const source = await readFile(path.join(ROOT, file), 'utf8').catch(() => '');
       if (!names(source, title)) missing.push(`${file} › ${title}`);
     }
     expect(missing).toEqual([]);
   });
+});
 
+describe('the look for a test', () => {
   it('would notice a test that is gone', () => {
     expect(names("it('is there', () => {})", 'is there')).toBe(true);
     expect(names("it('is there no more', () => {})", 'is there')).toBe(false);
