@@ -3,7 +3,6 @@ import type { Activity } from '#runtime/kernel/crash-report.ts';
 import { type DeadLetterReason, refusalFor } from '#runtime/kernel/dead-letters.ts';
 import { Delay, withinTime } from '#runtime/kernel/delay.ts';
 import { SetAside, StashFull } from '#runtime/kernel/errors.ts';
-import type { Flood } from '#runtime/kernel/flood.ts';
 import { noExtras, type Extras } from '#runtime/kernel/extras.ts';
 import { Incarnation, type Cleanup } from '#runtime/kernel/incarnation.ts';
 import type { Kernel } from '#runtime/kernel/kernel.ts';
@@ -78,14 +77,6 @@ export class Cell extends Runner {
   override get capacity(): number {
     const { spec } = this;
     return spec.mailbox?.capacity ?? spec.actor.mailbox?.capacity ?? DEFAULT_CAPACITY;
-  }
-
-  protected override get flood(): Flood | null {
-    return this.#extras?.flood ?? null;
-  }
-
-  protected override set flood(flood: Flood) {
-    this.more.flood = flood;
   }
 
   get restarts(): number {

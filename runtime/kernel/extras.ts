@@ -1,5 +1,4 @@
 import type { Ending } from '#runtime/kernel/cell.ts';
-import type { Flood } from '#runtime/kernel/flood.ts';
 import type { Delay } from '#runtime/kernel/delay.ts';
 import type { Recorder } from '#runtime/kernel/recorder.ts';
 import type { Turn } from '#runtime/kernel/runner.ts';
@@ -23,8 +22,6 @@ export interface Extras {
   deadline: Delay | null;
   /** When its supervisor starts it again, by the monotonic clock. */
   restartsAt: number | null;
-  /** Messages that wait behind its ring. */
-  flood: Flood | null;
   /** Set aside by its handlers, the oldest first. */
   stash: { readonly code: number; readonly body: unknown }[] | null;
   snapshot: (() => unknown) | null;
@@ -45,7 +42,6 @@ export function noExtras(): Extras {
     lane: null,
     deadline: null,
     restartsAt: null,
-    flood: null,
     stash: null,
     snapshot: null,
     recorder: null,

@@ -15,9 +15,8 @@ import { Ring } from '#runtime/kernel/ring.ts';
 export abstract class Mailbox extends Ring {
   /** So many messages may wait. */
   abstract get capacity(): number;
-  /** What waits behind the ring. */
-  protected abstract get flood(): Flood | null;
-  protected abstract set flood(flood: Flood);
+  /** What waits behind the ring. Few actors ever have one, but each of its messages comes here three times. */
+  protected flood: Flood | null = null;
 
   /** How many messages wait. */
   get depth(): number {
