@@ -120,9 +120,9 @@ export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
   const untilOver = async (): Promise<void> => {
     while (!violations.any && !isOver() && host.clock.now() - start < faultsMs + PATIENCE_MS) await host.advance(STEP_MS);
   };
-  await untilOver();
-
-  if (!violations.any) {
+  const comeToEnd = async (): Promise<void> => {
+    await untilOver();
+    if (violations.any) return;
     for (const planned of jobs) {
       if (grid.seals.isAtEnd(planned)) continue;
       const { id } = planned;
@@ -134,13 +134,15 @@ export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
     }
     for (const { id, disk } of grid.agents)
       if (disk.votes.size > 0) violations.add(`${id} still waits for an answer to ${disk.votes.size} votes`);
-  }
+  };
+  await comeToEnd();
   const last = jobs.findLast(({ id }) => jobOf(id)?.row.state === 'done');
   if (!violations.any && last !== undefined) {
     const since = host.clock.now();
     const receipts = await receiptsOf(grid, last.id, untilOver);
     // A fail-over that came meanwhile took back what some of them were read from, or the whole job.
     if (grid.failedOverAt < since) grid.seals.receipts(last.id, receipts);
+    else await comeToEnd();
   }
   grid.promises.end();
   grid.votes.end();
