@@ -36,7 +36,7 @@ export const jobsActor = defineActor({
     const { services } = args;
     const live = new Map<string, JobRef>();
     const refusals = new RefusalQuota();
-    const book = args.makeBook(services.store, context.clock);
+    let book = args.makeBook(services.store, context.clock);
     const auditSecret = await services.patiently(() => services.store.clusterSecret());
     /** Grows and shrinks as partitions move. */
     const owned = new Map(args.owned ?? services.epochs);
@@ -193,6 +193,8 @@ export const jobsActor = defineActor({
         for (const [job, list] of byJob) live.get(job)?.report(list);
       },
       async reload() {
+        // The credit of devices may have been taken back too, a quarantine with it.
+        book = args.makeBook(services.store, context.clock);
         for (const id of Array.from(live.keys())) {
           await context.stopChild(id);
           live.delete(id);

@@ -47,6 +47,27 @@ describe('a database that returns in the middle of votes', () => {
     },
   );
 
+  it('refuses no vote for a quarantine that it has lost', async () => {
+    await withSystem(async (stage) => {
+      const grid = await simulatedGrid(stage);
+      const { store } = grid;
+      const { id: device } = await grid.addDevice('aa', honest, { trusted: true });
+      const standings = store.standings.bind(store);
+      store.standings = () =>
+        Promise.resolve([{ device, app: '', a: 1, b: 9, results: 8, strikes: 8, quarantine: 'it lied', updatedAt: 1 }]);
+      // The second job of an app reads its credit anew, which then counts for a second.
+      for (const job of [NEXT_JOB, JOB]) {
+        await grid.submit(job, 1, 1, { trust: { maxError: 0.01 } });
+        await stage.host.advance(1);
+      }
+      store.standings = standings;
+      grid.refs.jobs.reload();
+      await beatUntil(stage, grid, 20_000, async () => (await store.findJob(JOB))?.state === 'done');
+      expect(await store.votesOf(JOB, null)).toMatchObject([{ refusal: null }]);
+      await grid.close();
+    });
+  });
+
   it('gives a slot back whose lease was lost on its way to a job that started anew', async () => {
     await withSystem(async (stage) => {
       const { host } = stage;
