@@ -81,14 +81,16 @@ export class Rounds {
   /**
    * The same for a prompt that an answer follows, so that the result of the last piece is read. That takes a round alone: of a short piece the
    * last token is one by itself where others are at work, and both go along with them. Not where each row takes its time, as on a processor: there
-   * that saves the others little, and the first word would wait for two of their rounds.
+   * that saves the others little, and the first word would wait for two of their rounds. Unless another prompt waits too: those that
+   * come together are read together, else each would begin a round after the one before.
    */
   piecesBeforeAnswer<T>(tokens: readonly T[]): (readonly T[])[] {
     const pieces = this.piecesOf(tokens);
     const last = pieces.at(-1) ?? [];
     const isIdle = !this.#running && this.#waiting.length === 0;
     const rowsAreDear = this.#costs.dearest > DEAR * this.#costs.of(1) && this.#costs.of(1) > 0;
-    if (isIdle || rowsAreDear || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
+    const isOnlyPrompt = this.#waiting.every(({ rows }) => rows === 1);
+    if (isIdle || (rowsAreDear && isOnlyPrompt) || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
     return [...pieces.slice(0, -1), last.slice(0, -1), last.slice(-1)];
   }
 

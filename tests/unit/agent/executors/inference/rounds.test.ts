@@ -271,6 +271,9 @@ describe('the pieces of a prompt', () => {
       await end(...names);
     }
     void take('a', 1);
-    expect(rounds.piecesBeforeAnswer(tokens(8)).map(({ length }) => length)).toEqual(lengths);
+    const lengthsNow = (): number[] => rounds.piecesBeforeAnswer(tokens(8)).map(({ length }) => length);
+    expect(lengthsNow()).toEqual(lengths);
+    void take('another prompt', 8);
+    expect(lengthsNow(), 'when another one waits too').toEqual([7, 1]);
   });
 });
