@@ -89,7 +89,7 @@ export class Rounds {
     const last = pieces.at(-1) ?? [];
     const isIdle = !this.#running && this.#waiting.length === 0;
     const rowsAreDear = this.#costs.dearest > DEAR * this.#costs.of(1) && this.#costs.of(1) > 0;
-    const isOnlyPrompt = this.#waiting.every(({ rows }) => rows === 1);
+    const isOnlyPrompt = this.#waiting.every(({ rows, canWait }) => rows === 1 || canWait);
     if (isIdle || (rowsAreDear && isOnlyPrompt) || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
     return [...pieces.slice(0, -1), last.slice(0, -1), last.slice(-1)];
   }

@@ -39,9 +39,9 @@ export class RowCosts {
     return Number.isFinite(ms) ? ms : 0;
   }
 
-  /** ms that the dearest of all rounds so far takes; 0 as long as there was none. */
+  /** ms that the dearest kind of round takes, of those that there were more than once; 0 as long as there was none. */
   get dearest(): number {
-    return Math.max(0, ...[...this.#together.keys(), ...this.#apart.keys()].map((rows) => this.of(rows)));
+    return Math.max(0, ...[...this.#together, ...this.#apart].map(([rows, times]) => (times.length > 1 ? this.of(rows) : 0)));
   }
 
   /** A round took so long. */

@@ -264,7 +264,7 @@ describe('the pieces of a prompt', () => {
     { where: 'rows cost next to nothing', all: ['a', 'b', 'c', 'd'], msOfAll: 12, lengths: [7, 1] },
   ])('of a short one are $lengths beside others where $where', async ({ all, msOfAll, lengths }) => {
     const { host, rounds, take, end } = setUp();
-    for (const names of [['a'], all]) {
+    for (const names of [['a'], all, all]) {
       for (const name of names) void take(name, 1);
       await host.settle();
       await host.advance(names.length === 1 ? 11 : msOfAll);
@@ -273,6 +273,8 @@ describe('the pieces of a prompt', () => {
     void take('a', 1);
     const lengthsNow = (): number[] => rounds.piecesBeforeAnswer(tokens(8)).map(({ length }) => length);
     expect(lengthsNow()).toEqual(lengths);
+    void rounds.later.take(8, () => Promise.resolve());
+    expect(lengthsNow(), 'beside one that can wait').toEqual(lengths);
     void take('another prompt', 8);
     expect(lengthsNow(), 'when another one waits too').toEqual([7, 1]);
   });
