@@ -1,5 +1,6 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Host, Scheduler } from '#runtime/kernel/host.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+import { TimerQueue, type VirtualTimer } from '#runtime/simulation/timer-queue.ts';
 
 const MONOTONIC_START = 1_000;
 /** 2026-01-01T00:00:00Z: far from the monotonic clock, so that mixing them up shows. */
@@ -13,16 +14,15 @@ const SETTLED = Promise.resolve();
 /** In the same queue as `queueMicrotask`, without the async resource that Node makes for each of those. */
 const microtask = (run: () => void): void => void SETTLED.then(run);
 
-interface VirtualTimer {
-  readonly due: number;
-  /** Of two that are due at once the one that was set first fires first. */
-  readonly order: number;
-  readonly run: () => void;
-  live: boolean;
-}
+/**
+ * Runs all microtasks and ticks now, those included that they add; not to be called from a microtask. It is what Node does after each
+ * callback, and has no public name (DEP0134). The public way there is a microtask that asks for a tick, for each event anew.
+ */
+const { _tickCallback: runMicrotasks } = process as typeof process & { readonly _tickCallback: () => void };
 
 /** A host whose time stands still until it is advanced. For tests and simulations: no sleeping, same seed, same history. */
 export interface VirtualHost extends Host {
+  readonly scheduler: Omit<Scheduler, 'after'> & { after(ms: number, run: () => void): VirtualTimer };
   /** Timers that are set and neither fired nor cancelled. */
   readonly pendingTimers: number;
   /** Runs everything that can run without time passing: microtasks, settled promises, yields. */
@@ -37,8 +37,8 @@ export interface VirtualHost extends Host {
 
 export interface VirtualHostOptions {
   /**
-   * Nothing that runs here needs the real event loop, not even by the way: it is left alone, which saves a third of what a timer
-   * costs. What reads a stream goes on with the next timers.
+   * Nothing that runs here needs the real event loop, not even by the way: it is left alone, which saves most of what a timer
+   * costs.
    */
   readonly secluded?: boolean;
 }
@@ -52,75 +52,55 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
   let now = MONOTONIC_START;
   let wallOffset = WALL_START - MONOTONIC_START;
   let yields: (() => void)[] = [];
-  /** A binary heap. Cancelled timers stay in it until they come up. */
-  const timers: VirtualTimer[] = [];
-  let set = 0;
-  let pending = 0;
+  const timers = new TimerQueue();
+  /** Of yields, since the last timer. */
+  let rounds = 0;
 
-  const after = (ms: number, run: () => void): Cancellable => {
+  const after = (ms: number, run: () => void): VirtualTimer => {
     if (Number.isNaN(ms)) throw new RangeError('a timer of NaN ms');
-    const timer = { due: Math.ceil((now + Math.max(ms, 0)) * TICKS) / TICKS, order: set++, run, live: true };
-    push(timers, timer);
-    pending += 1;
-    return {
-      cancel: () => {
-        if (!timer.live) return;
-        timer.live = false;
-        pending -= 1;
-      },
-    };
+    return timers.add(Math.ceil((now + Math.max(ms, 0)) * TICKS) / TICKS, run);
   };
 
-  /** The earliest timer that is not cancelled, taken out when it is due by `end`. */
-  const takeDue = (end: number): VirtualTimer | undefined => {
-    for (let first = timers[0]; first !== undefined; first = timers[0]) {
-      if (first.live && first.due > end) return undefined;
-      pop(timers);
-      if (!first.live) continue;
-      first.live = false;
-      pending -= 1;
-      return first;
+  /** Runs what has yielded, or else the next timer that is due by `end`. False: there is neither. */
+  function turn(end: number): boolean {
+    if (yields.length > 0) {
+      if (++rounds > ENDLESS) throw new Error('the host does not settle: somebody yields for ever');
+      const due = yields;
+      yields = [];
+      for (const run of due) run();
+      return true;
     }
-    return undefined;
-  };
+    rounds = 0;
+    const due = timers.nextDue();
+    if (due === undefined || due > end) return false;
+    now = Math.max(now, due);
+    timers.fireNext();
+    return true;
+  }
 
-  /**
-   * Asked for in a microtask, and only then, either comes after all microtasks, those included that microtasks add: outside of them the
-   * next tick would be before them.
-   */
-  const ask = (run: () => void): void => {
-    if (secluded) process.nextTick(run);
-    else setImmediate(run);
-  };
+  /** False: the event loop has to go round before more can be run. */
+  function turns(end: number): boolean {
+    while (turn(end)) {
+      if (!secluded) return false;
+      runMicrotasks();
+    }
+    return true;
+  }
 
-  /**
-   * Fires what is due by `end`, one timer after the other, each when nothing moves any more that the one before has moved. A chain of
-   * callbacks: a play has thousands of them, and promises cost more.
-   */
+  /** Fires what is due by `end`, one timer after the other, each when nothing moves any more that the one before has moved. */
   const play = (end: number): Promise<void> =>
     new Promise((resolve, reject) => {
-      let rounds = 0;
-      const askAgain = (): void => ask(turn);
-      function turn(): void {
+      function go(): void {
         try {
-          if (yields.length > 0) {
-            if (++rounds > ENDLESS) throw new Error('the host does not settle: somebody yields for ever');
-            const due = yields;
-            yields = [];
-            for (const run of due) run();
-          } else {
-            rounds = 0;
-            const next = takeDue(end);
-            if (next === undefined) return resolve();
-            now = Math.max(now, next.due);
-            next.run();
-          }
-          microtask(askAgain);
+          if (turns(end)) resolve();
+          else setImmediate(go);
         } catch (error) {
           reject(error);
         }
       }
-      microtask(askAgain);
+      rounds = 0;
+      // Asked for in a microtask, and only then, a tick comes after all microtasks: outside of them it would be before them.
+      microtask(() => (secluded ? process.nextTick(go) : setImmediate(go)));
     });
 
   const settle = (): Promise<void> => play(-Infinity);
@@ -148,7 +128,7 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
     },
     random,
     get pendingTimers() {
-      return pending;
+      return timers.size;
     },
     settle,
     advance,
@@ -157,41 +137,4 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
       wallOffset += by;
     },
   };
-}
-
-function before(a: VirtualTimer, b: VirtualTimer): boolean {
-  return a.due < b.due || (a.due === b.due && a.order < b.order);
-}
-
-function push(heap: VirtualTimer[], timer: VirtualTimer): void {
-  let at = heap.length;
-  heap.push(timer);
-  while (at > 0) {
-    const above = (at - 1) >> 1;
-    const parent = heap[above];
-    if (parent === undefined || before(parent, timer)) break;
-    heap[at] = parent;
-    at = above;
-  }
-  heap[at] = timer;
-}
-
-/** Takes the first one out. */
-function pop(heap: VirtualTimer[]): void {
-  const last = heap.pop();
-  if (last === undefined || heap.length === 0) return;
-  let at = 0;
-  for (;;) {
-    let below = 2 * at + 1;
-    let child = heap[below];
-    const right = heap[below + 1];
-    if (child !== undefined && right !== undefined && before(right, child)) {
-      below += 1;
-      child = right;
-    }
-    if (child === undefined || before(last, child)) break;
-    heap[at] = child;
-    at = below;
-  }
-  heap[at] = last;
 }

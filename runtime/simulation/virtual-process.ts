@@ -50,15 +50,13 @@ export function virtualProcess(world: VirtualHost, name: string, drift = 0): Vir
       scheduler: {
         microtask: (run) => scheduler.microtask(() => enter(run)),
         yieldThen: (run) => scheduler.yieldThen(() => enter(run)),
-        after: (ms, run) => {
-          let cancelled = false;
-          const timer = scheduler.after(ms / rate, () => enter(() => (cancelled ? undefined : run())));
-          return {
-            cancel: () => {
-              cancelled = true;
-              timer.cancel();
-            },
-          };
+        after(ms, run) {
+          const timer = scheduler.after(ms / rate, function fire(): void {
+            // While the process was frozen it may have come behind something that cancels it.
+            if (process.state !== 'running') enter(fire);
+            else if (!timer.cancelled) run();
+          });
+          return timer;
         },
       },
       random: () => world.random(),

@@ -45,6 +45,8 @@ const STEP_MS = 100;
 const RESUBMIT_MS = 700;
 const RESTART_MS = 1_000;
 const RECEIPT_TRIES = 10;
+/** Most that it takes to open an object: others have their turn meanwhile. */
+const READ_MS = 2;
 const MODULE = buildModule();
 
 /** How database and store of objects behave at the moment. */
@@ -291,12 +293,18 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
     safeCommits: 0,
     startCoordinator(address) {
       if (grid.over || (grid.coordinators.get(address)?.process.state ?? 'dead') !== 'dead') return;
-      const coordinator = new SimulatedCoordinator(`${address}.${(runs += 1)}`, address, {
+      const coordinator: SimulatedCoordinator = new SimulatedCoordinator(`${address}.${(runs += 1)}`, address, {
         host,
         network,
         database,
         databaseClock: calendar.host.clock,
-        objects,
+        objects: {
+          ...objects,
+          async open(sha256) {
+            await pause(coordinator.process.host, host.random() * READ_MS);
+            return objects.open(sha256);
+          },
+        },
         presence,
         key,
         random,

@@ -98,6 +98,17 @@ describe('the virtual host', () => {
     expect(await seen.promise).toBe(10);
   });
 
+  it.each([true, false])('runs all ticks, as those of a stream, before the next timer (secluded: %s)', async (secluded) => {
+    const host = virtualHost(1, { secluded });
+    let steps = 0;
+    let seen = 0;
+    const step = (): void => void (++steps < 10 && queueMicrotask(() => process.nextTick(step)));
+    host.scheduler.after(1, step);
+    host.scheduler.after(1, () => (seen = steps));
+    await host.advance(1);
+    expect(seen).toBe(10);
+  });
+
   it('gives the same random numbers for the same seed', () => {
     const draw = (seed: number): number[] => {
       const host = virtualHost(seed);

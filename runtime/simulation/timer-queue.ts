@@ -1,0 +1,101 @@
+import type { Cancellable } from '#runtime/kernel/host.ts';
+
+/** A timer of a virtual host. */
+export interface VirtualTimer extends Cancellable {
+  /** Also when it had fired before. */
+  readonly cancelled: boolean;
+}
+
+class Timer implements VirtualTimer {
+  cancelled = false;
+  /** Undefined once it has fired or was cancelled. */
+  run: (() => void) | undefined;
+  /** Of two that are due at once the one that was set first fires first. */
+  readonly order: number;
+  readonly #queue: TimerQueue;
+
+  constructor(queue: TimerQueue, order: number, run: () => void) {
+    this.#queue = queue;
+    this.order = order;
+    this.run = run;
+  }
+
+  cancel(): void {
+    this.cancelled = true;
+    if (this.run === undefined) return;
+    this.run = undefined;
+    this.#queue.size -= 1;
+  }
+}
+
+/** Timers in the order in which they are due: a binary heap. Cancelled ones stay in it until they come up. */
+export class TimerQueue {
+  /** Timers that are neither fired nor cancelled. */
+  size = 0;
+  readonly #timers: Timer[] = [];
+  /** When each of them is due. Apart from them, so that the way through the heap does not lead all over the memory. */
+  readonly #dues: number[] = [];
+  #added = 0;
+
+  add(due: number, run: () => void): VirtualTimer {
+    const timer = new Timer(this, this.#added++, run);
+    let at = this.#timers.length;
+    // It is the youngest, so it stays behind those that are due at the same time.
+    for (let above = (at - 1) >> 1; at > 0 && due < this.#dueAt(above); above = (at - 1) >> 1) {
+      this.#put(at, this.#dueAt(above), this.#timerAt(above));
+      at = above;
+    }
+    this.#put(at, due, timer);
+    this.size += 1;
+    return timer;
+  }
+
+  /** When the first one is due; undefined when there is none. */
+  nextDue(): number | undefined {
+    while (this.#timers[0]?.cancelled === true) this.#dropFirst();
+    return this.#dues[0];
+  }
+
+  /** Takes out the one that `nextDue` has just told of, and runs it. */
+  fireNext(): void {
+    const timer = this.#timerAt(0);
+    const { run } = timer;
+    this.#dropFirst();
+    timer.run = undefined;
+    this.size -= 1;
+    run?.();
+  }
+
+  #dropFirst(): void {
+    const last = this.#timers.length - 1;
+    let at = 0;
+    for (let below = 1; below < last; below = 2 * at + 1) {
+      if (below + 1 < last && this.#isBefore(below + 1, below)) below += 1;
+      if (this.#isBefore(last, below)) break;
+      this.#put(at, this.#dueAt(below), this.#timerAt(below));
+      at = below;
+    }
+    this.#put(at, this.#dueAt(last), this.#timerAt(last));
+    this.#timers.pop();
+    this.#dues.pop();
+  }
+
+  #isBefore(one: number, other: number): boolean {
+    const due = this.#dueAt(one);
+    return due === this.#dueAt(other) ? this.#timerAt(one).order < this.#timerAt(other).order : due < this.#dueAt(other);
+  }
+
+  #put(at: number, due: number, timer: Timer): void {
+    this.#dues[at] = due;
+    this.#timers[at] = timer;
+  }
+
+  /** Only places of the heap are asked for, here and in `#timerAt`. */
+  #dueAt(at: number): number {
+    return this.#dues[at] as number;
+  }
+
+  #timerAt(at: number): Timer {
+    return this.#timers[at] as Timer;
+  }
+}
