@@ -1,9 +1,9 @@
 import type { Cancellable, Host } from '#runtime/kernel/host.ts';
 import { createFrameBuffers } from './frame-buffers.ts';
-import { frameLayout, isHandshakeFrame, KIND, MAX_HEADER_BYTES, type FrameKind, type Header } from './frame.ts';
+import { frameLayout, isHandshakeFrame, KIND, MAX_HEADER_BYTES, NO_BODY, type FrameKind, type FrameLayout, type Header } from './frame.ts';
 import type { Inbox } from './inbox.ts';
 import type { Lane, PerLane } from './lane.ts';
-import { createLaneReader, type Arrived } from './lane-reader.ts';
+import { createLaneReader, type Arrived, type LaneReader } from './lane-reader.ts';
 import { BATCH_SLACK, createLaneWriter, type LaneWriter, type Piece } from './lane-writer.ts';
 import { DEFAULT_LIMITS, type LinkLimits } from './limits.ts';
 import type { Outbox } from './outbox.ts';
@@ -57,7 +57,7 @@ export interface ChannelLane {
   readonly inbox: Inbox;
 }
 
-/** The session as its socket sees it. No getters: V8 keeps an object literal that has one as a hash table, and each frame comes by here. */
+/** The session as its socket sees it. */
 export interface ChannelPort {
   readonly lanes: PerLane<ChannelLane>;
   /** The owner waits for nothing. */
@@ -80,215 +80,247 @@ export interface ChannelOptions {
   readonly port: ChannelPort;
 }
 
-const NOTHING = new Uint8Array(0);
 const MAX_REASON_BYTES = 120;
 /** Of all links of the process. */
 const buffers = createFrameBuffers(DEFAULT_LIMITS.frameBytes + MAX_HEADER_BYTES, 32);
 
-export function createChannel({ host, limits, socket, version, generation, port }: ChannelOptions): Channel {
-  const layout = frameLayout(version);
-  const { control, data } = port.lanes;
-  const writers: PerLane<LaneWriter> = {
-    control: createLaneWriter(version, control.outbox, limits),
-    data: createLaneWriter(version, data.outbox, limits),
-  };
-  const readers = { control: createLaneReader(version, control.inbox, limits), data: createLaneReader(version, data.inbox, limits) };
-  // Everything that an honest end can have under way, twice over.
-  const maxBuffered = 2 * (limits.messageBytes + limits.windowBytes + limits.reserveBytes);
-  const paced = version !== FIRST_VERSION;
-  let ended = false;
-  let sentFrames = 0;
-  let heardFrames = 0;
-  let flushRequested = false;
+export function createChannel(options: ChannelOptions): Channel {
+  return new OpenChannel(options);
+}
+
+/** A class, as a coordinator has thousands: with closures each frame would fetch two dozen functions of its own from memory. */
+class OpenChannel implements Channel {
+  readonly #host: Host;
+  readonly #limits: LinkLimits;
+  readonly #socket: SocketLike;
+  readonly #generation: number;
+  readonly #port: ChannelPort;
+  readonly #layout: FrameLayout;
+  readonly #control: ChannelLane;
+  readonly #data: ChannelLane;
+  readonly #writers: PerLane<LaneWriter>;
+  readonly #readers: PerLane<LaneReader>;
+  readonly #maxBuffered: number;
+  readonly #paced: boolean;
+  #ended = false;
+  #sentFrames = 0;
+  #heardFrames = 0;
+  #flushRequested = false;
   /** Enough waits in the control lane: it does not wait for the event loop to go round. */
-  let promptly = false;
+  #promptly = false;
 
   /** Frames with data or with pieces of something large that the peer has not heard yet. */
-  let flight: { readonly frame: number; readonly bytes: number }[] = [];
-  let flightBytes = 0;
+  #flight: { readonly frame: number; readonly bytes: number }[] = [];
+  #flightBytes = 0;
   /** What is not small waits for the peer to hear. */
-  let held = false;
+  #held = false;
   /** When the last of them was sent. */
-  let flownAt = Number.NEGATIVE_INFINITY;
-  let gathering: Cancellable | undefined;
+  #flownAt = Number.NEGATIVE_INFINITY;
+  #gathering: Cancellable | undefined;
 
-  let owedMessages = 0;
-  let owedBytes = 0;
+  #owedMessages = 0;
+  #owedBytes = 0;
   /** Since when; undefined: nothing is owed. */
-  let owedAt: number | undefined;
+  #owedAt: number | undefined;
   /** Runs on through frames that pay what is owed: making a timer for each costs more than looking once more. */
-  let ackTimer: Cancellable | undefined;
+  #ackTimer: Cancellable | undefined;
 
-  let heardAt = host.clock.now();
-  let unansweredSince: number | undefined;
-  let silenceTimer = host.scheduler.after(limits.pingAfterMs, checkSilence);
+  #heardAt: number;
+  #unansweredSince: number | undefined;
+  #silenceTimer: Cancellable;
   /** The next look at the silence is further away than somebody who waits could bear. */
-  let asleep = false;
+  #asleep = false;
   /** It was brought forward for something that was sent at rest. */
-  let watching = false;
+  #watching = false;
 
-  function transmit(kind: FrameKind, body: Uint8Array, lane: Lane = 'data', first = 0): void {
-    sentFrames += 1;
-    owedMessages = 0;
-    owedBytes = 0;
-    owedAt = undefined;
+  constructor({ host, limits, socket, version, generation, port }: ChannelOptions) {
+    const { control, data } = port.lanes;
+    this.#host = host;
+    this.#limits = limits;
+    this.#socket = socket;
+    this.#generation = generation;
+    this.#port = port;
+    this.#layout = frameLayout(version);
+    this.#control = control;
+    this.#data = data;
+    this.#writers = { control: createLaneWriter(version, control.outbox, limits), data: createLaneWriter(version, data.outbox, limits) };
+    this.#readers = { control: createLaneReader(version, control.inbox, limits), data: createLaneReader(version, data.inbox, limits) };
+    // Everything that an honest end can have under way, twice over.
+    this.#maxBuffered = 2 * (limits.messageBytes + limits.windowBytes + limits.reserveBytes);
+    this.#paced = version !== FIRST_VERSION;
+    this.#heardAt = host.clock.now();
+    this.#silenceTimer = host.scheduler.after(limits.pingAfterMs, () => this.#checkSilence());
+  }
+
+  #transmit(kind: FrameKind, body: Uint8Array, lane: Lane = 'data', first = 0): void {
+    this.#sentFrames += 1;
+    this.#owedMessages = 0;
+    this.#owedBytes = 0;
+    this.#owedAt = undefined;
     const header: Header = {
       kind,
       lane,
-      generation,
-      frame: sentFrames,
-      heard: heardFrames,
+      generation: this.#generation,
+      frame: this.#sentFrames,
+      heard: this.#heardFrames,
       first,
-      controlAck: control.inbox.consumed,
-      ack: data.inbox.consumed,
+      controlAck: this.#control.inbox.consumed,
+      ack: this.#data.inbox.consumed,
     };
-    if (!buffers.suits(body.length)) return socket.send(layout.write(header, body));
-    const frame = layout.write(header, body, buffers.take);
-    socket.send(frame, () => buffers.giveBack(frame));
+    if (!buffers.suits(body.length)) return this.#socket.send(this.#layout.write(header, body));
+    const frame = this.#layout.write(header, body, buffers.take);
+    this.#socket.send(frame, () => buffers.giveBack(frame));
   }
 
-  function transmitPiece(lane: Lane, { kind, first, body }: Piece): void {
-    transmit(kind, body, lane, first);
-    watch();
-    if (!isInFlight({ lane, kind })) return;
-    flight.push({ frame: sentFrames, bytes: body.length });
-    flightBytes += body.length;
-    flownAt = host.clock.now();
+  #transmitPiece(lane: Lane, { kind, first, body }: Piece): void {
+    this.#transmit(kind, body, lane, first);
+    this.#watch();
+    if (!this.#isInFlight({ lane, kind })) return;
+    this.#flight.push({ frame: this.#sentFrames, bytes: body.length });
+    this.#flightBytes += body.length;
+    this.#flownAt = this.#host.clock.now();
   }
 
   /** Whether the bytes of a frame are counted until its peer has heard it. */
-  function isInFlight({ lane, kind }: Pick<Header, 'lane' | 'kind'>): boolean {
-    return paced && (lane === 'data' || kind === KIND.part);
+  #isInFlight({ lane, kind }: Pick<Header, 'lane' | 'kind'>): boolean {
+    return this.#paced && (lane === 'data' || kind === KIND.part);
   }
 
   /** One frame of what waits, if anything may be sent. */
-  function transmitNext(): boolean {
-    if (ended) return false;
-    held = flightBytes > 0 && flightBytes + limits.frameBytes > limits.flightBytes;
-    const urgent = !paced ? undefined : writers.control.next(held);
-    const piece = urgent ?? (held ? undefined : writers.data.next(false));
+  #transmitNext(): boolean {
+    if (this.#ended) return false;
+    this.#held = this.#flightBytes > 0 && this.#flightBytes + this.#limits.frameBytes > this.#limits.flightBytes;
+    const urgent = !this.#paced ? undefined : this.#writers.control.next(this.#held);
+    const piece = urgent ?? (this.#held ? undefined : this.#writers.data.next(false));
     if (piece === undefined) return false;
-    transmitPiece(urgent === undefined ? 'data' : 'control', piece);
+    this.#transmitPiece(urgent === undefined ? 'data' : 'control', piece);
     return true;
   }
 
-  function heardBy(peer: number): void {
-    if (peer > sentFrames) throw new LinkViolation(`The peer heard frame ${peer}, but only ${sentFrames} were sent.`);
+  #heardBy(peer: number): void {
+    if (peer > this.#sentFrames) throw new LinkViolation(`The peer heard frame ${peer}, but only ${this.#sentFrames} were sent.`);
     let count = 0;
-    for (const { frame, bytes } of flight) {
+    for (const { frame, bytes } of this.#flight) {
       if (frame > peer) break;
-      flightBytes -= bytes;
+      this.#flightBytes -= bytes;
       count += 1;
     }
     if (count === 0) return;
-    flight = flight.slice(count);
-    if (held || (gathering !== undefined && flight.length === 0)) requestFlush();
+    this.#flight = this.#flight.slice(count);
+    if (this.#held || (this.#gathering !== undefined && this.#flight.length === 0)) this.requestFlush();
   }
 
   /** Milliseconds for which more may come to what waits; 0 or less: it goes now. */
-  function patience(): number {
-    const { waiting } = data.outbox;
-    if (held || flight.length === 0 || waiting === 0 || waiting >= limits.gatherMessages || control.outbox.pending) return 0;
-    return flownAt + limits.gatherMs - host.clock.now();
+  #patience(): number {
+    const { waiting } = this.#data.outbox;
+    if (this.#held || this.#flight.length === 0 || waiting === 0 || waiting >= this.#limits.gatherMessages || this.#control.outbox.pending)
+      return 0;
+    return this.#flownAt + this.#limits.gatherMs - this.#host.clock.now();
   }
 
-  function flushSoon(): void {
-    flushRequested = false;
-    if (ended) return;
-    const ms = patience();
-    if (ms <= 0) return flush();
-    gathering ??= host.scheduler.after(ms, flush);
-    if (ackIsDue()) transmit(KIND.ack, NOTHING);
+  #flushSoon(): void {
+    this.#flushRequested = false;
+    if (this.#ended) return;
+    const ms = this.#patience();
+    if (ms <= 0) return this.#flush();
+    this.#gathering ??= this.#host.scheduler.after(ms, () => this.#flush());
+    if (this.#ackIsDue()) this.#transmit(KIND.ack, NO_BODY);
   }
 
-  function flush(): void {
-    gathering?.cancel();
-    gathering = undefined;
+  #flush(): void {
+    this.#gathering?.cancel();
+    this.#gathering = undefined;
     try {
-      while (transmitNext());
+      while (this.#transmitNext());
     } catch (error) {
       // Only a message that its sender changed after `send` cannot be encoded.
-      return fail(error instanceof LinkViolation ? 'protocol' : 'crashed', error);
+      return this.fail(error instanceof LinkViolation ? 'protocol' : 'crashed', error);
     }
-    if (!ended && ackIsDue()) transmit(KIND.ack, NOTHING);
+    if (!this.#ended && this.#ackIsDue()) this.#transmit(KIND.ack, NO_BODY);
   }
 
-  function flushPromptly(): void {
-    promptly = false;
-    if (!ended) flush();
+  #flushPromptly(): void {
+    this.#promptly = false;
+    if (!this.#ended) this.#flush();
   }
 
-  function requestFlush(): void {
-    if (ended) return;
-    if (!promptly && control.outbox.waiting >= limits.promptMessages) {
-      promptly = true;
-      host.scheduler.microtask(flushPromptly);
+  requestFlush(): void {
+    if (this.#ended) return;
+    if (!this.#promptly && this.#control.outbox.waiting >= this.#limits.promptMessages) {
+      this.#promptly = true;
+      this.#host.scheduler.microtask(() => this.#flushPromptly());
     }
-    if (flushRequested) return;
-    flushRequested = true;
-    host.scheduler.yieldThen(flushSoon);
+    if (this.#flushRequested) return;
+    this.#flushRequested = true;
+    this.#host.scheduler.yieldThen(() => this.#flushSoon());
   }
 
   /** Who rests will hardly say anything that an acknowledgement could travel with. */
-  const ackIsDue = (): boolean =>
-    owedMessages >= limits.ackAfterMessages || owedBytes >= limits.ackAfterBytes || (port.isResting() && owedMessages > 0);
-
-  function owe(messages: number, bytes: number): void {
-    owedMessages += messages;
-    owedBytes += bytes;
-    if (ackIsDue()) return requestFlush();
-    owedAt ??= host.clock.now();
-    ackTimer ??= host.scheduler.after(limits.ackAfterMs, payLate);
+  #ackIsDue(): boolean {
+    return (
+      this.#owedMessages >= this.#limits.ackAfterMessages ||
+      this.#owedBytes >= this.#limits.ackAfterBytes ||
+      (this.#owedMessages > 0 && this.#port.isResting())
+    );
   }
 
-  function payLate(): void {
-    ackTimer = undefined;
-    if (owedAt === undefined) return;
-    const left = owedAt + limits.ackAfterMs - host.clock.now();
-    if (left > 0) ackTimer = host.scheduler.after(left, payLate);
-    else transmit(KIND.ack, NOTHING);
+  #owe(messages: number, bytes: number): void {
+    this.#owedMessages += messages;
+    this.#owedBytes += bytes;
+    if (this.#ackIsDue()) return this.requestFlush();
+    this.#owedAt ??= this.#host.clock.now();
+    this.#ackTimer ??= this.#host.scheduler.after(this.#limits.ackAfterMs, () => this.#payLate());
   }
 
-  function receive(bytes: Uint8Array): void {
-    if (ended) return;
-    heardAt = host.clock.now();
-    unansweredSince = undefined;
+  #payLate(): void {
+    this.#ackTimer = undefined;
+    if (this.#owedAt === undefined) return;
+    const left = this.#owedAt + this.#limits.ackAfterMs - this.#host.clock.now();
+    if (left > 0) this.#ackTimer = this.#host.scheduler.after(left, () => this.#payLate());
+    else this.#transmit(KIND.ack, NO_BODY);
+  }
+
+  receive(bytes: Uint8Array): void {
+    if (this.#ended) return;
+    this.#heardAt = this.#host.clock.now();
+    this.#unansweredSince = undefined;
     if (isHandshakeFrame(bytes)) return;
-    if (socket.bufferedBytes > maxBuffered) return lose('it does not read what it asks for');
+    if (this.#socket.bufferedBytes > this.#maxBuffered) return this.#lose('it does not read what it asks for');
     try {
-      read(bytes);
+      this.#read(bytes);
     } catch (error) {
-      return fail('protocol', error);
+      return this.fail('protocol', error);
     }
-    if (watching) sleepAgain();
+    if (this.#watching) this.#sleepAgain();
   }
 
-  function read(bytes: Uint8Array): void {
-    const { header, body } = layout.read(bytes, limits.frameBytes + BATCH_SLACK);
-    if (header.generation !== generation || header.frame <= heardFrames) return;
-    if (header.frame !== heardFrames + 1) throw new LinkViolation(`Frame ${header.frame} came after frame ${heardFrames}.`);
-    heardFrames = header.frame;
-    heardBy(header.heard);
-    port.acknowledged('control', header.controlAck);
-    port.acknowledged('data', header.ack);
-    if (ended) return;
+  #read(bytes: Uint8Array): void {
+    const { header, body } = this.#layout.read(bytes, this.#limits.frameBytes + BATCH_SLACK);
+    if (header.generation !== this.#generation || header.frame <= this.#heardFrames) return;
+    if (header.frame !== this.#heardFrames + 1) throw new LinkViolation(`Frame ${header.frame} came after frame ${this.#heardFrames}.`);
+    this.#heardFrames = header.frame;
+    this.#heardBy(header.heard);
+    this.#port.acknowledged('control', header.controlAck);
+    this.#port.acknowledged('data', header.ack);
+    if (this.#ended) return;
     switch (header.kind) {
       case KIND.data:
       case KIND.part: {
-        const arrived = readers[header.lane].read(header.kind, header.first, body);
-        const consumed = arrived === undefined ? 0 : port.arrived(header.lane, arrived);
+        const arrived = this.#readers[header.lane].read(header.kind, header.first, body);
+        const consumed = arrived === undefined ? 0 : this.#port.arrived(header.lane, arrived);
         // Nobody waits to hear of what is small and urgent, only for the end of the work on it. A large message that is consumed whole frees
         // more than its last piece.
-        if (!ended && (consumed > 0 || isInFlight(header))) owe(consumed, consumed > 0 ? (arrived?.bytes ?? 0) : body.length);
+        if (!this.#ended && (consumed > 0 || this.#isInFlight(header)))
+          this.#owe(consumed, consumed > 0 ? (arrived?.bytes ?? 0) : body.length);
         return;
       }
       case KIND.ping:
-        return transmit(KIND.pong, NOTHING);
+        return this.#transmit(KIND.pong, NO_BODY);
       case KIND.close: {
         const reason = Buffer.from(body).toString('utf8').slice(0, MAX_REASON_BYTES);
-        end();
-        socket.close(CLOSE.normal, reason);
-        return port.down({ kind: 'closed', reason });
+        this.#end();
+        this.#socket.close(CLOSE.normal, reason);
+        return this.#port.down({ kind: 'closed', reason });
       }
       case KIND.ack:
       case KIND.pong:
@@ -296,101 +328,102 @@ export function createChannel({ host, limits, socket, version, generation, port 
     }
   }
 
-  const rests = (): boolean => port.isResting() && control.outbox.size + data.outbox.size === 0;
+  #rests(): boolean {
+    return this.#port.isResting() && this.#control.outbox.size + this.#data.outbox.size === 0;
+  }
 
-  function checkSilence(): void {
-    const now = host.clock.now();
-    const pingAfterMs = rests() ? limits.restAfterMs : limits.pingAfterMs;
-    if (now - heardAt < pingAfterMs) return watchSilence(pingAfterMs - (now - heardAt));
+  #checkSilence(): void {
+    const now = this.#host.clock.now();
+    const pingAfterMs = this.#rests() ? this.#limits.restAfterMs : this.#limits.pingAfterMs;
+    if (now - this.#heardAt < pingAfterMs) return this.#watchSilence(pingAfterMs - (now - this.#heardAt));
     // Counted from the ping, not from the last word: a pause of this whole process is not the peer's silence.
-    unansweredSince ??= now;
-    const patience = limits.deadAfterMs - limits.pingAfterMs - (now - unansweredSince);
-    if (patience > 0) {
-      transmit(KIND.ping, NOTHING);
-      return watchSilence(Math.min(limits.pingAfterMs, patience));
+    this.#unansweredSince ??= now;
+    const left = this.#limits.deadAfterMs - this.#limits.pingAfterMs - (now - this.#unansweredSince);
+    if (left > 0) {
+      this.#transmit(KIND.ping, NO_BODY);
+      return this.#watchSilence(Math.min(this.#limits.pingAfterMs, left));
     }
     // And after such a pause the answer may lie in the socket: let the event loop read it first.
-    host.scheduler.yieldThen(() => {
-      if (ended) return;
-      if (unansweredSince !== undefined) return lose('silent');
-      watchSilence(limits.pingAfterMs);
+    this.#host.scheduler.yieldThen(() => {
+      if (this.#ended) return;
+      if (this.#unansweredSince !== undefined) return this.#lose('silent');
+      this.#watchSilence(this.#limits.pingAfterMs);
     });
   }
 
-  function watchSilence(ms: number): void {
-    watching = false;
-    asleep = ms > limits.pingAfterMs;
-    silenceTimer = host.scheduler.after(ms, checkSilence);
+  #watchSilence(ms: number): void {
+    this.#watching = false;
+    this.#asleep = ms > this.#limits.pingAfterMs;
+    this.#silenceTimer = this.#host.scheduler.after(ms, () => this.#checkSilence());
   }
 
-  function watch(): void {
-    if (!asleep || ended) return;
-    silenceTimer.cancel();
-    watchSilence(limits.pingAfterMs);
-    watching = true;
+  #watch(): void {
+    if (!this.#asleep || this.#ended) return;
+    this.#silenceTimer.cancel();
+    this.#watchSilence(this.#limits.pingAfterMs);
+    this.#watching = true;
   }
 
   /** The answer came: no need to look for it. */
-  function sleepAgain(): void {
-    if (ended || !rests()) return;
-    silenceTimer.cancel();
-    watchSilence(limits.restAfterMs);
+  #sleepAgain(): void {
+    if (this.#ended || !this.#rests()) return;
+    this.#silenceTimer.cancel();
+    this.#watchSilence(this.#limits.restAfterMs);
   }
 
-  function end(): void {
-    ended = true;
-    silenceTimer.cancel();
-    ackTimer?.cancel();
-    gathering?.cancel();
+  #end(): void {
+    this.#ended = true;
+    this.#silenceTimer.cancel();
+    this.#ackTimer?.cancel();
+    this.#gathering?.cancel();
   }
 
-  function drop(): void {
-    end();
-    if (socket.abort === undefined) socket.close(CLOSE.goingAway);
-    else socket.abort();
+  #drop(): void {
+    this.#end();
+    if (this.#socket.abort === undefined) this.#socket.close(CLOSE.goingAway);
+    else this.#socket.abort();
   }
 
-  function lose(reason: string): void {
-    drop();
-    port.down({ kind: 'lost', reason });
+  #lose(reason: string): void {
+    this.#drop();
+    this.#port.down({ kind: 'lost', reason });
   }
 
-  function farewell(code: number, reason: string): void {
-    transmit(KIND.close, Buffer.from(reason.slice(0, MAX_REASON_BYTES)));
-    end();
-    socket.close(code, reason);
+  #farewell(code: number, reason: string): void {
+    this.#transmit(KIND.close, Buffer.from(reason.slice(0, MAX_REASON_BYTES)));
+    this.#end();
+    this.#socket.close(code, reason);
   }
 
-  function fail(reason: FailureReason, error: unknown): void {
-    if (ended) return;
-    farewell(CLOSE.violation, reason);
-    port.down({ kind: 'failed', reason, error });
+  fail(reason: FailureReason, error: unknown): void {
+    if (this.#ended) return;
+    this.#farewell(CLOSE.violation, reason);
+    this.#port.down({ kind: 'failed', reason, error });
   }
 
-  return {
-    requestFlush,
-    receive,
-    fail,
-    wake() {
-      if (!asleep || ended) return;
-      silenceTimer.cancel();
-      checkSilence();
-    },
-    consumed(messages, bytes) {
-      if (!ended) owe(messages, bytes);
-    },
-    socketClosed() {
-      if (ended) return;
-      end();
-      port.down({ kind: 'lost', reason: 'disconnected' });
-    },
-    close(reason) {
-      if (ended) return;
-      flush();
-      if (!ended) farewell(CLOSE.normal, reason);
-    },
-    abandon() {
-      if (!ended) drop();
-    },
-  };
+  wake(): void {
+    if (!this.#asleep || this.#ended) return;
+    this.#silenceTimer.cancel();
+    this.#checkSilence();
+  }
+
+  consumed(messages: number, bytes: number): void {
+    if (!this.#ended) this.#owe(messages, bytes);
+  }
+
+  socketClosed(): void {
+    if (this.#ended) return;
+    this.#end();
+    this.#port.down({ kind: 'lost', reason: 'disconnected' });
+  }
+
+  close(reason: string): void {
+    if (this.#ended) return;
+    this.#flush();
+    if (!this.#ended) this.#farewell(CLOSE.normal, reason);
+  }
+
+  abandon(): void {
+    if (!this.#ended) this.#drop();
+  }
 }

@@ -14,8 +14,6 @@ import { LinkViolation } from './violation.ts';
 export interface Codec {
   /** For values that `messageSize` accepted. The bytes are the caller's. */
   encode(value: unknown): Uint8Array;
-  /** The same for who copies them at once: they hold until any codec encodes again. */
-  encodeLent(value: unknown): Uint8Array;
   /** Byte arrays come out as copies. Throws `LinkViolation` for anything that an honest `encode` cannot have made. */
   decode(bytes: Uint8Array): unknown;
 }
@@ -27,7 +25,6 @@ export function createCodec(maxValues = MAX_VALUES): Codec {
   const audit = createAudit(maxValues);
   return {
     encode: (value) => Buffer.from(encoder.encode(value)),
-    encodeLent: (value) => encoder.encode(value),
     decode(bytes) {
       audit(bytes);
       try {

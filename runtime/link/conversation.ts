@@ -1,8 +1,8 @@
 import type { Host } from '#runtime/kernel/host.ts';
 import type { Admission } from '#runtime/kernel/ref.ts';
-import { createChannel, type Channel, type Down } from './channel.ts';
+import { createChannel, type Channel, type ChannelPort, type Down } from './channel.ts';
 import { Inbox } from './inbox.ts';
-import type { Lane, LanePosition, LaneWindow, PerLane } from './lane.ts';
+import { LANES, type Lane, type LanePosition, type LaneWindow, type PerLane } from './lane.ts';
 import type { Arrived } from './lane-reader.ts';
 import type { LinkLimits } from './limits.ts';
 import { messageSize } from './message-size.ts';
@@ -75,27 +75,106 @@ interface LaneState<Out> {
 }
 
 export function createConversation<In, Out>(options: ConversationOptions<In, Out>): Conversation<Out> {
-  const { host, limits, decode, deliver } = options;
-  const windows = windowsOf(limits);
-  const lanes: PerLane<LaneState<Out>> = { control: open('control'), data: open('data') };
-  let version: number | undefined;
-  let channel: Channel | undefined;
-  let resting = false;
-  /** What the owner's handler threw while there was no socket to end the session on. */
-  let crash: { readonly error: unknown } | undefined;
+  return new Lanes(options);
+}
 
-  function open(lane: Lane): LaneState<Out> {
-    return { outbox: new Outbox<Out>(windows[lane]), inbox: new Inbox(windows[lane]), wasFull: false };
+/** To its owner a conversation, to its channel a port. A class for the same reason as the channel. */
+class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
+  readonly lanes: PerLane<LaneState<Out>>;
+  readonly #options: ConversationOptions<In, Out>;
+  readonly #windows: PerLane<LaneWindow>;
+  #version: number | undefined;
+  #channel: Channel | undefined;
+  #resting = false;
+  /** What the owner's handler threw while there was no socket to end the session on. */
+  #crash: { readonly error: unknown } | undefined;
+
+  constructor(options: ConversationOptions<In, Out>) {
+    this.#options = options;
+    this.#windows = windowsOf(options.limits);
+    this.lanes = { control: openLane(this.#windows.control), data: openLane(this.#windows.data) };
   }
 
-  function acknowledged(name: Lane, seq: number): void {
-    const lane = lanes[name];
+  send(message: Out): Admission {
+    const lane = this.lanes[this.#version === FIRST_VERSION ? 'data' : this.#options.lane(message)];
+    if (!lane.outbox.offer(message, messageSize(message, this.#options.limits.messageBytes))) {
+      lane.wasFull = true;
+      return 'full';
+    }
+    this.#channel?.requestFlush();
+    return 'accepted';
+  }
+
+  unacknowledged(): number {
+    return this.lanes.control.outbox.size + this.lanes.data.outbox.size;
+  }
+
+  position(): PerLane<LanePosition> {
+    return { control: this.lanes.control.inbox.position, data: this.lanes.data.inbox.position };
+  }
+
+  canResume(version: number, { control, data }: PerLane<LanePosition>): boolean {
+    return version === this.#version && this.lanes.control.outbox.canResume(control) && this.lanes.data.outbox.canResume(data);
+  }
+
+  attach(socket: SocketLike, { version, generation, position, window }: Terms): Channel {
+    const { host, limits, onRoom } = this.#options;
+    this.#channel?.abandon();
+    if (version === FIRST_VERSION && this.#version !== FIRST_VERSION) this.#joinLanes();
+    this.#version = version;
+    let hasRoom = false;
+    for (const name of LANES) {
+      const lane = this.lanes[name];
+      const before = lane.outbox.size;
+      lane.outbox.resize(smaller(this.#windows[name], window?.[name]));
+      lane.outbox.rewind(position[name]);
+      if (hasRoomAgain(lane, before)) hasRoom = true;
+    }
+    const next = createChannel({ host, limits, socket, version, generation, port: this });
+    this.#channel = next;
+    if (this.#crash !== undefined) host.scheduler.microtask(() => next.fail('crashed', this.#crash?.error));
+    else if (this.lanes.control.outbox.pending || this.lanes.data.outbox.pending) next.requestFlush();
+    // The peer consumed it while we were away: no acknowledgement follows that could tell. The owner first hears that it is back.
+    if (hasRoom) host.scheduler.microtask(onRoom);
+    return next;
+  }
+
+  rest(on: boolean): void {
+    const wakes = this.#resting && !on;
+    this.#resting = on;
+    if (wakes) this.#channel?.wake();
+  }
+
+  close(reason: string): void {
+    this.#channel?.close(reason);
+    this.#channel = undefined;
+  }
+
+  restart(): readonly Out[] {
+    this.#crash = undefined;
+    for (const name of LANES) {
+      this.lanes[name].inbox = new Inbox(this.#windows[name]);
+      this.lanes[name].wasFull = false;
+    }
+    return [...this.lanes.control.outbox.drain(), ...this.lanes.data.outbox.drain()];
+  }
+
+  isResting(): boolean {
+    return this.#resting;
+  }
+
+  acknowledged(name: Lane, seq: number): void {
+    const lane = this.lanes[name];
     const before = lane.outbox.size;
     lane.outbox.acknowledge(seq);
-    if (hasRoomAgain(lane, before)) options.onRoom();
+    if (hasRoomAgain(lane, before)) this.#options.onRoom();
   }
 
-  function arrived(on: Channel, lane: LaneState<Out>, { first, messages, bytes }: Arrived): number {
+  arrived(name: Lane, { first, messages, bytes }: Arrived): number {
+    const { decode, deliver } = this.#options;
+    // Those before it have ended, and take nothing any more.
+    const on = this.#channel;
+    const lane = this.lanes[name];
     const { inbox } = lane;
     const share = bytes / messages.length;
     const before = inbox.consumed;
@@ -105,111 +184,52 @@ export function createConversation<In, Out>(options: ConversationOptions<In, Out
       try {
         consuming = deliver(message);
       } catch (error) {
-        on.fail('crashed', error);
+        on?.fail('crashed', error);
         return 0;
       }
       if (consuming === undefined) inbox.advance();
-      else consume(consuming, lane, share);
+      else this.#consume(consuming, lane, share);
       // The handler may have ended the session: what follows is not delivered, and so not acknowledged.
-      if (channel !== on) return 0;
+      if (this.#channel !== on) return 0;
     }
     return inbox.consumed - before;
   }
 
-  function consume(consuming: Promise<void>, { inbox }: LaneState<Out>, bytes: number): void {
+  down(cause: Down): void {
+    this.#channel = undefined;
+    this.#options.onDown(cause);
+  }
+
+  #consume(consuming: Promise<void>, lane: LaneState<Out>, bytes: number): void {
+    const { inbox } = lane;
     const done = inbox.hold(bytes);
     consuming.then(
       () => {
         const consumed = done();
         // Of an earlier session: nobody is owed anything.
-        if (inbox !== lanes.control.inbox && inbox !== lanes.data.inbox) return;
-        if (consumed > 0) channel?.consumed(consumed, consumed * bytes);
+        if (inbox !== lane.inbox) return;
+        if (consumed > 0) this.#channel?.consumed(consumed, consumed * bytes);
       },
       (error: unknown) => {
-        if (inbox !== lanes.control.inbox && inbox !== lanes.data.inbox) return;
-        if (channel === undefined) crash ??= { error };
-        else channel.fail('crashed', error);
+        if (inbox !== lane.inbox) return;
+        if (this.#channel === undefined) this.#crash ??= { error };
+        else this.#channel.fail('crashed', error);
       },
     );
   }
 
   /** Before the first welcome nobody knew that the peer has one lane only. */
-  function joinLanes(): void {
-    const waiting = [...lanes.control.outbox.drain(), ...lanes.data.outbox.drain()];
-    for (const message of waiting) lanes.data.outbox.put(message, messageSize(message, limits.messageBytes));
-    lanes.data.wasFull ||= lanes.control.wasFull;
-    lanes.control.wasFull = false;
+  #joinLanes(): void {
+    const { control, data } = this.lanes;
+    const waiting = [...control.outbox.drain(), ...data.outbox.drain()];
+    for (const message of waiting) data.outbox.put(message, messageSize(message, this.#options.limits.messageBytes));
+    data.wasFull ||= control.wasFull;
+    control.wasFull = false;
   }
+}
 
-  return {
-    send(message) {
-      const name = version === FIRST_VERSION ? 'data' : options.lane(message);
-      const lane = lanes[name];
-      if (!lane.outbox.offer(message, messageSize(message, limits.messageBytes))) {
-        lane.wasFull = true;
-        return 'full';
-      }
-      channel?.requestFlush();
-      return 'accepted';
-    },
-    unacknowledged: () => lanes.control.outbox.size + lanes.data.outbox.size,
-    position: () => ({ control: lanes.control.inbox.position, data: lanes.data.inbox.position }),
-    canResume: (spoken, { control, data }) =>
-      spoken === version && lanes.control.outbox.canResume(control) && lanes.data.outbox.canResume(data),
-    attach(socket, terms) {
-      channel?.abandon();
-      if (terms.version === FIRST_VERSION && version !== FIRST_VERSION) joinLanes();
-      version = terms.version;
-      let hasRoom = false;
-      for (const name of ['control', 'data'] as const) {
-        const lane = lanes[name];
-        const before = lane.outbox.size;
-        lane.outbox.resize(smaller(windows[name], terms.window?.[name]));
-        lane.outbox.rewind(terms.position[name]);
-        if (hasRoomAgain(lane, before)) hasRoom = true;
-      }
-      const next: Channel = createChannel({
-        host,
-        limits,
-        socket,
-        version,
-        generation: terms.generation,
-        port: {
-          lanes,
-          isResting: () => resting,
-          acknowledged,
-          arrived: (name, messages) => arrived(next, lanes[name], messages),
-          down(cause) {
-            channel = undefined;
-            options.onDown(cause);
-          },
-        },
-      });
-      channel = next;
-      if (crash !== undefined) host.scheduler.microtask(() => next.fail('crashed', crash?.error));
-      else if (lanes.control.outbox.pending || lanes.data.outbox.pending) next.requestFlush();
-      // The peer consumed it while we were away: no acknowledgement follows that could tell. The owner first hears that it is back.
-      if (hasRoom) host.scheduler.microtask(options.onRoom);
-      return next;
-    },
-    rest(on) {
-      const wakes = resting && !on;
-      resting = on;
-      if (wakes) channel?.wake();
-    },
-    close(reason) {
-      channel?.close(reason);
-      channel = undefined;
-    },
-    restart() {
-      crash = undefined;
-      for (const name of ['control', 'data'] as const) {
-        lanes[name].inbox = new Inbox(windows[name]);
-        lanes[name].wasFull = false;
-      }
-      return [...lanes.control.outbox.drain(), ...lanes.data.outbox.drain()];
-    },
-  };
+function openLane<Out>(window: LaneWindow): LaneState<Out> {
+  return { outbox: new Outbox<Out>(window), inbox: new Inbox(window), wasFull: false };
 }
 
 /** Whether a lane that was full has got shorter than `before`. Says so once. */

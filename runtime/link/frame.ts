@@ -49,33 +49,35 @@ const FIRST_HEADER_BYTES = 21;
 const SECOND_HEADER_BYTES = 32;
 export const MAX_HEADER_BYTES = SECOND_HEADER_BYTES;
 
+export const NO_BODY = new Uint8Array(0);
+
 const fresh = (bytes: number): Buffer => Buffer.allocUnsafe(bytes);
 
 const first: FrameLayout = {
   headerBytes: FIRST_HEADER_BYTES,
   write(header, body, allocate = fresh) {
     const frame = allocate(FIRST_HEADER_BYTES + body.length);
-    frame.writeUInt8(header.kind, 0);
-    frame.writeUInt32BE(header.generation, 1);
-    frame.writeUInt32BE(header.frame, 5);
-    frame.writeUIntBE(header.first, 9, 6);
-    frame.writeUIntBE(header.ack, 15, 6);
+    frame[0] = header.kind;
+    write32(frame, 1, header.generation);
+    write32(frame, 5, header.frame);
+    write48(frame, 9, header.first);
+    write48(frame, 15, header.ack);
     frame.set(body, FIRST_HEADER_BYTES);
     return frame;
   },
   read(data, maxBody) {
-    const { view, kind } = open(data, FIRST_HEADER_BYTES, maxBody);
+    const kind = kindOf(data, FIRST_HEADER_BYTES, maxBody);
     const header: Header = {
       kind,
       lane: 'data',
-      generation: view.readUInt32BE(1),
-      frame: view.readUInt32BE(5),
+      generation: read32(data, 1),
+      frame: read32(data, 5),
       heard: 0,
-      first: view.readUIntBE(9, 6),
+      first: read48(data, 9),
       controlAck: 0,
-      ack: view.readUIntBE(15, 6),
+      ack: read48(data, 15),
     };
-    return { header, body: view.subarray(FIRST_HEADER_BYTES) };
+    return { header, body: bodyOf(data, FIRST_HEADER_BYTES) };
   },
 };
 
@@ -83,32 +85,32 @@ const second: FrameLayout = {
   headerBytes: SECOND_HEADER_BYTES,
   write(header, body, allocate = fresh) {
     const frame = allocate(SECOND_HEADER_BYTES + body.length);
-    frame.writeUInt8(header.kind, 0);
-    frame.writeUInt8(header.lane === 'control' ? 0 : 1, 1);
-    frame.writeUInt32BE(header.generation, 2);
-    frame.writeUInt32BE(header.frame, 6);
-    frame.writeUInt32BE(header.heard, 10);
-    frame.writeUIntBE(header.first, 14, 6);
-    frame.writeUIntBE(header.controlAck, 20, 6);
-    frame.writeUIntBE(header.ack, 26, 6);
+    frame[0] = header.kind;
+    frame[1] = header.lane === 'control' ? 0 : 1;
+    write32(frame, 2, header.generation);
+    write32(frame, 6, header.frame);
+    write32(frame, 10, header.heard);
+    write48(frame, 14, header.first);
+    write48(frame, 20, header.controlAck);
+    write48(frame, 26, header.ack);
     frame.set(body, SECOND_HEADER_BYTES);
     return frame;
   },
   read(data, maxBody) {
-    const { view, kind } = open(data, SECOND_HEADER_BYTES, maxBody);
-    const lane = LANES[view.readUInt8(1)];
-    if (lane === undefined) throw new LinkViolation(`There is no lane ${view.readUInt8(1)}.`);
+    const kind = kindOf(data, SECOND_HEADER_BYTES, maxBody);
+    const lane = LANES[read8(data, 1)];
+    if (lane === undefined) throw new LinkViolation(`There is no lane ${read8(data, 1)}.`);
     const header: Header = {
       kind,
       lane,
-      generation: view.readUInt32BE(2),
-      frame: view.readUInt32BE(6),
-      heard: view.readUInt32BE(10),
-      first: view.readUIntBE(14, 6),
-      controlAck: view.readUIntBE(20, 6),
-      ack: view.readUIntBE(26, 6),
+      generation: read32(data, 2),
+      frame: read32(data, 6),
+      heard: read32(data, 10),
+      first: read48(data, 14),
+      controlAck: read48(data, 20),
+      ack: read48(data, 26),
     };
-    return { header, body: view.subarray(SECOND_HEADER_BYTES) };
+    return { header, body: bodyOf(data, SECOND_HEADER_BYTES) };
   },
 };
 
@@ -117,14 +119,53 @@ export function frameLayout(version: number): FrameLayout {
   return version === FIRST_VERSION ? first : second;
 }
 
-function open(data: Uint8Array, headerBytes: number, maxBody: number): { view: Buffer; kind: FrameKind } {
+/** Throws for a frame that is too short or too long. */
+function kindOf(data: Uint8Array, headerBytes: number, maxBody: number): FrameKind {
   if (data.length < headerBytes) throw new LinkViolation(`A frame of ${data.length} bytes is too short.`);
   if (data.length > headerBytes + maxBody)
     throw new LinkViolation(`A frame of ${data.length} bytes is over the limit of ${headerBytes + maxBody}.`);
-  const view = Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.byteLength);
-  const kind = view.readUInt8(0);
+  const kind = read8(data, 0);
   if (!isKind(kind)) throw new LinkViolation(`There is no frame of kind ${kind}.`);
-  return { view, kind };
+  return kind;
+}
+
+/** Half of all frames have none. */
+function bodyOf(data: Uint8Array, headerBytes: number): Uint8Array {
+  if (data.length === headerBytes) return NO_BODY;
+  return Buffer.from(data.buffer, data.byteOffset + headerBytes, data.length - headerBytes);
+}
+
+// Buffer has such methods, but they check their arguments anew for each field, which costs more than the rest of a small frame.
+
+function read8(bytes: Uint8Array, at: number): number {
+  return bytes[at] ?? 0;
+}
+
+function read16(bytes: Uint8Array, at: number): number {
+  return (read8(bytes, at) << 8) | read8(bytes, at + 1);
+}
+
+function read32(bytes: Uint8Array, at: number): number {
+  return read16(bytes, at) * 2 ** 16 + read16(bytes, at + 2);
+}
+
+function read48(bytes: Uint8Array, at: number): number {
+  return read16(bytes, at) * 2 ** 32 + read32(bytes, at + 2);
+}
+
+function write16(bytes: Uint8Array, at: number, value: number): void {
+  bytes[at] = value >>> 8;
+  bytes[at + 1] = value;
+}
+
+function write32(bytes: Uint8Array, at: number, value: number): void {
+  write16(bytes, at, value >>> 16);
+  write16(bytes, at + 2, value);
+}
+
+function write48(bytes: Uint8Array, at: number, value: number): void {
+  write16(bytes, at, Math.floor(value / 2 ** 32));
+  write32(bytes, at + 2, value);
 }
 
 /** A late or repeated frame of the handshake has no place in an open connection, but does no harm either. */

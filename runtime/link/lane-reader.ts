@@ -23,7 +23,7 @@ export interface LaneReader {
 }
 
 export function createLaneReader(version: number, inbox: Inbox, limits: LinkLimits): LaneReader {
-  return version === FIRST_VERSION ? partsReader(inbox, limits) : piecesReader(inbox, limits);
+  return version === FIRST_VERSION ? partsReader(inbox, limits) : new PiecesReader(inbox, limits);
 }
 
 function listOf(value: unknown): readonly unknown[] {
@@ -67,16 +67,33 @@ function partsReader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
   };
 }
 
-function piecesReader(inbox: Inbox, limits: LinkLimits): LaneReader {
-  const codec = createCodec();
-  // Two estimates of the same message, and the table of its bodies, may differ by this much.
-  const most = limits.messageBytes + limits.frameBytes;
+class PiecesReader implements LaneReader {
+  readonly #inbox: Inbox;
+  readonly #codec = createCodec();
+  /** Bytes of one message. */
+  readonly #most: number;
 
-  function piece(first: number, body: Uint8Array): Arrived | undefined {
+  constructor(inbox: Inbox, limits: LinkLimits) {
+    this.#inbox = inbox;
+    // Two estimates of the same message, and the table of its bodies, may differ by this much.
+    this.#most = limits.messageBytes + limits.frameBytes;
+  }
+
+  read(kind: FrameKind, first: number, body: Uint8Array): Arrived | undefined {
+    if (kind === KIND.part) return this.#piece(first, body);
+    const inbox = this.#inbox;
+    if (inbox.assembly !== undefined) throw new LinkViolation(`Message ${first} came in the middle of message ${inbox.assembly.number}.`);
+    const messages = listOf(this.#codec.decode(body));
+    inbox.admit(messages.length - inbox.repeated(first, messages.length), body.length);
+    return { first, messages, bytes: body.length };
+  }
+
+  #piece(first: number, body: Uint8Array): Arrived | undefined {
+    const inbox = this.#inbox;
     let { assembly } = inbox;
     let bytes = body;
     if (assembly === undefined) {
-      assembly = new Assembly(first, body, most);
+      assembly = new Assembly(first, body, this.#most);
       inbox.admit(1, assembly.total);
       bytes = body.subarray(PREFIX_BYTES);
     }
@@ -87,14 +104,4 @@ function piecesReader(inbox: Inbox, limits: LinkLimits): LaneReader {
     inbox.assembly = undefined;
     return { first, messages: [assembly.message], bytes: assembly.total };
   }
-
-  return {
-    read(kind, first, body) {
-      if (kind === KIND.part) return piece(first, body);
-      if (inbox.assembly !== undefined) throw new LinkViolation(`Message ${first} came in the middle of message ${inbox.assembly.number}.`);
-      const messages = listOf(codec.decode(body));
-      inbox.admit(messages.length - inbox.repeated(first, messages.length), body.length);
-      return { first, messages, bytes: body.length };
-    },
-  };
 }

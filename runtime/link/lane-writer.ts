@@ -1,4 +1,5 @@
 import { createCodec } from './codec.ts';
+import { Encoder } from './encoder.ts';
 import { KIND } from './frame.ts';
 import { openLargeMessage, type LargeMessage } from './large-message.ts';
 import type { LinkLimits } from './limits.ts';
@@ -22,7 +23,7 @@ export interface LaneWriter {
 export const BATCH_SLACK = 64;
 
 export function createLaneWriter(version: number, outbox: Outbox<unknown>, limits: LinkLimits): LaneWriter {
-  return version === FIRST_VERSION ? encodedInParts(outbox, limits) : openedInPieces(outbox, limits);
+  return version === FIRST_VERSION ? encodedInParts(outbox, limits) : new OpenedInPieces(outbox, limits);
 }
 
 /** Version 1: a batch is encoded as a whole; when it is large, its bytes are cut into parts. */
@@ -43,27 +44,38 @@ function encodedInParts(outbox: Outbox<unknown>, { frameBytes, frameMessages }: 
   };
 }
 
-/** Version 2: what fits into a frame is encoded; what does not is opened and goes piece by piece. */
-function openedInPieces(outbox: Outbox<unknown>, { frameBytes, frameMessages }: LinkLimits): LaneWriter {
-  const codec = createCodec();
-  const batchBytes = frameBytes - BATCH_SLACK;
-  let large: { readonly first: number; readonly message: LargeMessage } | undefined;
+interface Opened {
+  readonly first: number;
+  readonly message: LargeMessage;
+}
 
-  function pieceOf({ first, message }: NonNullable<typeof large>): Piece {
-    const body = message.read(frameBytes);
-    large = message.done ? undefined : { first, message };
-    return { kind: KIND.part, first, body };
+/** Version 2: what fits into a frame is encoded; what does not is opened and goes piece by piece. */
+class OpenedInPieces implements LaneWriter {
+  readonly #outbox: Outbox<unknown>;
+  readonly #limits: LinkLimits;
+  readonly #encoder = new Encoder();
+  #large: Opened | undefined;
+
+  constructor(outbox: Outbox<unknown>, limits: LinkLimits) {
+    this.#outbox = outbox;
+    this.#limits = limits;
   }
 
-  return {
-    next(onlySmall) {
-      if (onlySmall && (large !== undefined || outbox.nextBytes > batchBytes)) return undefined;
-      if (large !== undefined) return pieceOf(large);
-      const batch = outbox.take(batchBytes, frameMessages);
-      if (batch === undefined) return undefined;
-      const { first, messages, bytes, offset } = batch;
-      if (bytes > batchBytes || offset > 0) return pieceOf({ first, message: openLargeMessage(messages[0], offset) });
-      return { kind: KIND.data, first, body: codec.encodeLent(messages) };
-    },
-  };
+  next(onlySmall: boolean): Piece | undefined {
+    if (this.#large !== undefined) return onlySmall ? undefined : this.#pieceOf(this.#large);
+    if (!this.#outbox.pending) return undefined;
+    const batchBytes = this.#limits.frameBytes - BATCH_SLACK;
+    if (onlySmall && this.#outbox.nextBytes > batchBytes) return undefined;
+    const batch = this.#outbox.take(batchBytes, this.#limits.frameMessages);
+    if (batch === undefined) return undefined;
+    const { first, messages, bytes, offset } = batch;
+    if (bytes > batchBytes || offset > 0) return this.#pieceOf({ first, message: openLargeMessage(messages[0], offset) });
+    return { kind: KIND.data, first, body: this.#encoder.encode(messages) };
+  }
+
+  #pieceOf(large: Opened): Piece {
+    const body = large.message.read(this.#limits.frameBytes);
+    this.#large = large.message.done ? undefined : large;
+    return { kind: KIND.part, first: large.first, body };
+  }
 }

@@ -142,8 +142,8 @@ export const MUTATIONS: readonly KnownMutation[] = [
     world: 'link',
     seed: 1,
     file: 'runtime/link/channel.ts',
-    find: 'if (header.generation !== generation || header.frame <= heardFrames) return;',
-    replace: 'if (header.generation !== generation) return;',
+    find: 'if (header.generation !== this.#generation || header.frame <= this.#heardFrames) return;',
+    replace: 'if (header.generation !== this.#generation) return;',
   },
   {
     name: 'a resumed link goes on where it was cut, not where the other side is',

@@ -77,12 +77,12 @@ export class SimulatedNetwork {
       connection = made;
       this.#connections.add(made);
       there.process.enter(() => there.accept(this.#socketOf(server, () => made)));
-      for (const data of early) this.#travel(made, client, server, () => server.onMessage(data));
+      for (const data of early) this.#travel(made, client, server, () => hear(server, data));
     };
     this.#later(arrive);
     return {
       ...socket,
-      send: (data) => (connection === undefined ? void early.push(Buffer.from(data)) : socket.send(data)),
+      send: (data) => (connection === undefined ? void early.push(data) : socket.send(data)),
       bufferedBytes: 0,
     };
   }
@@ -153,10 +153,11 @@ export class SimulatedNetwork {
       send: (data) => {
         const connection = connectionOf();
         if (end.state !== 'open' || connection === undefined) return;
-        const copy = Buffer.from(data);
-        const arrive = (): void => peerOf(connection).onMessage(copy);
-        this.#travel(connection, end, peerOf(connection), arrive);
-        if (this.repeats > 0 && this.#host.random() < this.repeats) this.#travel(connection, end, peerOf(connection), arrive);
+        const peer = peerOf(connection);
+        // It keeps the bytes, and so never says that they are sent.
+        const arrive = (): void => hear(peer, data);
+        this.#travel(connection, end, peer, arrive);
+        if (this.repeats > 0 && this.#host.random() < this.repeats) this.#travel(connection, end, peer, arrive);
       },
       close: (code = 1000, reason = '') => {
         if (end.state !== 'open') return;
@@ -180,7 +181,7 @@ export class SimulatedNetwork {
         }
         this.#host.scheduler.after(0, () => this.#finish(end, 1006, ''));
       },
-      onMessage: (callback) => void (end.onMessage = (data) => end.state === 'open' && callback(data)),
+      onMessage: (callback) => void (end.onMessage = callback),
       onClose: (callback) => void (end.onClose = callback),
       bufferedBytes: 0,
     };
@@ -222,6 +223,10 @@ export class SimulatedNetwork {
       if (ends.every((one) => one.state === 'closed' || one.process.state === 'dead')) this.#connections.delete(connection);
     }
   }
+}
+
+function hear(end: End, data: Uint8Array): void {
+  if (end.state === 'open') end.onMessage(data);
 }
 
 function newEnd(process: VirtualProcess): End {
