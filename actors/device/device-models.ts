@@ -127,7 +127,7 @@ export class DeviceModels {
 
   beat(message: Extract<FromAgent, { type: 'beat' }>): void {
     this.#vitals = message.vitals ?? this.#vitals;
-    this.#memory.reading(freeInPools(this.#memories, { ...message, vitals: this.#vitals }));
+    this.#memory.reading(freeInPools(this.#memories, { memoryFreeBytes: message.memoryFreeBytes, vitals: this.#vitals }));
   }
 
   state({ model, state, memoryBytes, reason, gpus, receivedBytes }: Extract<FromAgent, { type: 'modelState' }>): void {

@@ -103,7 +103,7 @@ export function splitByLayers({ bytes, layers = USUAL_LAYERS }: ModelNeed, free:
 /** Free bytes of each pool as the machine itself counts them, whoever has the others; null where the agent cannot say. */
 export function freeInPools(
   pools: readonly MemoryPool[],
-  { memoryFreeBytes, vitals }: Extract<FromAgent, { type: 'beat' }>,
+  { memoryFreeBytes, vitals }: Pick<Extract<FromAgent, { type: 'beat' }>, 'memoryFreeBytes' | 'vitals'>,
 ): (number | null)[] {
   return pools.map(({ gpu, totalBytes }) => {
     // An agent that could not read it says 0.

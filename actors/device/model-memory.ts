@@ -173,18 +173,25 @@ export class ModelMemory {
 
   /** Free bytes of each pool as the machine itself counts them, whoever has the others. */
   reading(free: readonly (number | null)[]): void {
-    const before = this.#room();
-    for (const [at, { totalBytes }] of this.#pools.entries()) {
-      const bytes = free[at] ?? null;
-      this.#foreign[at]?.read(bytes === null ? null : totalBytes - bytes, this.#now());
-    }
-    if (this.#room().some((bytes, at) => bytes > (before[at] ?? 0))) this.#changed();
+    let isRoomier = false;
+    for (let at = 0; at < this.#pools.length; at++) if (this.#read(at, free[at] ?? null)) isRoomier = true;
+    if (isRoomier) this.#changed();
     else this.#account();
+  }
+
+  /** True when others have less of the pool than before. */
+  #read(at: number, free: number | null): boolean {
+    const pool = this.#pools[at];
+    const foreign = this.#foreign[at];
+    if (pool === undefined || foreign === undefined) return false;
+    const before = foreign.bytes;
+    foreign.read(free === null ? null : pool.totalBytes - free, this.#now());
+    return foreign.bytes < before;
   }
 
   /** After every change of a figure. */
   #account(): void {
-    for (const [at, foreign] of this.#foreign.entries()) foreign.ours(this.#debited(at, 'loaded') + (this.#jobs[at] ?? 0), this.#now());
+    this.#foreign.forEach((foreign, at) => foreign.ours(this.#debited(at, 'loaded') + (this.#jobs[at] ?? 0), this.#now()));
     // Without a model in it, the machine's own memory is left to placement's reading: it changes with every beat of every machine.
     const taken = this.#pools.map(({ gpu }, at) => (gpu === null && this.#debited(at) === 0 ? 0 : this.#besideJobs(at)));
     if (taken.every((bytes, at) => bytes === (this.#told[at] ?? 0))) return;
@@ -193,6 +200,7 @@ export class ModelMemory {
   }
 
   #debited(at: number, of: 'all' | 'loaded' = 'all'): number {
+    if (this.#held.size === 0) return 0;
     let bytes = 0;
     for (const held of this.#held.values()) if (of === 'all' || held.isLoaded) bytes += this.#takenBy(held, at);
     return bytes;

@@ -25,6 +25,7 @@ type Written = 'kept' | 'failed' | 'stopped';
 export interface ResultWriter {
   /** Of those that are not written yet. */
   fences(): readonly Fence[];
+  count(): number;
   write(result: FinishedAttempt, then: (written: Written) => void): void;
   /** Nobody wants this one any more. False when it is not among them. */
   stop(fence: Fence): boolean;
@@ -52,6 +53,7 @@ export function createResultWriter({ journal, log, pipe, dropped }: ResultWriter
 
   return {
     fences: () => [...fences.values()],
+    count: () => fences.size,
     write(result, then) {
       const { fence } = result.vote;
       fences.set(fenceText(fence), fence);

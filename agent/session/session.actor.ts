@@ -140,7 +140,7 @@ export const sessionActor = defineActor({
     const drain = createDrain({
       now: () => context.clock.now(),
       after: (ms, run) => context.after(ms, run),
-      unfinished: () => attempts.size + unsettled().length,
+      unfinished,
       close: () => {
         for (const { ref } of attempts.values()) ref.checkpointNow();
       },
@@ -185,12 +185,16 @@ export const sessionActor = defineActor({
     const backlog = new Backlog<FromAgent>({ send: (message) => link.send(message), lane: laneOfReport, most: MOST_WAITING });
     context.onStop(() => link.close());
     let idle = false;
-    let nextBeat = context.after(BEAT_MS, beat);
+    let beats = context.every(BEAT_MS, beat);
     context.onStop(args.watchVitals((reading) => void context.self.vitals(reading)));
 
     /** Of attempts that are done. */
     function unsettled(): Fence[] {
       return [...writer.fences(), ...journal.pending().map((vote) => vote.fence)];
+    }
+
+    function unfinished(): number {
+      return attempts.size + writer.count() + journal.pending().length;
     }
 
     /** What we still hold: the grid compares it with what it leased us. */
@@ -204,8 +208,7 @@ export const sessionActor = defineActor({
     }
 
     function beat(): void {
-      idle = attempts.size + unsettled().length === 0;
-      nextBeat = context.after(idle ? IDLE_BEAT_MS : BEAT_MS, beat);
+      pace(unfinished() === 0);
       void journal.tidy();
       if (!connected) return;
       link.rest(idle);
@@ -216,15 +219,21 @@ export const sessionActor = defineActor({
     /** There is work: the grid waits for every word now. */
     function beatSoon(): void {
       if (!idle) return;
-      idle = false;
       link.rest(false);
-      nextBeat.cancel();
-      nextBeat = context.after(BEAT_MS, beat);
+      pace(false);
+    }
+
+    function pace(isIdle: boolean): void {
+      if (isIdle === idle) return;
+      idle = isIdle;
+      beats.cancel();
+      beats = context.every(idle ? IDLE_BEAT_MS : BEAT_MS, beat);
     }
 
     function sendBeat(): void {
-      const news = isDeepStrictEqual(vitals, told) ? {} : { vitals };
-      if (send({ type: 'beat', ...args.readLoad(), running: attempts.size, ...news })) told = vitals;
+      const { load, memoryFreeBytes } = args.readLoad();
+      const usual = { type: 'beat', load, memoryFreeBytes, running: attempts.size } as const;
+      if (send(vitals === told || isDeepStrictEqual(vitals, told) ? usual : { ...usual, vitals })) told = vitals;
     }
 
     /** Null: it cannot be written down, so nothing can be promised about the time after a restart. */

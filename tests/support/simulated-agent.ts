@@ -254,7 +254,7 @@ export class SimulatedAgent {
       tidy: () => Promise.resolve(),
       discard: (fence) => remove(fenceText(fence)),
       outputOf: (fence) => (votes.has(fenceText(fence)) && disk.outputs.has(fenceText(fence)) ? fenceText(fence) : null),
-      pending: () => [...votes.values()].sort((a, b) => a.fence.seq - b.fence.seq),
+      pending: () => (votes.size === 0 ? [] : [...votes.values()].sort((a, b) => a.fence.seq - b.fence.seq)),
     };
   }
 
