@@ -58,6 +58,8 @@ export function jainIndex(amounts: readonly number[]): number {
 /** The first of those that measure least. @throws Error when there is none */
 export function least<T>(items: readonly T[], measure: (item: T) => number): T {
   let best = items[0];
+  // Most grids have one tenant, and this is asked for each free slot.
+  if (best !== undefined && items.length === 1) return best;
   let low = Number.POSITIVE_INFINITY;
   for (const item of items) {
     const value = measure(item);

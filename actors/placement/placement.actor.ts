@@ -231,7 +231,8 @@ export const placementActor = defineActor({
     context.every(STANDINGS_MS, readRecord);
     context.every(SWEEP_MS, () => {
       book.sweep();
-      claim();
+      // A round begins by counting the slots of the whole fleet.
+      if (book.jobs.size > 0) claim();
     });
 
     function nodeOf({ device, sessionEpoch }: SessionOf): FleetNode | undefined {

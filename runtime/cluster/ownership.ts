@@ -134,16 +134,16 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
       const before = losses;
       const partitions = await claimAgain(life, rows, seen);
       const alive = new Map(nodes.map((node) => [node.id, node.incarnation]));
-      const kept = new Set<number>();
+      const kept: number[] = [];
       /** Taken before, and the answer was lost, or it could not be woken or handed off then. */
       const forgotten: [number, number][] = [];
       for (const row of partitions) {
         const { id, epoch, owner } = row;
         if (!isOf(life, row)) router.learn(id, epoch, owner !== null && alive.get(owner.id) === owner.incarnation ? owner.id : null);
-        else if (held.get(id) === epoch) kept.add(id);
+        else if (held.get(id) === epoch) kept.push(id);
         else forgotten.push([id, epoch]);
       }
-      if (handingOff === undefined && kept.size < held.size) await drop([...held.keys()].filter((p) => !kept.has(p)));
+      if (handingOff === undefined && kept.length < held.size) await drop([...held.keys()].filter((p) => !kept.includes(p)));
       const { take, give } = movesOf(life.id, nodes, partitions);
       const taken = new Map(await store.takeOver(life, take, seen));
       // What was taken for a life that ended meanwhile is free again, or another node's.

@@ -71,7 +71,7 @@ export function createInProcessPresence(
     if (listener !== null && due.length > 0) return wakeBy(hand + 1);
     if (entries.size === 0) return;
     let tick = hand + 1;
-    while (tick < hand + slots && bucketAt(tick).size === 0) tick++;
+    while (tick < hand + longestRest && bucketAt(tick).size === 0) tick++;
     wakeBy(tick);
   }
 
