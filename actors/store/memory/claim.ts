@@ -10,13 +10,14 @@ import { addAttempt, attemptsOfShard, checkEpoch, hasRow, type MemoryJob, type T
 import type { Connection, Transaction } from './transaction.ts';
 
 /** Statement for statement what `postgres/claim.ts` does: hold partitions, lock candidates (skip locked), read them anew, write. */
-export async function claim(connection: Connection, tables: Tables, asked: ClaimRequest): Promise<readonly Lease[]> {
+export async function claim(connection: Connection, tables: Tables, request: ClaimRequest): Promise<readonly Lease[]> {
   // A claim names the epochs that its coordinator knows now, whatever it learns while the claim waits.
-  const request = { ...asked, epochs: new Map(asked.epochs) };
+  // As two lists: a copy of the map would cost more than the rest of a claim that finds nothing.
+  const known = { partitions: [...request.epochs.keys()], epochs: [...request.epochs.values()] };
   const devices = [...new Set(request.devices)];
   if (devices.length === 0 || request.epochs.size === 0 || request.limit <= 0) return [];
   return connection.transaction('claim', async (tx) => {
-    const partitions = await holdPartitionsWithWork(tx, tables, request.epochs);
+    const partitions = await holdPartitionsWithWork(tx, tables, known);
     if (partitions.size === 0) return [];
     const { limit, draws, classes, at } = request;
     const locked = draws
@@ -27,7 +28,7 @@ export async function claim(connection: Connection, tables: Tables, asked: Claim
     const takeAny = new Set(candidates.flatMap(({ job }) => (takesAny(tables, job) ? job : [])));
     const quotas = await holdQuotas(tx, tables, new Set(locked.map(({ job }) => job)));
     const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.rooms));
-    return leases.length === 0 ? [] : write(tx, tables, leases, request);
+    return leases.length === 0 ? [] : write(tx, tables, leases, { epochs: partitions, at });
   });
 }
 
@@ -61,20 +62,30 @@ function takesAny(tables: Tables, job: string): boolean {
 
 type Leases = ReturnType<typeof admissible>;
 
-async function holdPartitionsWithWork(tx: Transaction, tables: Tables, epochs: ReadonlyMap<number, number>): Promise<ReadonlySet<number>> {
+/** The epoch of each partition stands at its place. */
+interface KnownEpochs {
+  readonly partitions: readonly number[];
+  readonly epochs: readonly number[];
+}
+
+/** Answers them with their epochs. */
+async function holdPartitionsWithWork(tx: Transaction, tables: Tables, known: KnownEpochs): Promise<ReadonlyMap<number, number>> {
   await tx.statement();
-  const withWork = new Set<number>();
-  for (const { row } of tables.jobs.values()) if (row.state === 'running' && epochs.has(row.partition)) withWork.add(row.partition);
-  for (const partition of [...withWork].sort((a, b) => a - b)) {
-    tx.epochs.set(partition, epochs.get(partition));
+  const withWork = new Map<number, number>();
+  for (const { row } of tables.jobs.values()) {
+    const epoch = row.state === 'running' ? known.epochs[known.partitions.indexOf(row.partition)] : undefined;
+    if (epoch !== undefined) withWork.set(row.partition, epoch);
+  }
+  for (const [partition, epoch] of [...withWork].sort(([a], [b]) => a - b)) {
+    tx.epochs.set(partition, epoch);
     await tx.lock('partition', [partition], 'share');
-    checkEpoch(tables, partition, epochs.get(partition));
+    checkEpoch(tables, partition, epoch);
   }
   return withWork;
 }
 
 interface Wanted {
-  readonly partitions: ReadonlySet<number>;
+  readonly partitions: ReadonlyMap<number, number>;
   readonly devices: readonly string[];
   readonly classes: ClaimRequest['classes'];
   readonly limit: number;
@@ -196,7 +207,12 @@ function barredOf(tables: Tables, shard: ShardUnderChange, { trust, alike }: Bar
   return [...barred];
 }
 
-async function write(tx: Transaction, tables: Tables, leases: Leases, { epochs, at }: ClaimRequest): Promise<readonly Lease[]> {
+async function write(
+  tx: Transaction,
+  tables: Tables,
+  leases: Leases,
+  { epochs, at }: Pick<ClaimRequest, 'epochs' | 'at'>,
+): Promise<readonly Lease[]> {
   await tx.statement();
   const taken = new Map<number, number>();
   const made = leases.map(({ candidate: { shardId, job, partition, index }, device, ...alike }): Lease => {

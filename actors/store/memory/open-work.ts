@@ -14,13 +14,15 @@ export function openWorkVerbs(connection: Connection, tables: Tables): OpenWorkV
       ),
     leasedAttempts: (devices) =>
       connection.read('leasedAttempts', () => {
+        const leased = [...tables.attempts.values()].filter(({ state }) => state === 'leased');
+        if (leased.length === 0) return [];
         const asked = new Set(devices);
         const isAsked = (device: string): boolean => {
           const state = tables.devices.get(device)?.row.state;
           return asked.has(device) || state === 'absent' || state === 'revoked';
         };
-        return [...tables.attempts.values()]
-          .filter(({ state, device }) => state === 'leased' && isAsked(device))
+        return leased
+          .filter(({ device }) => isAsked(device))
           .sort((a, b) => a.fence.seq - b.fence.seq)
           .map(({ fence, job, device }) => ({ fence, job, device }));
       }),

@@ -19,9 +19,15 @@ interface Waiter {
   readonly granted: PromiseWithResolvers<void>;
 }
 
+interface Holder {
+  readonly owner: Owner;
+  mode: LockMode;
+}
+
 interface LockedRow {
   readonly key: string;
-  readonly holders: Map<Owner, LockMode>;
+  /** Mostly one. */
+  holders: Holder[];
   waiting: Waiter[];
 }
 
@@ -52,7 +58,7 @@ export class RowLocks {
   /** Undefined when the lock was there at once; else a promise that settles when it is, or rejects when the wait ends otherwise. */
   acquire(owner: Owner, key: string, mode: LockMode): Promise<void> | undefined {
     const row = this.#rowOf(key);
-    if (row.waiting.length === 0 ? free(row, owner, mode) : row.holders.get(owner) !== undefined && free(row, owner, mode)) {
+    if (row.waiting.length === 0 ? free(row, owner, mode) : holderOf(row, owner) !== undefined && free(row, owner, mode)) {
       hold(row, owner, mode);
       return undefined;
     }
@@ -81,7 +87,7 @@ export class RowLocks {
     for (const key of keys) {
       const row = this.#rows.get(key);
       if (row === undefined) continue;
-      row.holders.delete(owner);
+      row.holders = row.holders.filter((holder) => holder.owner !== owner);
       this.#grant(row);
       this.#tidy(row);
     }
@@ -101,12 +107,12 @@ export class RowLocks {
 
   #rowOf(key: string): LockedRow {
     let row = this.#rows.get(key);
-    if (row === undefined) this.#rows.set(key, (row = { key, holders: new Map(), waiting: [] }));
+    if (row === undefined) this.#rows.set(key, (row = { key, holders: [], waiting: [] }));
     return row;
   }
 
   #tidy(row: LockedRow): void {
-    if (row.holders.size === 0 && row.waiting.length === 0) this.#rows.delete(row.key);
+    if (row.holders.length === 0 && row.waiting.length === 0) this.#rows.delete(row.key);
   }
 
   #grant(row: LockedRow): void {
@@ -135,20 +141,24 @@ export class RowLocks {
 }
 
 function blockers(row: LockedRow, waiter: Waiter): Owner[] {
-  const holders = [...row.holders].filter(([owner, mode]) => owner !== waiter.owner && conflict(mode, waiter.mode));
+  const holders = row.holders.filter(({ owner, mode }) => owner !== waiter.owner && conflict(mode, waiter.mode));
   const at = row.waiting.indexOf(waiter);
   const before = at < 0 ? row.waiting : row.waiting.slice(0, at);
-  return [...holders.map(([owner]) => owner), ...before.map(({ owner }) => owner)];
+  return [...holders, ...before].map(({ owner }) => owner);
 }
 
 function free(row: LockedRow, owner: Owner, mode: LockMode): boolean {
-  for (const [holder, held] of row.holders) if (holder !== owner && conflict(held, mode)) return false;
-  return true;
+  return row.holders.every((holder) => holder.owner === owner || !conflict(holder.mode, mode));
+}
+
+function holderOf(row: LockedRow, owner: Owner): Holder | undefined {
+  return row.holders.find((holder) => holder.owner === owner);
 }
 
 function hold(row: LockedRow, owner: Owner, mode: LockMode): void {
-  const held = row.holders.get(owner);
-  if (held === undefined || STRENGTH[held] < STRENGTH[mode]) row.holders.set(owner, mode);
+  const holder = holderOf(row, owner);
+  if (holder === undefined) row.holders.push({ owner, mode });
+  else if (STRENGTH[holder.mode] < STRENGTH[mode]) holder.mode = mode;
 }
 
 function conflict(a: LockMode, b: LockMode): boolean {

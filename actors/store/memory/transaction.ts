@@ -200,6 +200,7 @@ export class Transaction {
   /** Gives the locks back. Nothing that was not committed appears. */
   end(): void {
     this.#engine.open.delete(this);
+    if (this.#held.size === 0) return;
     this.#engine.locks.release(this, this.#held);
     this.#held.clear();
   }
