@@ -17,6 +17,22 @@ const COORDINATOR = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--
 const LINKED = { major: 24, flags: ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=128'] };
 
 /**
+ * A play runs through most of the grid's code, and through little of it often. V8 would wait for hundreds of calls before it optimises a
+ * function, and for as many again after each new kind of object that it met there; and it would take what a play builds for long-lived. These save
+ * a tenth of the time (docs/simulation.md).
+ */
+const SIMULATION = {
+  major: 24,
+  flags: [
+    '--invocation-count-for-maglev=100',
+    '--minimum-invocations-after-ic-update=30',
+    '--no-lazy-feedback-allocation',
+    '--no-allocation-site-pretenuring',
+    '--initial-old-space-size=256',
+  ],
+};
+
+/**
  * Flags of Node for a command of the CLI. Plain JavaScript, as with-node.js is.
  * @param {readonly string[]} args the command and its arguments
  * @param {number} major version of the Node that is to run it; by default that of this one
@@ -26,4 +42,13 @@ export function nodeFlags([command], major = Number.parseInt(process.versions.no
   const linked = major === LINKED.major ? LINKED.flags : [];
   if (command === 'up') return [...COORDINATOR, ...linked];
   return command === 'agent' ? [...linked] : [];
+}
+
+/**
+ * Flags of Node for `npm run simulate`.
+ * @param {number} major as for `nodeFlags`
+ * @returns {string[]}
+ */
+export function simulationFlags(major = Number.parseInt(process.versions.node, 10)) {
+  return major === SIMULATION.major ? [...SIMULATION.flags] : [];
 }

@@ -9,7 +9,7 @@ import path from 'node:path';
 
 import { ROOT, startOf, stillRuns, takeLock, textOf } from '../runtime/programs/install-lock.js';
 import { bringProgram, pathOfNode } from '../runtime/programs/programs.js';
-import { nodeFlags } from './node-flags.js';
+import { nodeFlags, simulationFlags } from './node-flags.js';
 
 const modules = path.join(ROOT, 'node_modules');
 const lockfile = path.join(ROOT, 'package-lock.json');
@@ -94,7 +94,8 @@ installIfNeeded();
 const binary = nodeBinary();
 const bin = path.join(modules, '.bin');
 // Any other than this one is the Node 24 that was brought.
-const flags = binary === process.execPath ? nodeFlags(rest) : nodeFlags(rest, 24);
+const major = binary === process.execPath ? undefined : 24;
+const flags = file === 'scripts/simulate.ts' ? simulationFlags(major) : nodeFlags(rest, major);
 const child = spawn(binary, [...flags, path.join(ROOT, file), ...rest], {
   stdio: 'inherit',
   env: {

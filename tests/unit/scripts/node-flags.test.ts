@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 
 import { expect, it } from 'vitest';
 
-import { nodeFlags } from '../../../scripts/node-flags.js';
+import { nodeFlags, simulationFlags } from '../../../scripts/node-flags.js';
 
 it.each(['up', 'agent'])('this Node starts with the flags of `corpgrid %s`', (command) => {
   expect(spawnSync(process.execPath, [...nodeFlags([command]), '--eval', ''], { encoding: 'utf8' })).toMatchObject({
@@ -11,10 +11,15 @@ it.each(['up', 'agent'])('this Node starts with the flags of `corpgrid %s`', (co
   });
 });
 
+it('this Node starts with the flags of the simulation', () => {
+  expect(spawnSync(process.execPath, [...simulationFlags(), '--eval', ''], { encoding: 'utf8' })).toMatchObject({ status: 0, stderr: '' });
+});
+
 it('gives a flag that other versions may not know to Node 24 alone', () => {
   expect(nodeFlags(['agent'], 24)).toContain('--external-memory-accounted-in-global-limit');
   for (const major of [22, 26]) {
     expect(nodeFlags(['agent'], major)).toEqual([]);
+    expect(simulationFlags(major)).toEqual([]);
     expect(nodeFlags(['up'], major)).not.toContain('--external-memory-accounted-in-global-limit');
   }
 });
