@@ -12,7 +12,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'the database takes writes of any epoch',
     world: 'grid',
-    seed: 28,
+    seed: 13,
     file: 'actors/store/memory/tables.ts',
     find: '  if (current !== epoch)\n',
     replace: '  if (current === undefined)\n',
@@ -20,7 +20,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a partition is taken with an epoch that was given before',
     world: 'grid',
-    seed: 28,
+    seed: 12,
     file: 'actors/store/memory/cluster.ts',
     find: 'const epoch = Math.max(before + 1, clock.wall(), (seen?.get(id) ?? 0) + 1);',
     replace: 'const epoch = before + 1;',
@@ -52,7 +52,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'an agent does not send again the votes that a fail-over has lost',
     world: 'grid',
-    seed: 4,
+    seed: 28,
     file: 'agent/session/session.actor.ts',
     find: 'return outbox.recall(message.fences);',
     replace: 'return;',
@@ -68,7 +68,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a shard that lost an attempt wants no other',
     world: 'grid',
-    seed: 4,
+    seed: 1,
     file: 'actors/store/shard-rules.ts',
     find: "    if (attempt.state === 'leased') shard.wanted += 1;\n    if (change.state === 'failed')",
     replace: "    if (change.state === 'failed')",
@@ -76,7 +76,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'jobs that are open again after a fail-over are left asleep',
     world: 'grid',
-    seed: 19,
+    seed: 135,
     file: 'actors/job/jobs.actor.ts',
     find: 'for (const job of result.value) if (owned.has(job.partition)) wakeListed(job);',
     replace: 'void result.value;',
@@ -108,7 +108,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a commit locks its shards in another order than that of their ids',
     world: 'grid',
-    seed: 4,
+    seed: 1,
     file: 'actors/store/memory/commit.ts',
     find: '[...ids].sort((a, b) => a - b)',
     replace: '[...ids].sort((a, b) => b - a)',
