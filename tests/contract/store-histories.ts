@@ -211,13 +211,16 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
   }
 
   /** What its needs came to is written into a job that is queued; as much of the spec as ever changes. */
-  function resolve(): Step {
+  function resolve({ isAlone = true } = {}): Step {
     const id = job();
     const args = [`${below(3)}`];
     return {
       told: `resolve ${id}`,
       async run(t) {
-        const known = (await t.store.findJob(id))?.spec ?? spec();
+        const found = await t.store.findJob(id);
+        // These are two verbs. Between them another step could create the job, which would get a spec that was never its own.
+        if (!isAlone && found?.state !== 'queued') return false;
+        const known = found?.spec ?? spec();
         const { shards } = known;
         const inputs = 'outputsOf' in shards ? { inputs: Array.from({ length: shards.count ?? 1 }, () => object('input')) } : shards;
         return t.store.resolveSpec(id, epochOf(t, id, false), { ...known, args, needs: needsOf(known), shards: inputs });
@@ -312,7 +315,7 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
     if (dice < 0.7) return claim();
     if (dice < 0.8) return move();
     if (dice < 0.88) return seal();
-    return pick([create, remove, resolve, checkpoint])();
+    return pick([create, remove, () => resolve({ isAlone: false }), checkpoint])();
   }
 
   function next(): Round {
@@ -323,8 +326,8 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
     if (dice < 0.65) return { steps: [votes()] };
     if (dice < 0.75) return { steps: [random() < 0.5 ? move() : seal()] };
     const steps = Array.from({ length: 2 + below(2) }, beside);
-    // A claim that saw a job run is refused for its epoch after the job was moved and taken over. That is right, and no order of the three explains it.
-    const isTangled = [/^claim /, /^move /, / takes over /].every((verb) => steps.some(({ told }) => verb.test(told)));
+    // A claim that saw a job run is refused for its epoch after the job has stopped and was taken over. That is right, and no order of the three explains it.
+    const isTangled = [/^claim /, /^(move|seal) /, / takes over /].every((verb) => steps.some(({ told }) => verb.test(told)));
     return { steps: isTangled ? steps.slice(0, 2) : steps };
   }
 
