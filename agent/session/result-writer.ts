@@ -25,6 +25,7 @@ type Written = 'kept' | 'failed' | 'stopped';
 export interface ResultWriter {
   /** Of those that are not written yet. */
   fences(): readonly Fence[];
+  /** How many those are. */
   count(): number;
   write(result: FinishedAttempt, then: (written: Written) => void): void;
   /** Nobody wants this one any more. False when it is not among them. */

@@ -223,6 +223,7 @@ export const sessionActor = defineActor({
       pace(false);
     }
 
+    /** Beats come every second while there is work, and rarely otherwise. */
     function pace(isIdle: boolean): void {
       if (isIdle === idle) return;
       idle = isIdle;

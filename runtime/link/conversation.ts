@@ -172,7 +172,7 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
 
   arrived(name: Lane, { first, messages, bytes }: Arrived): number {
     const { decode, deliver } = this.#options;
-    // Those before it have ended, and take nothing any more.
+    // Earlier channels have ended, and take nothing any more.
     const on = this.#channel;
     const lane = this.lanes[name];
     const { inbox } = lane;

@@ -154,7 +154,7 @@ export class SimulatedNetwork {
         const connection = connectionOf();
         if (end.state !== 'open' || connection === undefined) return;
         const peer = peerOf(connection);
-        // It keeps the bytes, and so never says that they are sent.
+        // It never says that the bytes are sent: the link would then use them again, while they are still under way.
         const arrive = (): void => hear(peer, data);
         this.#travel(connection, end, peer, arrive);
         if (this.repeats > 0 && this.#host.random() < this.repeats) this.#travel(connection, end, peer, arrive);

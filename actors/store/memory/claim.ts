@@ -62,13 +62,13 @@ function takesAny(tables: Tables, job: string): boolean {
 
 type Leases = ReturnType<typeof admissible>;
 
-/** The epoch of each partition stands at its place. */
+/** `epochs[n]` is the epoch of `partitions[n]`. */
 interface KnownEpochs {
   readonly partitions: readonly number[];
   readonly epochs: readonly number[];
 }
 
-/** Answers them with their epochs. */
+/** Locks the partitions that have running jobs, and answers the epoch of each. */
 async function holdPartitionsWithWork(tx: Transaction, tables: Tables, known: KnownEpochs): Promise<ReadonlyMap<number, number>> {
   await tx.statement();
   const withWork = new Map<number, number>();
