@@ -36,7 +36,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'two coordinators count the same quota at once',
     world: 'grid',
-    seed: 128,
+    seed: 521,
     file: 'actors/store/memory/claim.ts',
     find: "  await tx.lock('tenant', [...limited].sort(), 'no key update');\n",
     replace: '',
@@ -92,7 +92,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a lease has no margin for clocks that go slower than the one of the database',
     world: 'grid',
-    seed: 106,
+    seed: 116,
     file: 'runtime/cluster/lease.ts',
     find: 'deadline = sent + ttlMs - marginMs;',
     replace: 'deadline = sent + ttlMs;',
