@@ -55,10 +55,33 @@ export function jainIndex(amounts: readonly number[]): number {
   return squares === 0 ? 1 : (sum * sum) / (amounts.length * squares);
 }
 
+/** A tenant that wants more of what `demand` says. `usage` is a copy of what it has. */
+export interface Claimant {
+  readonly demand: Demand;
+  readonly usage: Usage;
+  /** Slots that it was given. */
+  limit: number;
+}
+
+/** Gives out so many slots by progressive filling: each to whoever has the least share, with what he was given before it. */
+export function divide<T extends Claimant>(slots: number, claimants: readonly T[], shareOf: (claimant: T) => number): void {
+  const [first, second] = claimants;
+  if (first === undefined) return;
+  if (second === undefined) {
+    first.limit += slots;
+    return;
+  }
+  for (let n = 0; n < slots; n++) {
+    const next = least(claimants, shareOf);
+    next.limit += 1;
+    addUsage(next.usage, next.demand, 1);
+  }
+}
+
 /** The first of those that measure least. @throws Error when there is none */
 export function least<T>(items: readonly T[], measure: (item: T) => number): T {
   let best = items[0];
-  // Most grids have one tenant, and this is asked for each free slot.
+  // Most grids have one tenant, and this is asked for each attempt.
   if (best !== undefined && items.length === 1) return best;
   let low = Number.POSITIVE_INFINITY;
   for (const item of items) {

@@ -1,7 +1,8 @@
-import type { Fence } from '#actors/contract/primitives.ts';
+import { fenceText, type Fence } from '#actors/contract/primitives.ts';
 
-import type { Claim, FleetNode } from './fleet-node.ts';
+import { charge, refund, type Claim, type FleetNode } from './fleet-node.ts';
 import type { OpenJob } from './job-order.ts';
+import type { TenantShares } from './tenant-shares.ts';
 
 /** An attempt of a shard, as its session and its lease know it. */
 export interface Attempt {
@@ -28,4 +29,93 @@ export interface Provisional {
   readonly node: FleetNode;
   readonly job: OpenJob;
   readonly claim: Claim;
+}
+
+/** The leases of the machines that are connected here, and what each is charged to its machine and its tenant: held -> vacated -> ended. */
+export class HeldRoom {
+  readonly #tenants: TenantShares;
+  readonly #leases = new Map<string, Held>();
+  readonly #fencesOf = new Map<string, Set<string>>();
+  /** Held by sessions, of jobs that are not open yet. */
+  readonly #uncharged = new Map<string, Set<string>>();
+  #vacated = 0;
+
+  constructor(tenants: TenantShares) {
+    this.#tenants = tenants;
+  }
+
+  /** Attempts that left their slot with a vote that is not recorded yet. */
+  get vacated(): number {
+    return this.#vacated;
+  }
+
+  /** Its slot is taken already. Without a `claim` it is charged the rest now, or when its job is opened. */
+  add({ fence, job, index }: Attempt, node: FleetNode, open: OpenJob | undefined, claim: Claim | null = null): void {
+    const key = fenceText(fence);
+    const held: Held = { job, index, open: open ?? null, node, claim, vacated: false };
+    this.#leases.set(key, held);
+    this.#fencesOf.set(node.device, (this.#fencesOf.get(node.device) ?? new Set<string>()).add(key));
+    if (claim !== null) return;
+    if (open === undefined) this.#uncharged.set(job, (this.#uncharged.get(job) ?? new Set<string>()).add(key));
+    else this.#charge(held, open);
+  }
+
+  /** Charges the attempts that waited for their job to say what it needs, and answers their devices. */
+  opened(job: OpenJob): string[] {
+    const waited = [...(this.#uncharged.get(job.job) ?? [])].flatMap((key) => this.#leases.get(key) ?? []);
+    this.#uncharged.delete(job.job);
+    for (const held of waited) this.#charge(held, job);
+    return waited.map(({ node }) => node.device);
+  }
+
+  /** It has voted: all that it took is given back, its slot too. Undefined: it is not held, or has voted before. */
+  vacate(fence: Fence): Held | undefined {
+    const key = fenceText(fence);
+    const held = this.#leases.get(key);
+    if (held === undefined || held.vacated) return undefined;
+    this.#refund(key, held);
+    held.vacated = true;
+    held.node.freeSlots += 1;
+    this.#vacated += 1;
+    return held;
+  }
+
+  /** It is over, and what it still had is given back. Undefined: it is not held. */
+  end(fence: Fence): Held | undefined {
+    const key = fenceText(fence);
+    const held = this.#leases.get(key);
+    if (held === undefined) return undefined;
+    this.#fencesOf.get(held.node.device)?.delete(key);
+    this.#forget(key);
+    if (!held.vacated) held.node.freeSlots += 1;
+    return held;
+  }
+
+  /** Its session is over: tenants are not charged for its attempts any more. */
+  forgetDevice(device: string): void {
+    for (const key of this.#fencesOf.get(device) ?? []) this.#forget(key);
+    this.#fencesOf.delete(device);
+  }
+
+  #charge(held: Held, job: OpenJob): void {
+    held.open = job;
+    held.claim = charge(held.node, job.demand);
+    this.#tenants.add(job, 1);
+  }
+
+  #forget(key: string): void {
+    const held = this.#leases.get(key);
+    if (held === undefined) return;
+    this.#leases.delete(key);
+    if (held.open !== null) this.#tenants.ended(held.open);
+    if (held.vacated) this.#vacated -= 1;
+    else this.#refund(key, held);
+  }
+
+  #refund(key: string, held: Held): void {
+    this.#uncharged.get(held.job)?.delete(key);
+    if (held.claim === null) return;
+    refund(held.node, held.claim);
+    if (held.open !== null) this.#tenants.add(held.open, -1);
+  }
 }

@@ -55,6 +55,7 @@ export const placementActor = defineActor({
     let claiming = false;
     let gatherUntil = Number.NEGATIVE_INFINITY;
     let gathering = false;
+    let sweeping = false;
     let again = false;
     /** Machines came during the claim in flight. */
     let roomier = false;
@@ -229,11 +230,19 @@ export const placementActor = defineActor({
     context.every(STANDINGS_MS, readPolicies);
     context.every(STANDINGS_MS, readStandings);
     context.every(STANDINGS_MS, readRecord);
-    context.every(SWEEP_MS, () => {
-      book.sweep();
-      // A round begins by counting the slots of the whole fleet.
-      if (book.jobs.size > 0) claim();
-    });
+
+    /** For as long as there are jobs. */
+    function sweepSoon(): void {
+      if (sweeping) return;
+      sweeping = true;
+      context.after(SWEEP_MS, () => {
+        sweeping = false;
+        book.sweep();
+        if (book.jobs.size === 0) return;
+        sweepSoon();
+        claim();
+      });
+    }
 
     function nodeOf({ device, sessionEpoch }: SessionOf): FleetNode | undefined {
       return sessions.get(device)?.sessionEpoch === sessionEpoch ? book.nodes.get(device) : undefined;
@@ -297,6 +306,7 @@ export const placementActor = defineActor({
         const job = { job: id, tenant, priority, submittedAt, deadlineAt, demand: demandOf(spec) };
         const begin = (): void => {
           tellPromised(book.openJob(job));
+          sweepSoon();
           claim();
         };
         // One that cannot be read now is opened with the next look at what runs.

@@ -1,4 +1,4 @@
-import { fenceText, type Fence } from '#actors/contract/primitives.ts';
+import type { Fence } from '#actors/contract/primitives.ts';
 import type { DeviceReason } from '#actors/contract/why-pending.ts';
 import type { QuotaRoom } from '#actors/store/quota.ts';
 import type { Assignment, Candidate, Draw, Lease } from '#actors/store/store.ts';
@@ -7,10 +7,10 @@ import { AppStandings } from './app-standings.ts';
 import { anyMachine, bestMachine } from './choose-machine.ts';
 import { DeviceRecord } from './device-record.ts';
 import { FailedShards } from './failed-shards.ts';
-import { addUsage, fleetTotals, least, noUsage, type Usage } from './fair-share.ts';
+import { divide, fleetTotals, least, noUsage, type Usage } from './fair-share.ts';
 import { charge, refund, type Claim, type FleetNode } from './fleet-node.ts';
 import { hasRoomAlone, roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
-import type { Attempt, Held, Provisional } from './held-room.ts';
+import { HeldRoom, type Attempt, type Provisional } from './held-room.ts';
 import { byUrgency, type OpenJob } from './job-order.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
 import { couldServe, Reservation } from './reservation.ts';
@@ -38,10 +38,7 @@ export class PlacementBook {
   readonly record = new DeviceRecord();
   readonly tenants = new TenantShares();
   readonly failed = new FailedShards();
-  readonly #leases = new Map<string, Held>();
-  readonly #fencesOf = new Map<string, Set<string>>();
-  /** Held by sessions, of jobs that are not open yet. */
-  readonly #uncharged = new Map<string, Set<string>>();
+  readonly #held = new HeldRoom(this.tenants);
   readonly #aside = new SetAside();
   readonly #reservation = new Reservation();
   #total: Usage = noUsage();
@@ -51,8 +48,6 @@ export class PlacementBook {
   /** Jobs that the last placement found no room for. */
   readonly #unplaced = new Set<string>();
   #coresPerGpu = 8;
-  /** Attempts that left their slot with a vote that is not recorded yet. */
-  #vacated = 0;
   /** While more is wanted than there is room for: the machines that are being filled, by `fillingOf`. */
   #filling: Map<string, FleetNode> | null = null;
   /** The room that was there when the draws were made. By the time of the placement there may be more: work was asked for this much only. */
@@ -65,34 +60,24 @@ export class PlacementBook {
     node.freeSlots = node.slots - held.length;
     this.nodes.set(node.device, node);
     this.#total = fleetTotals(this.nodes.values());
-    for (const attempt of held) this.#hold(attempt, node, null);
+    for (const attempt of held) this.#held.add(attempt, node, this.jobs.get(attempt.job));
+    this.#aside.doubt();
     this.#unstick(node);
   }
 
   removeNode(device: string): void {
     const node = this.nodes.get(device);
     if (node === undefined) return;
-    for (const key of this.#fencesOf.get(device) ?? []) this.#forget(key);
-    this.#fencesOf.delete(device);
+    this.#held.forgetDevice(device);
     this.nodes.delete(device);
     this.#total = fleetTotals(this.nodes.values());
   }
 
   /** Answers the devices that are charged now for attempts which they brought along. */
   openJob(job: OpenJob): string[] {
-    const charged: string[] = [];
     this.jobs.set(job.job, job);
     this.wanting(job.job);
-    for (const key of this.#uncharged.get(job.job) ?? []) {
-      const held = this.#leases.get(key);
-      if (held === undefined) continue;
-      held.open = job;
-      charged.push(held.node.device);
-      held.claim = charge(held.node, job.demand);
-      this.tenants.add(job, 1);
-    }
-    this.#uncharged.delete(job.job);
-    return charged;
+    return this.#held.opened(job);
   }
 
   /** Gets no new attempts; those that run keep what they hold. */
@@ -109,6 +94,10 @@ export class PlacementBook {
   /** One of its shards may want an attempt. */
   wanting(job: string): void {
     this.#aside.takeUp(job);
+    this.#tenantFreed(job);
+  }
+
+  #tenantFreed(job: string): void {
     const tenant = this.jobs.get(job)?.tenant;
     if (tenant !== undefined) this.tenants.freed(tenant);
   }
@@ -134,17 +123,14 @@ export class PlacementBook {
    * known. `at`: wall clock, ms.
    */
   release(fence: Fence, { outcome, at }: { outcome: AttemptOutcome; at: number } = YIELDED_NOTHING): OpenJob | null {
-    const key = fenceText(fence);
-    const held = this.#leases.get(key);
+    const held = this.#held.end(fence);
     if (held === undefined) return null;
-    const { node, job, index, vacated } = held;
+    const { node, job, index } = held;
     if (outcome === 'accepted') this.failed.done(job, index);
     if ((outcome === 'failed' || outcome === 'unserved') && this.jobs.has(job)) this.failed.add(job, index, node.device, at);
-    this.#fencesOf.get(node.device)?.delete(key);
-    this.#forget(key);
-    if (!vacated) node.freeSlots += 1;
-    // Also when it was accepted: while votes are recorded, claims pass by the shards that they are for.
-    this.wanting(job);
+    if (outcome === 'accepted' && held.vacated) this.#aside.voted(job);
+    else this.#aside.takeUp(job);
+    this.#tenantFreed(job);
     this.#unstick(node);
     return held.open;
   }
@@ -155,13 +141,9 @@ export class PlacementBook {
    */
   vacate(fences: readonly Fence[]): void {
     for (const fence of fences) {
-      const key = fenceText(fence);
-      const held = this.#leases.get(key);
-      if (held === undefined || held.vacated) continue;
-      this.#refund(key, held);
-      held.vacated = true;
-      held.node.freeSlots += 1;
-      this.#vacated += 1;
+      const held = this.#held.vacate(fence);
+      if (held === undefined) continue;
+      this.#aside.seesAll = false;
       this.#unstick(held.node);
     }
   }
@@ -173,14 +155,16 @@ export class PlacementBook {
 
   /** Those that may be filled now: while very many votes wait to be recorded, each further one stands for a slot. */
   freeSlots(): number {
-    let free = -Math.max(0, this.#vacated - MOST_VACATED);
+    let free = -Math.max(0, this.#held.vacated - MOST_VACATED);
     for (const node of this.nodes.values()) if (this.#isOpen(node)) free += Math.max(0, node.freeSlots);
     return Math.max(0, free);
   }
 
   /** Devices that could take an attempt of some job. */
   openDevices(): string[] {
-    return [...this.nodes.values()].filter((n) => n.freeSlots > 0 && this.#isOpen(n)).map((n) => n.device);
+    const open: string[] = [];
+    for (const node of this.nodes.values()) if (this.#hasSlot(node)) open.push(node.device);
+    return open;
   }
 
   /** Tenant by tenant, the jobs to look at in their order, and how many shards of them all. Empty: nothing can be placed. */
@@ -223,11 +207,8 @@ export class PlacementBook {
       return [{ tenant, jobs, demand: first.demand, usage: { ...this.tenants.usageOf(tenant) }, limit: 0 }];
     });
     this.#aside.isThrough = isThrough;
-    for (let n = 0; n < room && tenants.length > 0; n++) {
-      const next = least(tenants, (t) => this.tenants.shareOf(t.tenant, t.usage, this.#total));
-      next.limit += 1;
-      addUsage(next.usage, next.demand, 1);
-    }
+    this.#aside.seesAll = tenants.length > 0 && this.#held.vacated === 0 && [...this.nodes.values()].every((node) => this.#hasSlot(node));
+    divide(room, tenants, (t) => this.tenants.shareOf(t.tenant, t.usage, this.#total));
     const asked =
       waited.length === 0 ? null : least(waited, (job) => this.tenants.shareOf(job.tenant, this.tenants.usageOf(job.tenant), this.#total));
     this.#reservation.ask(asked);
@@ -302,7 +283,7 @@ export class PlacementBook {
     const made = new Map(leases.map((lease) => [`${lease.shardId} ${lease.device}`, lease]));
     for (const { shardId, node, job, claim } of this.#provisional.splice(0)) {
       const lease = made.get(`${shardId} ${node.device}`);
-      if (lease !== undefined && this.nodes.get(node.device) === node) this.#hold(lease, node, claim);
+      if (lease !== undefined && this.nodes.get(node.device) === node) this.#held.add(lease, node, this.jobs.get(lease.job), claim);
       else this.#giveBack(node, job, claim);
     }
     this.#aside.settle(leases, drawn, candidates, this.#unplaced);
@@ -342,6 +323,10 @@ export class PlacementBook {
   /** May get something new. */
   #isOpen(node: FleetNode): boolean {
     return !node.draining && !node.suspended && !this.#reservation.isEmptying(node);
+  }
+
+  #hasSlot(node: FleetNode): boolean {
+    return node.freeSlots > 0 && this.#isOpen(node);
   }
 
   /** Machines that may run the job, busy or not. */
@@ -431,39 +416,6 @@ export class PlacementBook {
 
   #hasRoom(node: FleetNode, job: OpenJob, at: number): boolean {
     return roomBlock(node, job.demand) === null && this.standings.block(node, job, at) === null && !this.#reservation.keeps(node, job);
-  }
-
-  #hold({ fence, job, index }: Attempt, node: FleetNode, claim: Claim | null): void {
-    const key = fenceText(fence);
-    const open = this.jobs.get(job);
-    const held: Held = { job, index, open: open ?? null, node, claim, vacated: false };
-    this.#leases.set(key, held);
-    const fences = this.#fencesOf.get(node.device) ?? new Set();
-    this.#fencesOf.set(node.device, fences.add(key));
-    if (claim !== null) return;
-    if (open !== undefined) {
-      held.claim = charge(node, open.demand);
-      this.tenants.add(open, 1);
-    } else {
-      const waiting = this.#uncharged.get(job) ?? new Set();
-      this.#uncharged.set(job, waiting.add(key));
-    }
-  }
-
-  #forget(key: string): void {
-    const held = this.#leases.get(key);
-    if (held === undefined) return;
-    this.#leases.delete(key);
-    if (held.open !== null) this.tenants.ended(held.open);
-    if (held.vacated) this.#vacated -= 1;
-    else this.#refund(key, held);
-  }
-
-  #refund(key: string, held: Held): void {
-    this.#uncharged.get(held.job)?.delete(key);
-    if (held.claim === null) return;
-    refund(held.node, held.claim);
-    if (held.open !== null) this.tenants.add(held.open, -1);
   }
 
   #giveBack(node: FleetNode, job: OpenJob, claim: Claim): void {

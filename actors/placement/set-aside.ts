@@ -6,12 +6,19 @@ import type { Candidate, Draw, Lease } from '#actors/store/store.ts';
  */
 export class SetAside {
   readonly #exhausted = new Set<string>();
+  /** Those of the exhausted from whose claim nothing was hidden: no shard of theirs wants an attempt, on any machine. */
+  readonly #spent = new Set<string>();
   readonly #stuck = new Set<string>();
   /**
    * False: the last round found nothing of some tenant and has not looked at all of its jobs. The stuck stay then until one is through:
    * the next round would begin with the same jobs again, and never get to those behind them.
    */
   isThrough = true;
+  /**
+   * Nothing is hidden from the claim of this round. A claim passes by shards whose votes are being recorded, and by those that none of the machines
+   * with a free slot may run.
+   */
+  seesAll = false;
 
   has(job: string): boolean {
     return this.#exhausted.has(job) || this.#stuck.has(job);
@@ -28,7 +35,19 @@ export class SetAside {
   /** It may yield something again. */
   takeUp(job: string): void {
     this.#exhausted.delete(job);
+    this.#spent.delete(job);
     this.#stuck.delete(job);
+  }
+
+  /** A vote of it is on record. That makes no shard want more (its job would say so), but a claim may have passed by one that does. */
+  voted(job: string): void {
+    if (!this.#spent.has(job)) this.takeUp(job);
+  }
+
+  /** A machine has come that no claim so far has asked for. */
+  doubt(): void {
+    this.seesAll = false;
+    this.#spent.clear();
   }
 
   /** Jobs that nothing fitted may find room now. */
@@ -43,6 +62,7 @@ export class SetAside {
 
   sweep(): void {
     this.#exhausted.clear();
+    this.#spent.clear();
     this.unstick();
   }
 
@@ -61,11 +81,16 @@ export class SetAside {
         const seen = wanted.get(job) ?? { shards: 0, attempts: 0 };
         const placed = leased.get(job) ?? 0;
         // All of its shards that want attempts were looked at.
-        if (seen.shards < room && placed === seen.attempts) this.#exhausted.add(job);
+        if (seen.shards < room && placed === seen.attempts) this.#exhaust(job);
         else if (placed === 0 && unplaced.has(job)) this.#stuck.add(job);
         room -= seen.shards;
         if (room <= 0) break;
       }
     }
+  }
+
+  #exhaust(job: string): void {
+    this.#exhausted.add(job);
+    if (this.seesAll) this.#spent.add(job);
   }
 }

@@ -3,27 +3,11 @@ import { describe, expect, it } from 'vitest';
 
 import { jainIndex } from '#actors/placement/fair-share.ts';
 import { PlacementBook } from '#actors/placement/placement.state.ts';
-import type { Assignment, Candidate, Lease } from '#actors/store/store.ts';
+import type { Candidate } from '#actors/store/store.ts';
 
-import { candidate, job, node } from './scene.ts';
+import { bookOf, candidate, job, leasesOf, node } from './scene.ts';
 
 const NOW = { at: 0, random: () => 0 };
-
-function bookOf(...nodes: ReturnType<typeof node>[]): PlacementBook {
-  const book = new PlacementBook();
-  for (const one of nodes) book.addNode(one);
-  return book;
-}
-
-let seq = 0;
-
-/** The leases that a store would make of these assignments. */
-function leasesOf(candidates: readonly Candidate[], assignments: readonly Assignment[]): Lease[] {
-  return assignments.map(({ shardId, device }) => {
-    const of = candidates.find((c) => c.shardId === shardId) ?? candidate('?');
-    return { fence: { epoch: 1, seq: (seq += 1) }, job: of.job, partition: 0, shardId, index: of.index, device };
-  });
-}
 
 describe('placement', () => {
   it('gives each wanted attempt of a shard another device, the one with most free slots first', () => {

@@ -4,7 +4,8 @@ import type { Vitals } from '#actors/contract/vitals.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
-import type { Candidate } from '#actors/store/store.ts';
+import { PlacementBook } from '#actors/placement/placement.state.ts';
+import type { Assignment, Candidate, Lease } from '#actors/store/store.ts';
 
 export const FINE: Vitals = { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] };
 
@@ -44,4 +45,20 @@ let shardIds = 0;
 export function candidate(of: string, wanted = 1, barred: string[] = []): Candidate {
   const shardId = (shardIds += 1);
   return { shardId, job: of, partition: 0, index: shardId, wanted, priority: 0, barred };
+}
+
+export function bookOf(...nodes: FleetNode[]): PlacementBook {
+  const book = new PlacementBook();
+  for (const one of nodes) book.addNode(one);
+  return book;
+}
+
+let seq = 0;
+
+/** The leases that a store would make of these assignments. */
+export function leasesOf(candidates: readonly Candidate[], assignments: readonly Assignment[]): Lease[] {
+  return assignments.map(({ shardId, device }) => {
+    const of = candidates.find((c) => c.shardId === shardId) ?? candidate('?');
+    return { fence: { epoch: 1, seq: (seq += 1) }, job: of.job, partition: 0, shardId, index: of.index, device };
+  });
 }
