@@ -78,12 +78,16 @@ export function deviceVerbs(connection: Connection, tables: Tables): Devices {
       if (sessions.length === 0) return new Set();
       return connection.transaction('beat', async (tx) => {
         await tx.statement();
+        // Only rows that matched the statement's snapshot are waited for; the condition is looked at again after the wait.
+        const matched = sessions.filter(({ device, sessionEpoch }) => isCurrent(tables.devices.get(device), sessionEpoch));
+        await tx.lock(
+          'device',
+          matched.map(({ device }) => device),
+          'no key update',
+        );
         const renewed = new Set<string>();
-        for (const { device: id, sessionEpoch } of sessions) {
+        for (const { device: id, sessionEpoch } of matched) {
           const known = tables.devices.get(id);
-          // Only rows that matched the statement's snapshot are waited for; the condition is looked at again after the wait.
-          if (!known || !isCurrent(known, sessionEpoch)) continue;
-          await tx.lock('device', [id], 'no key update');
           if (!isCurrent(known, sessionEpoch)) continue;
           tx.set<MemoryDevice>(known, { row: { ...known.row, lastSeenAt: at } });
           renewed.add(id);
@@ -125,6 +129,6 @@ export function deviceVerbs(connection: Connection, tables: Tables): Devices {
   };
 }
 
-function isCurrent({ row }: MemoryDevice, sessionEpoch: number): boolean {
-  return row.sessionEpoch === sessionEpoch && row.state !== 'revoked';
+function isCurrent(device: MemoryDevice | undefined, sessionEpoch: number): device is MemoryDevice {
+  return device?.row.sessionEpoch === sessionEpoch && device.row.state !== 'revoked';
 }

@@ -10,6 +10,9 @@ export type LockMode = 'key share' | 'share' | 'no key update' | 'update';
 const CONFLICT = 3;
 const STRENGTH: Readonly<Record<LockMode, number>> = { 'key share': 0, share: 1, 'no key update': 2, update: 3 };
 
+/** What names a row within its table. */
+export type RowKey = string | number;
+
 /** Who holds or waits: one transaction. */
 export type Owner = object;
 
@@ -25,7 +28,9 @@ interface Holder {
 }
 
 interface LockedRow {
-  readonly key: string;
+  /** The locked rows of its table, itself among them. */
+  readonly table: Map<RowKey, LockedRow>;
+  readonly key: RowKey;
   /** Mostly one. */
   holders: Holder[];
   waiting: Waiter[];
@@ -43,7 +48,9 @@ export class RolledBack extends Error {
 }
 
 export class RowLocks {
-  readonly #rows = new Map<string, LockedRow>();
+  readonly #tables = new Map<string, Map<RowKey, LockedRow>>();
+  /** The rows that an owner holds, in the order in which it got them. */
+  readonly #held = new Map<Owner, LockedRow[]>();
   /** The row that an owner waits for. */
   readonly #waits = new Map<Owner, LockedRow>();
 
@@ -52,19 +59,25 @@ export class RowLocks {
 
   /** Rows that are locked or waited for. */
   get size(): number {
-    return this.#rows.size;
+    return [...this.#tables.values()].reduce((sum, rows) => sum + rows.size, 0);
+  }
+
+  /** In whatever mode. */
+  holds(owner: Owner, table: string, key: RowKey): boolean {
+    const row = this.#tables.get(table)?.get(key);
+    return row !== undefined && holderOf(row, owner) !== undefined;
   }
 
   /** Undefined when the lock was there at once; else a promise that settles when it is, or rejects when the wait ends otherwise. */
-  acquire(owner: Owner, key: string, mode: LockMode): Promise<void> | undefined {
-    const row = this.#rowOf(key);
+  acquire(owner: Owner, table: string, key: RowKey, mode: LockMode): Promise<void> | undefined {
+    const row = this.#rowOf(table, key);
     if (row.waiting.length === 0 ? free(row, owner, mode) : holderOf(row, owner) !== undefined && free(row, owner, mode)) {
-      hold(row, owner, mode);
+      this.#hold(row, owner, mode);
       return undefined;
     }
     const waiter: Waiter = { owner, mode, granted: Promise.withResolvers<void>() };
     if (this.#closesCircle(row, waiter)) {
-      this.#tidy(row);
+      tidy(row);
       this.deadlocks += 1;
       return Promise.reject(new RolledBack('40P01'));
     }
@@ -74,22 +87,23 @@ export class RowLocks {
   }
 
   /** Takes the lock when nobody is in the way (`skip locked`). */
-  tryAcquire(owner: Owner, key: string, mode: LockMode): boolean {
-    const row = this.#rowOf(key);
+  tryAcquire(owner: Owner, table: string, key: RowKey, mode: LockMode): boolean {
+    const row = this.#rowOf(table, key);
     const taken = row.waiting.length === 0 && free(row, owner, mode);
-    if (taken) hold(row, owner, mode);
-    this.#tidy(row);
+    if (taken) this.#hold(row, owner, mode);
+    tidy(row);
     return taken;
   }
 
-  /** The transaction is over: whoever waited for these rows goes on, in the order of asking. */
-  release(owner: Owner, keys: Iterable<string>): void {
-    for (const key of keys) {
-      const row = this.#rows.get(key);
-      if (row === undefined) continue;
+  /** The transaction is over: whoever waited for its rows goes on, in the order of asking. */
+  release(owner: Owner): void {
+    const rows = this.#held.get(owner);
+    if (rows === undefined) return;
+    this.#held.delete(owner);
+    for (const row of rows) {
       row.holders = row.holders.filter((holder) => holder.owner !== owner);
       this.#grant(row);
-      this.#tidy(row);
+      tidy(row);
     }
   }
 
@@ -102,24 +116,34 @@ export class RowLocks {
     row.waiting = row.waiting.filter((one) => one !== waiter);
     waiter?.granted.reject(error);
     this.#grant(row);
-    this.#tidy(row);
+    tidy(row);
   }
 
-  #rowOf(key: string): LockedRow {
-    let row = this.#rows.get(key);
-    if (row === undefined) this.#rows.set(key, (row = { key, holders: [], waiting: [] }));
+  #rowOf(name: string, key: RowKey): LockedRow {
+    let table = this.#tables.get(name);
+    if (table === undefined) this.#tables.set(name, (table = new Map()));
+    let row = table.get(key);
+    if (row === undefined) table.set(key, (row = { table, key, holders: [], waiting: [] }));
     return row;
   }
 
-  #tidy(row: LockedRow): void {
-    if (row.holders.length === 0 && row.waiting.length === 0) this.#rows.delete(row.key);
+  #hold(row: LockedRow, owner: Owner, mode: LockMode): void {
+    const holder = holderOf(row, owner);
+    if (holder !== undefined) {
+      if (STRENGTH[holder.mode] < STRENGTH[mode]) holder.mode = mode;
+      return;
+    }
+    row.holders.push({ owner, mode });
+    const rows = this.#held.get(owner);
+    if (rows === undefined) this.#held.set(owner, [row]);
+    else rows.push(row);
   }
 
   #grant(row: LockedRow): void {
     for (let next = row.waiting[0]; next !== undefined && free(row, next.owner, next.mode); next = row.waiting[0]) {
       row.waiting.shift();
       this.#waits.delete(next.owner);
-      hold(row, next.owner, next.mode);
+      this.#hold(row, next.owner, next.mode);
       next.granted.resolve();
     }
   }
@@ -155,10 +179,8 @@ function holderOf(row: LockedRow, owner: Owner): Holder | undefined {
   return row.holders.find((holder) => holder.owner === owner);
 }
 
-function hold(row: LockedRow, owner: Owner, mode: LockMode): void {
-  const holder = holderOf(row, owner);
-  if (holder === undefined) row.holders.push({ owner, mode });
-  else if (STRENGTH[holder.mode] < STRENGTH[mode]) holder.mode = mode;
+function tidy(row: LockedRow): void {
+  if (row.holders.length === 0 && row.waiting.length === 0) row.table.delete(row.key);
 }
 
 function conflict(a: LockMode, b: LockMode): boolean {

@@ -1,11 +1,11 @@
-import { type LockMode, RolledBack, RowLocks } from './row-locks.ts';
+import { type LockMode, RolledBack, type RowKey, RowLocks } from './row-locks.ts';
 
 /**
  * PostgreSQL's READ COMMITTED for tables in memory.
  *
  * A transaction is a row of statements. Whatever a verb reads between two of them, without waiting, is that statement's
  * snapshot: what was committed when it began, never anybody's unfinished work. What it writes is kept back and appears at
- * once when the transaction commits, or never. Rows are locked by name; a lock that another transaction holds makes the
+ * once when the transaction commits, or never. Rows are locked by table and key; a lock that another transaction holds makes the
  * statement wait, and whoever waited must look at the row again (PostgreSQL re-evaluates its condition on the newest version).
  *
  * `pace` is the world outside: how long a statement takes, and whether it fails. A failure at `answer` comes after the
@@ -97,7 +97,6 @@ export class Transaction {
   readonly verb: string;
   /** Epochs that the writer came with, right or wrong. */
   readonly epochs = new Map<number, number | undefined>();
-  readonly #held = new Set<string>();
   /** The highest id that was locked, by table. */
   readonly #highest = new Map<string, number>();
   readonly #writes: Write[] = [];
@@ -115,14 +114,11 @@ export class Transaction {
   }
 
   /** Locks rows in the order given, one after the other, within the statement that has begun. */
-  async lock(table: string, keys: Iterable<string | number>, mode: LockMode): Promise<void> {
+  async lock(table: string, keys: Iterable<RowKey>, mode: LockMode): Promise<void> {
     let rows = 0;
     for (const key of keys) {
-      const name = `${table} ${key}`;
-      if (!this.#held.has(name) && !this.#isInOrder(table, key)) this.#engine.disorders += 1;
-      // Before the wait: a lock that is granted and a connection that is lost in one instant must not leave the row locked.
-      this.#held.add(name);
-      const wait = this.#engine.locks.acquire(this, name, mode);
+      if (!this.#isInOrder(table, key) && !this.#engine.locks.holds(this, table, key)) this.#engine.disorders += 1;
+      const wait = this.#engine.locks.acquire(this, table, key, mode);
       if (wait !== undefined) await wait;
       rows += 1;
       const pause = rows <= PACED_ROWS || rows % PACED_ROWS === 0 ? this.#pace?.('row', this) : undefined;
@@ -132,17 +128,13 @@ export class Transaction {
   }
 
   /** `skip locked`: false when somebody else is in the way. */
-  tryLock(table: string, key: string | number, mode: LockMode): boolean {
-    const name = `${table} ${key}`;
-    const taken = this.#engine.locks.tryAcquire(this, name, mode);
-    if (taken) {
-      this.#held.add(name);
-      this.#isInOrder(table, key);
-    }
+  tryLock(table: string, key: RowKey, mode: LockMode): boolean {
+    const taken = this.#engine.locks.tryAcquire(this, table, key, mode);
+    if (taken) this.#isInOrder(table, key);
     return taken;
   }
 
-  #isInOrder(table: string, key: string | number): boolean {
+  #isInOrder(table: string, key: RowKey): boolean {
     if (typeof key === 'string') return true;
     const highest = this.#highest.get(table) ?? key;
     this.#highest.set(table, Math.max(highest, key));
@@ -200,9 +192,7 @@ export class Transaction {
   /** Gives the locks back. Nothing that was not committed appears. */
   end(): void {
     this.#engine.open.delete(this);
-    if (this.#held.size === 0) return;
-    this.#engine.locks.release(this, this.#held);
-    this.#held.clear();
+    this.#engine.locks.release(this);
   }
 
   /** The connection is gone: rolled back now, and its code is told at its next statement. */

@@ -1,4 +1,3 @@
-import { fenceText } from '#actors/contract/primitives.ts';
 import type { RunCommand } from '#actors/contract/agent-link.ts';
 import { maxErrorOf, quorumOf } from '#actors/contract/job-spec.ts';
 import { OPEN_SHARD_STATES } from '#actors/store/shard-rules.ts';
@@ -120,7 +119,7 @@ export class GridPromises {
           live.add(attempt.device);
         }
         const vote = tables.voters.get(`${shard.id} ${attempt.device}`);
-        if (vote === undefined || fenceText(vote.fence) !== fenceText(attempt.fence)) continue;
+        if (vote === undefined || vote.fence.seq !== attempt.fence.seq || vote.fence.epoch !== attempt.fence.epoch) continue;
         votes += 1;
         if (vote.output.sha256 === output) agreeing += 1;
       }

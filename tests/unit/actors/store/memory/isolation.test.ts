@@ -128,15 +128,15 @@ describe('transactions in memory', () => {
   it('that only want a row to stay let others change it, and keep out who deletes it', () => {
     const locks = new RowLocks();
     const [keeper, writer, sharer, deleter] = [{}, {}, {}, {}];
-    expect(locks.acquire(keeper, 'row', 'key share')).toBeUndefined();
-    expect(locks.tryAcquire(deleter, 'row', 'update')).toBe(false);
-    expect(locks.tryAcquire(writer, 'row', 'no key update')).toBe(true);
-    expect(locks.tryAcquire(sharer, 'row', 'share')).toBe(false);
-    locks.release(writer, ['row']);
-    locks.release(keeper, ['row']);
-    expect(locks.tryAcquire(deleter, 'row', 'update')).toBe(true);
-    expect(locks.tryAcquire(keeper, 'row', 'key share')).toBe(false);
-    locks.release(deleter, ['row']);
+    expect(locks.acquire(keeper, 'shard', 1, 'key share')).toBeUndefined();
+    expect(locks.tryAcquire(deleter, 'shard', 1, 'update')).toBe(false);
+    expect(locks.tryAcquire(writer, 'shard', 1, 'no key update')).toBe(true);
+    expect(locks.tryAcquire(sharer, 'shard', 1, 'share')).toBe(false);
+    locks.release(writer);
+    locks.release(keeper);
+    expect(locks.tryAcquire(deleter, 'shard', 1, 'update')).toBe(true);
+    expect(locks.tryAcquire(keeper, 'shard', 1, 'key share')).toBe(false);
+    locks.release(deleter);
     expect(locks.size).toBe(0);
   });
 
