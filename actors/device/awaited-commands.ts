@@ -23,6 +23,8 @@ export class AwaitedCommands {
   }
 
   ofJob(job: string): readonly Fence[] {
-    return Array.from(this.#leases.values()).flatMap((lease) => (lease.job === job ? lease.fence : []));
+    const fences: Fence[] = [];
+    for (const lease of this.#leases.values()) if (lease.job === job) fences.push(lease.fence);
+    return fences;
   }
 }

@@ -43,6 +43,8 @@ export class DeviceModels {
   readonly #served = new Map<string, Served>();
   readonly #memories: readonly MemoryPool[];
   readonly #memory: ModelMemory;
+  /** Without models and GPUs there is nothing to account for: placement reads the machine's own memory from the beat. */
+  readonly #keepsAccounts: boolean;
   /** Beats carry them only when they have changed. */
   #vitals: Vitals;
 
@@ -51,6 +53,7 @@ export class DeviceModels {
     this.#device = device;
     this.#gpus = capabilities.gpus;
     this.#takesAdapters = capabilities.features?.includes(ADAPTERS) === true;
+    this.#keepsAccounts = capabilities.kinds.includes('inference') || capabilities.gpus.length > 0;
     this.#command = command;
     this.#found = found;
     this.#memories = poolsOf(capabilities);
@@ -126,6 +129,7 @@ export class DeviceModels {
   }
 
   beat(message: Extract<FromAgent, { type: 'beat' }>): void {
+    if (!this.#keepsAccounts) return;
     this.#vitals = message.vitals ?? this.#vitals;
     this.#memory.reading(freeInPools(this.#memories, { memoryFreeBytes: message.memoryFreeBytes, vitals: this.#vitals }));
   }

@@ -51,11 +51,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     id: row.id,
     name: row.name,
     state: row.state,
-    ...(session.drained ? { drained: true } : {}),
-    ...(session.vitals.paused === undefined ? {} : { paused: session.vitals.paused }),
     fingerprint: fingerprintOf(row),
-    ...(c?.site === undefined ? {} : { site: c.site }),
-    ...(c?.sandbox === undefined ? {} : { sandbox: c.sandbox }),
     kinds: c === null ? null : [...c.kinds],
     os: c?.os ?? null,
     arch: c?.arch ?? null,
@@ -69,5 +65,10 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     agentVersion: c?.agentVersion ?? null,
     lastSeenAt: row.lastSeenAt,
     enrolledAt: row.enrolledAt,
+    // Last: V8 adds each field that stands behind a spread by a call of its own.
+    ...(session.drained ? { drained: true } : {}),
+    ...(session.vitals.paused === undefined ? {} : { paused: session.vitals.paused }),
+    ...(c?.site === undefined ? {} : { site: c.site }),
+    ...(c?.sandbox === undefined ? {} : { sandbox: c.sandbox }),
   };
 }

@@ -469,6 +469,7 @@ export const deviceActor = defineActor({
       },
       orphaned: (generation) => generations.orphaned(generation, command),
       reportHeld(job) {
+        if (attempts.size === 0) return;
         const held = attempts.all().filter((attempt) => attempt.job === job);
         if (held.length > 0) args.jobs().report(held.map((attempt) => ({ attempt, held: true, device: context.self })));
         relay.repeat(job);

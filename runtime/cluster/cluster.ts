@@ -327,8 +327,9 @@ export function createCluster(options: ClusterOptions): Cluster {
   function tellOutdated(partitions: readonly PartitionRow[]): void {
     const outdated = new Map<string, [number, number][]>();
     for (const { id, epoch, owner } of partitions) {
+      if (owner === null || owner.id === node.id) continue;
       const seen = epochs.get(id) ?? 0;
-      if (owner === null || owner.id === node.id || epoch >= seen) continue;
+      if (epoch >= seen) continue;
       outdated.set(owner.id, [...(outdated.get(owner.id) ?? []), [id, seen]]);
     }
     for (const [owner, seen] of outdated) peers.send(owner, { type: 'seen', epochs: seen });

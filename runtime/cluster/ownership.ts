@@ -144,6 +144,8 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
         else forgotten.push([id, epoch]);
       }
       if (handingOff === undefined && kept.length < held.size) await drop([...held.keys()].filter((p) => !kept.includes(p)));
+      // Most grids have one coordinator, and most of its looks find nothing to do.
+      if (nodes.length === 1 && kept.length === partitions.length && handingOff === undefined) return;
       const { take, give } = movesOf(life.id, nodes, partitions);
       const taken = new Map(await store.takeOver(life, take, seen));
       // What was taken for a life that ended meanwhile is free again, or another node's.

@@ -2,6 +2,8 @@ import type { Cancellable, Host } from '#runtime/kernel/host.ts';
 import { vacant } from '#runtime/kernel/vacant.ts';
 
 const SLOTS = 1024;
+/** `tick & SLOT_BITS` is `tick % SLOTS`, for which V8 would call the C library: ticks are floating-point numbers to it. */
+const SLOT_BITS = SLOTS - 1;
 const NOWHERE = -2;
 const FAR = -1;
 
@@ -98,7 +100,7 @@ export class TimerWheel {
     const target = Math.floor(now);
     while (this.#cursor < target) {
       if (this.#nearCount === 0) {
-        const revolution = this.#farEarliest - (this.#farEarliest % SLOTS);
+        const revolution = this.#farEarliest - (this.#farEarliest & SLOT_BITS);
         if (this.#farCount === 0 || revolution > target) {
           this.#skipTo(target);
           break;
@@ -108,7 +110,7 @@ export class TimerWheel {
       this.#cursor = Math.max(this.#cursor, Math.min(this.#nearEarliest, this.#horizon, target) - 1) + 1;
       if (this.#cursor === this.#horizon) this.#nextRevolution();
       if (this.#cursor < this.#nearEarliest) continue;
-      this.#expireSlot(this.#cursor % SLOTS);
+      this.#expireSlot(this.#cursor & SLOT_BITS);
       this.#nearEarliest = this.#nearCount === 0 ? Infinity : this.#cursor + 1;
     }
     this.#advancing = false;
@@ -134,7 +136,7 @@ export class TimerWheel {
 
   #insert(timer: WheelTimer): void {
     if (timer.due < this.#horizon) {
-      const slot = timer.due % SLOTS;
+      const slot = timer.due & SLOT_BITS;
       this.#near[slot] = appended(this.#near[slot] ?? null, timer);
       timer.slot = slot;
       this.#nearCount++;
@@ -158,14 +160,14 @@ export class TimerWheel {
   #nextRevolution(): void {
     this.#horizon = this.#cursor + SLOTS;
     if (this.#farEarliest >= this.#horizon) return;
-    const far: WheelTimer[] = [];
-    for (let timer = this.#far; timer !== null; timer = timer.next === this.#far ? null : timer.next) far.push(timer);
     this.#farEarliest = Infinity;
-    for (const timer of far) {
+    for (let timer = this.#far, left = this.#farCount; timer !== null && left > 0; left--) {
+      const { next } = timer;
       if (timer.due < this.#horizon) {
         this.cancel(timer);
         this.#insert(timer);
       } else if (timer.due < this.#farEarliest) this.#farEarliest = timer.due;
+      timer = next;
     }
   }
 
@@ -173,13 +175,13 @@ export class TimerWheel {
   #skipTo(tick: number): void {
     if (tick <= this.#cursor) return;
     this.#cursor = tick;
-    this.#horizon = tick - (tick % SLOTS) + SLOTS;
+    this.#horizon = tick - (tick & SLOT_BITS) + SLOTS;
   }
 
   #earliest(): number {
     if (this.#nearCount === 0) return this.#farCount === 0 ? Infinity : this.#farEarliest;
     let tick = Math.max(this.#cursor + 1, this.#nearEarliest);
-    while (this.#near[tick % SLOTS] === null) tick++;
+    while (this.#near[tick & SLOT_BITS] === null) tick++;
     this.#nearEarliest = tick;
     return tick;
   }

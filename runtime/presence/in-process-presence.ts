@@ -97,6 +97,7 @@ export function createInProcessPresence(
     while (hand < target) {
       hand++;
       const bucket = bucketAt(hand);
+      if (bucket.size === 0) continue;
       for (const entry of bucket) {
         if (entry.deadline > now) {
           place(entry);

@@ -15,7 +15,7 @@ describe('the models of a device', () => {
     const told: string[] = [];
     const pool = (name: string): ModelPoolRef =>
       ({ state: ({ state }: { state: string }) => told.push(`${name} ${state}`) }) as unknown as ModelPoolRef;
-    const capabilities = { memoryBytes: 100, gpus: [] } as unknown as Capabilities; // all that is read of them here
+    const capabilities = { memoryBytes: 100, kinds: ['inference'], gpus: [] } as unknown as Capabilities; // all that is read of them here
     const models = new DeviceModels({
       device: 'one',
       capabilities,
