@@ -1,7 +1,12 @@
+// Node's global of this name is a getter, which takes as long as the clock itself.
+import { performance } from 'node:perf_hooks';
+
 import type { Cancellable, Host } from '#runtime/kernel/host.ts';
 
 /** The longest delay that Node's timers take; a longer one would fire at once. */
 const LONGEST_MS = 2 ** 31 - 1;
+
+const SETTLED = Promise.resolve();
 
 /** The real outside world: this process's clocks, event loop and random numbers. */
 export function realHost(): Host {
@@ -9,7 +14,8 @@ export function realHost(): Host {
     clock: { now: () => performance.now(), wall: () => Date.now() },
     scheduler: {
       microtask: (run) => {
-        queueMicrotask(run);
+        // The queue of `queueMicrotask`, without its async resource and its way through C++. What `run` throws ends the process all the same.
+        void SETTLED.then(run);
       },
       yieldThen: (run) => {
         setImmediate(run);
