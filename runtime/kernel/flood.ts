@@ -10,9 +10,11 @@ const FIRST_BLOCK = 16;
 const GROWTH = 4;
 /** V8 moves none that are so large. */
 const LARGEST_BLOCK = 16_384;
-/** So many emptied ones are kept for the next flood, 16 MiB for all actors of the thread: new memory costs more than all else about them. */
-const MOST_SPARE = 128;
-const spare: unknown[][] = [];
+/**
+ * Emptied ones are kept for the next flood of any actor, as new memory costs more than all else about them: until V8 next collects the whole
+ * heap, which is when it would have freed them anyway.
+ */
+let spare = new WeakRef<unknown[][]>([]);
 
 /**
  * The messages of an actor that wait behind its ring: for each a code and a body, see `Mailbox`.
@@ -174,14 +176,16 @@ export class Flood {
 }
 
 function blockOf(words: number): unknown[] {
-  return (words === LARGEST_BLOCK ? spare.pop() : undefined) ?? vacant<unknown>(words + 1);
+  return (words === LARGEST_BLOCK ? spare.deref()?.pop() : undefined) ?? vacant<unknown>(words + 1);
 }
 
 /** Keeps an emptied block for the next flood if it is one of the largest. */
 function keep(block: unknown[]): void {
-  if (endOf(block) !== LARGEST_BLOCK || spare.length >= MOST_SPARE) return;
+  if (endOf(block) !== LARGEST_BLOCK) return;
   block[LARGEST_BLOCK] = undefined;
-  spare.push(block);
+  const kept = spare.deref();
+  if (kept === undefined) spare = new WeakRef([block]);
+  else kept.push(block);
 }
 
 interface Trailer {
