@@ -20,7 +20,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a partition is taken with an epoch that was given before',
     world: 'grid',
-    seed: 12,
+    seed: 46,
     file: 'actors/store/memory/cluster.ts',
     find: 'const epoch = Math.max(before + 1, clock.wall(), (seen?.get(id) ?? 0) + 1);',
     replace: 'const epoch = before + 1;',
@@ -36,7 +36,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'two coordinators count the same quota at once',
     world: 'grid',
-    seed: 521,
+    seed: 219,
     file: 'actors/store/memory/claim.ts',
     find: "  await tx.lock('tenant', [...limited].sort(), 'no key update');\n",
     replace: '',
