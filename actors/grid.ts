@@ -81,7 +81,13 @@ export function spawnGrid(system: System, { services, audience, randomBytes, pee
   const feed = system.spawn({ id: 'feed', actor: feedActor, restart: 'permanent', args: { audience } });
   const usageLog = system.spawn({ id: 'usage', actor: usageActor, restart: 'permanent', args: { services } });
   const models = system.spawn({ id: 'models', actor: modelsActor, restart: 'permanent', args: { services, pool: modelPoolActor } });
-  const placement = system.spawn({ id: 'placement', actor: placementActor, restart: 'permanent', args: { services, jobs: () => allJobs } });
+  const isAlone = (): boolean => (peers?.others('placement', PlacementProtocol).size ?? 0) === 0;
+  const placement = system.spawn({
+    id: 'placement',
+    actor: placementActor,
+    restart: 'permanent',
+    args: { services, jobs: () => allJobs, isAlone },
+  });
   const wide = peers && spawnRelays(system, peers, { feed, placement });
   const jobs = system.spawn({
     id: 'jobs',

@@ -36,6 +36,8 @@ function classesOf(nodes: Iterable<FleetNode>): ReadonlyMap<string, MachineClass
 export interface PlacementArgs {
   readonly services: Services;
   readonly jobs: () => JobsRef;
+  /** No other coordinator claims, or records votes. */
+  readonly isAlone: () => boolean;
 }
 
 /**
@@ -47,7 +49,7 @@ export interface PlacementArgs {
 export const placementActor = defineActor({
   protocol: PlacementProtocol,
   mailbox: { capacity: 65_536 },
-  start(context, { services, jobs }: PlacementArgs) {
+  start(context, { services, jobs, isAlone }: PlacementArgs) {
     const book = new PlacementBook();
     const sessions = new Map<string, { readonly sessionEpoch: number; readonly ref: DeviceRef; told?: MemoryShare }>();
     /** Sessions that ended during the claim in flight. */
@@ -149,6 +151,7 @@ export const placementActor = defineActor({
           departed.clear();
           return;
         }
+        if (!isAlone()) book.doubt();
         book.settle(result.value, draws, seen);
         tellPromised(charged);
         deliver(result.value);
@@ -322,6 +325,8 @@ export const placementActor = defineActor({
       },
       lost(job) {
         book.wanting(job);
+        // The claim in flight may have looked before, and would set the job aside.
+        if (claiming) again = true;
         if (!hurries) context.self.turnEnded();
         hurries = true;
       },

@@ -61,7 +61,7 @@ export class PlacementBook {
     this.nodes.set(node.device, node);
     this.#total = fleetTotals(this.nodes.values());
     for (const attempt of held) this.#held.add(attempt, node, this.jobs.get(attempt.job));
-    this.#aside.doubt();
+    this.doubt();
     this.#unstick(node);
   }
 
@@ -105,6 +105,11 @@ export class PlacementBook {
   /** Jobs that nothing fitted may find room now. */
   unstick(): void {
     this.#aside.unstick();
+  }
+
+  /** Claims so far, and the one in flight, may have passed by shards for a reason that the book does not know of. */
+  doubt(): void {
+    this.#aside.doubt();
   }
 
   /** Looks at everything again. */

@@ -6,7 +6,7 @@ import type { Candidate, Draw, Lease } from '#actors/store/store.ts';
  */
 export class SetAside {
   readonly #exhausted = new Set<string>();
-  /** Those of the exhausted from whose claim nothing was hidden: no shard of theirs wants an attempt, on any machine. */
+  /** Those of the exhausted whose claim saw all. A shard of theirs that pauses after a failure is found by the sweep. */
   readonly #spent = new Set<string>();
   readonly #stuck = new Set<string>();
   /**
@@ -15,8 +15,8 @@ export class SetAside {
    */
   isThrough = true;
   /**
-   * Nothing is hidden from the claim of this round. A claim passes by shards whose votes are being recorded, and by those that none of the machines
-   * with a free slot may run.
+   * Nothing is hidden from the claim of this round. A claim passes by shards whose votes are being recorded, by those that none of the machines
+   * with a free slot may run, and by those that another coordinator holds.
    */
   seesAll = false;
 
@@ -44,7 +44,7 @@ export class SetAside {
     if (!this.#spent.has(job)) this.takeUp(job);
   }
 
-  /** A machine has come that no claim so far has asked for. */
+  /** Something may have been hidden from the claims so far: they did not ask for a machine that is new, or they were not the only ones. */
   doubt(): void {
     this.seesAll = false;
     this.#spent.clear();

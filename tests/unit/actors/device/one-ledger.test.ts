@@ -32,7 +32,12 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
     },
   };
   const services = { log: logRecord(), epochs: new Map(), store } as unknown as Services; // all that placement asks for
-  const placement = stage.system.spawn({ id: 'placement', actor: placementActor, restart: 'temporary', args: { services, jobs: anybody } });
+  const placement = stage.system.spawn({
+    id: 'placement',
+    actor: placementActor,
+    restart: 'temporary',
+    args: { services, jobs: anybody, isAlone: () => true },
+  });
   const gpus = onGpu ? [{ name: 'one', backend: 'cuda', engine: 'cuda', memoryBytes: 16 * GIB } as const] : [];
   const { device, sent } = session(stage, {
     placement,

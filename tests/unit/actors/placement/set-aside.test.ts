@@ -44,6 +44,10 @@ describe('a job of which a claim found nothing left', () => {
     expect(isAskedAfter('accepted', exhausted(2))).toBe(true);
   });
 
+  it('is asked again when that claim was not the only one', () => {
+    expect(isAskedAfter('accepted', exhausted(4, { during: (book) => book.doubt() }))).toBe(true);
+  });
+
   it('is asked again when a machine came during that claim, or after it', () => {
     expect(isAskedAfter('accepted', exhausted(4, { during: (book) => book.addNode(node('c')) }))).toBe(true);
     const after = exhausted(4);
