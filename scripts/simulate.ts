@@ -6,12 +6,12 @@ import { WORLDS } from '#tests/simulation/worlds/worlds.ts';
 
 /**
  * `npm run simulate -- --seeds 1..20000 [--world grid|link|cluster] [--threads N] [--trace N] [--json]`
- * `npm run simulate -- --hour`
+ * `npm run simulate -- --hour [--seeds A..B]`
  *
  * Plays every seed of the range in every world (or in the one that is named). Ends with exit 1 when a promise was broken; what
  * was broken, the hash of what happened, and the command that plays it again are printed as soon as it is known. `--hour` plays one
- * calm hour of a grid with 100 devices, on one thread, and ends with exit 1 when that took 2 s or more. The last line is JSON, and with
- * `--json` the only one. Exit 2: wrong usage.
+ * calm hour of a grid with 100 devices (or one for each seed), on one thread, and ends with exit 1 when an hour took 2 s or more on average.
+ * The last line is JSON, and with `--json` the only one. Exit 2: wrong usage.
  */
 
 const PROGRESS_MS = 5_000;
@@ -20,7 +20,7 @@ const TRACE = 200;
 /** What the calm hour may take. */
 const HOUR_SECONDS = 2;
 const USAGE = `npm run simulate -- --seeds A..B [--world ${Object.keys(WORLDS).join('|')}] [--threads N] [--trace N] [--json]
-npm run simulate -- --hour [--json]`;
+npm run simulate -- --hour [--seeds A..B] [--json]`;
 
 interface Wish {
   readonly from: number;
@@ -36,7 +36,7 @@ function readWish(args: readonly string[]): Wish | null {
   const { values } = parseArgs({
     args: [...args],
     options: {
-      seeds: { type: 'string', default: '1..100' },
+      seeds: { type: 'string' },
       world: { type: 'string' },
       threads: { type: 'string' },
       trace: { type: 'string' },
@@ -46,11 +46,12 @@ function readWish(args: readonly string[]): Wish | null {
     },
   });
   if (values.help) return null;
-  if (values.hour) return { from: 1, to: 1, worlds: ['hour'], threads: 1, keep: 0, json: values.json };
-  const range = /^(\d+)(?:\.\.(\d+))?$/.exec(values.seeds);
+  const seeds = values.seeds ?? (values.hour ? '1' : '1..100');
+  const range = /^(\d+)(?:\.\.(\d+))?$/.exec(seeds);
   const from = Number(range?.[1]);
   const to = Number(range?.[2] ?? range?.[1]);
-  if (!(from <= to)) throw new Error(`--seeds ${values.seeds} is no range A..B`);
+  if (!(from <= to)) throw new Error(`--seeds ${seeds} is no range A..B`);
+  if (values.hour) return { from, to, worlds: ['hour'], threads: 1, keep: 0, json: values.json };
   if (values.world !== undefined && WORLDS[values.world] === undefined) throw new Error(`there is no world '${values.world}'`);
   return {
     from,
@@ -69,7 +70,7 @@ function wholeNumber(name: string, text: string | undefined): number | undefined
 }
 
 function replayOf({ world, seed }: Played): string {
-  return `npm run simulate -- ${world === 'hour' ? '--hour' : `--world ${world} --seeds ${seed} --trace ${TRACE}`}`;
+  return `npm run simulate -- ${world === 'hour' ? `--hour --seeds ${seed}` : `--world ${world} --seeds ${seed} --trace ${TRACE}`}`;
 }
 
 function tell(played: Played): void {
@@ -96,7 +97,7 @@ async function play({ from, to, worlds, threads, keep, json }: Wish): Promise<nu
   const seconds = (threads === 1 ? tally.tookMs : performance.now() - started) / 1_000;
   const broken = tally.told.filter(({ violations }) => violations.length > 0);
   const virtualHours = tally.virtualMs / 3_600_000;
-  const missed = worlds.includes('hour') && seconds >= HOUR_SECONDS ? [`an hour in under ${HOUR_SECONDS} s`] : [];
+  const missed = worlds.includes('hour') && seconds / plays >= HOUR_SECONDS ? [`an hour in under ${HOUR_SECONDS} s`] : [];
   if (!json) {
     process.stdout.write(
       `${plays} plays (seeds ${from}..${to} in ${worlds.join(', ')}): ${broken.length} broken; ` +
