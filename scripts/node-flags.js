@@ -1,3 +1,5 @@
+import { availableParallelism } from 'node:os';
+
 /**
  * A coordinator makes much that is garbage a moment later: actors, messages and rows of each shard. With the usual 16 MiB of young
  * space too much of it lives to be copied; 64 MiB save a tenth of the coordinator's processor time (docs/dispatch.md). It has them from the
@@ -16,15 +18,21 @@ const COORDINATOR = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--
  */
 const LINKED = { major: 24, flags: ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=128'] };
 
+/** Threads that Node gives V8 for its work in the background, unless it is told otherwise. */
+const NODE_POOL_SIZE = 4;
+
 /**
  * A play runs through most of the grid's code, and through little of it often. V8 would wait for hundreds of calls before it optimises a
  * function, and for as many again after each new kind of object that it met there; and it would take what a play builds for long-lived. These save
- * a tenth of the time (docs/simulation.md).
+ * a tenth of the time. And as much of it is compiled, the compilers must not crowd the play off its core: they get one thread less than there
+ * are cores, and the slower one gets only what runs very often. That saves another seventh on two cores (docs/simulation.md).
  */
 const SIMULATION = {
   major: 24,
   flags: [
     '--invocation-count-for-maglev=100',
+    '--invocation-count-for-turbofan=7000',
+    `--v8-pool-size=${Math.min(Math.max(availableParallelism() - 1, 1), NODE_POOL_SIZE)}`,
     '--minimum-invocations-after-ic-update=30',
     '--no-lazy-feedback-allocation',
     '--no-allocation-site-pretenuring',
