@@ -204,6 +204,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     codec: actors.codec,
     asks,
     isHeld,
+    isDead: () => state === 'outside' && lease !== undefined,
     onDeadLetter: (letter) => {
       log.warn({ ...letter }, 'an entity message was not delivered');
       options.onDeadLetter?.(letter);
@@ -383,6 +384,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     life = undefined;
     state = 'outside';
     poll?.cancel();
+    router.died();
     // Entities that could not be ended can write nothing any more: their epochs are over.
     await ownership.loseAll().catch((error: unknown) => log.error({ error }, 'what this node owned could not be ended in order'));
     if (isLeaving()) return;

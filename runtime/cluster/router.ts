@@ -21,7 +21,8 @@ import { errorOf, refusalOf } from './refusals.ts';
  * - held: the owner changed while messages were on their way to the old one. Until a probe has come back from there, and with it
  *   all bounces, everything waits: nothing overtakes what was sent before it.
  *
- * Delivery is at most once. What was on its way to a node that died is lost, counted, and told.
+ * Delivery is at most once. What was on its way to a node that died is lost, counted, and told. Its sender waits for it no more, and what it
+ * sends next goes elsewhere. So it stays lost when that node was only taken for dead: it is not passed on from there, nor taken back here.
  */
 export interface Router {
   tell(kind: string, id: string, name: string, payload: unknown): Admission;
@@ -40,6 +41,8 @@ export interface Router {
   probeAgain(): void;
   /** A session to that node is over: nothing of what was sent there comes back. */
   forget(node: string): void;
+  /** This node was declared dead: what waits here for others goes back to them now, or nowhere. */
+  died(): void;
   /** Entity messages of a session that is over. */
   lost(messages: readonly NodeMessage[]): void;
   counts(): RouterCounts;
@@ -80,6 +83,8 @@ export interface RouterOptions {
   readonly asks: PendingAsks;
   /** Whether this node may use what it owns. */
   readonly isHeld: () => boolean;
+  /** It was declared dead, and has not begun another life yet. */
+  readonly isDead: () => boolean;
   readonly onDeadLetter: (letter: EntityDeadLetter) => void;
   /** Messages that may wait per partition. */
   readonly capacity?: number;
@@ -272,20 +277,24 @@ export function createRouter(options: RouterOptions): Router {
     return owner === me ? null : owner;
   }
 
+  /** Whether a message of another node that cannot go back to it may go on from here. An answer would not find its way. */
+  function mayGoOn({ ask }: Pick<Parcel | EntityMessage, 'ask'>): boolean {
+    return ask === undefined && !options.isDead();
+  }
+
   /** Sends back what waits for others (for all, or one): they number their questions, and know the order of what they sent. */
   function giveBack(partition: number, to?: string): void {
     const route = routeOf(partition);
     const { epoch } = route;
     const owner = otherOwner(route);
     route.waiting = route.waiting.filter((parcel) => {
-      const { from, ask } = parcel;
+      const { from } = parcel;
       if (from === undefined || (to !== undefined && from !== to)) return true;
-      // What asks nothing can go on from here as well.
-      if (ask === undefined && !peers.isUp(from)) return true;
+      if (mayGoOn(parcel) && !peers.isUp(from)) return true;
       const message = messageOf(parcel, epoch);
       const taken = peers.send(from, { type: 'bounced', message, epoch, owner }) === 'accepted';
       if (taken) counts.returned += 1;
-      else if (ask === undefined) return true;
+      else if (mayGoOn(parcel)) return true;
       else bury(parcel, 'lost');
       return false;
     });
@@ -321,8 +330,7 @@ export function createRouter(options: RouterOptions): Router {
           counts.returned += 1;
           return;
         }
-        // As in `giveBack`: what asks nothing can go on from here.
-        if (ask !== undefined) return void bury({ ...message, ask, from }, 'lost');
+        if (!mayGoOn(message)) return void bury({ ...message, ask, from }, 'lost');
       }
       submit({ kind, id, name, partition, content: { body }, ask, from, context: contextOf(message.traceparent) });
     },
@@ -336,6 +344,7 @@ export function createRouter(options: RouterOptions): Router {
       const route = routeOf(partition);
       // It was counted as sent before; now it is on its way once more.
       counts.forwarded -= 1;
+      if (route.sentTo?.node !== from && route.held?.node !== from) return void bury({ ...message, ask, from: undefined }, 'lost');
       if (ask !== undefined) asks.sentTo(ask.question, undefined);
       const at = route.returned;
       route.returned += 1;
@@ -387,6 +396,9 @@ export function createRouter(options: RouterOptions): Router {
         route.held = undefined;
         flushOne(partition);
       });
+    },
+    died() {
+      for (const partition of routes.keys()) giveBack(partition);
     },
     lost(messages) {
       for (const message of messages) {

@@ -14,6 +14,7 @@ function route(isUp = true, full = new Set<NodeMessage['type']>()) {
   const heard: string[] = [];
   const letters: EntityDeadLetter[] = [];
   const answers = new Map<string, unknown>();
+  const life = { isOver: false };
   const router = createRouter({
     me: 'a',
     partitions: 1,
@@ -45,9 +46,10 @@ function route(isUp = true, full = new Set<NodeMessage['type']>()) {
     ]),
     codec: { encode: (value) => (value === 'long' ? new Uint8Array(1) : new Uint8Array()), decode: () => null },
     isHeld: () => true,
+    isDead: () => life.isOver,
     onDeadLetter: (letter) => letters.push(letter),
   });
-  return { host, asks, router, sent, heard, letters, answers };
+  return { host, asks, router, sent, heard, letters, answers, life };
 }
 
 describe('a message that cannot be delivered or carried', () => {
@@ -196,4 +198,38 @@ it('what comes for a partition whose lease has ended here goes back: it waited, 
   router.setLocal(0, null);
   router.receive('b', message);
   expect(sent).toMatchObject([{ type: 'bounced', message, epoch: 5, owner: null }]);
+});
+
+describe('a message that was on its way to a node that is taken for dead', () => {
+  const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 1, name: 'old', body: new Uint8Array() } as const;
+
+  it('is not taken back from it later: it came behind those that were sent to the next owner since', () => {
+    const { router, sent, letters } = route();
+    router.learn(0, 1, 'b');
+    router.tell('job', 'j', 'old', null);
+    router.forget('b');
+    router.learn(0, 2, 'c');
+    router.tell('job', 'j', 'new', null);
+    router.bounced('b', { type: 'bounced', message, epoch: 2, owner: 'c' });
+    expect(sent).toMatchObject([
+      { name: 'old', epoch: 1 },
+      { name: 'new', epoch: 2 },
+    ]);
+    expect(letters).toMatchObject([{ name: 'old', reason: 'lost' }]);
+    expect(router.counts()).toMatchObject({ sent: 2, forwarded: 1, deadLettered: 1, waiting: 0 });
+  });
+
+  it.each(['before', 'after'])('is not passed on by that node when it came %s the node heard of its death', (when) => {
+    const { router, sent, letters, life } = route(true, new Set(['bounced']));
+    router.setLocal(0, { epoch: 1, phase: 'activating' });
+    if (when === 'before') router.receive('b', message);
+    life.isOver = true;
+    router.died();
+    router.setLocal(0, null);
+    if (when === 'after') router.receive('b', message);
+    life.isOver = false;
+    router.learn(0, 2, 'c');
+    expect(sent).toEqual([]);
+    expect(letters).toMatchObject([{ name: 'old', reason: 'lost' }]);
+  });
 });

@@ -84,6 +84,7 @@ it('a message to an entity that waits keeps its trace: it went on in that of who
     ]),
     codec: { encode: () => body, decode: () => null },
     isHeld: () => true,
+    isDead: () => false,
     onDeadLetter: () => undefined,
   });
   contexts.with(ofTrace('a'), () => router.tell('job', 'j', 'mine', null));
