@@ -17,7 +17,8 @@ interface Acknowledged {
 
 /**
  * No acknowledged vote is lost. One that a fail-over takes off the record is owed: its agent sends it again before it computes the shard
- * again, and the grid counts it. It is excused only when its lease was lost too, or its shard takes it no more.
+ * again, and the grid counts it. It is excused only when its lease was lost too, its shard takes it no more, or its device is
+ * in quarantine by then.
  */
 export class VotePromises {
   readonly #violations: Violations;
@@ -59,7 +60,8 @@ export class VotePromises {
   /** A refusal ends the attempt, so that is no excuse here. */
   refused(device: string, vote: VoteMessage): void {
     const one = this.#votes.get(keyOf(device, vote));
-    if (one?.state === 'again' && this.#isOwed(one, ['refused'])) this.#add(one, 'was lost, sent again and refused');
+    if (one?.state === 'again' && this.#isOwed(one, ['refused']) && !this.#isInQuarantine(one))
+      this.#add(one, 'was lost, sent again and refused');
   }
 
   end(): void {
@@ -75,6 +77,13 @@ export class VotePromises {
     if (attempt?.device !== device || shard?.job !== vote.job || shard.index !== vote.shard) return false;
     const isOver = ['cancelled', 'failed'].includes(jobs.get(vote.job)?.row.state ?? 'failed');
     return !isOver && states.includes(attempt.state) && OPEN_SHARD_STATES.includes(shard.state) && !voters.has(`${shard.id} ${device}`);
+  }
+
+  /** By the record: one that a fail-over has taken back is no excuse. */
+  #isInQuarantine({ device, vote }: Acknowledged): boolean {
+    const { jobs, standings } = this.#database.tables;
+    const app = jobs.get(vote.job)?.row.spec.module.sha256;
+    return app !== undefined && (standings.get(`${app} ${device}`)?.quarantine ?? null) !== null;
   }
 
   #isOnRecord({ device, vote }: Acknowledged): boolean {
