@@ -204,7 +204,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     codec: actors.codec,
     asks,
     isHeld,
-    isDead: () => state === 'outside' && lease !== undefined,
+    isDead: () => lease?.state === 'lost',
     onDeadLetter: (letter) => {
       log.warn({ ...letter }, 'an entity message was not delivered');
       options.onDeadLetter?.(letter);
@@ -379,12 +379,12 @@ export function createCluster(options: ClusterOptions): Cluster {
   }
 
   async function startAnew(): Promise<void> {
+    router.died();
     if (isLeaving()) return;
     log.warn({ node: node.id }, 'this node was declared dead: it begins anew');
     life = undefined;
     state = 'outside';
     poll?.cancel();
-    router.died();
     // Entities that could not be ended can write nothing any more: their epochs are over.
     await ownership.loseAll().catch((error: unknown) => log.error({ error }, 'what this node owned could not be ended in order'));
     if (isLeaving()) return;

@@ -23,6 +23,8 @@ import { errorOf, refusalOf } from './refusals.ts';
  *
  * Delivery is at most once. What was on its way to a node that died is lost, counted, and told. Its sender waits for it no more, and what it
  * sends next goes elsewhere. So it stays lost when that node was only taken for dead: it is not passed on from there, nor taken back here.
+ *
+ * Order rests on the way back. A tell that a living node cannot send back goes on from there, as that is better than to lose it, and may be overtaken.
  */
 export interface Router {
   tell(kind: string, id: string, name: string, payload: unknown): Admission;
@@ -43,7 +45,7 @@ export interface Router {
   forget(node: string): void;
   /** This node was declared dead: what waits here for others goes back to them now, or nowhere. */
   died(): void;
-  /** Entity messages of a session that is over. */
+  /** Messages of a session that is over: those for entities, also on their way back, are dead letters. */
   lost(messages: readonly NodeMessage[]): void;
   counts(): RouterCounts;
 }
@@ -320,7 +322,7 @@ export function createRouter(options: RouterOptions): Router {
       const route = routeOf(partition);
       // An epoch is given once: who names a newer one has read in the database that it is ours, and we have not had its answer yet.
       if (own === undefined && epoch > route.epoch) changeOwner(partition, epoch, me);
-      const isComing = own === undefined && route.owner === me && route.epoch === epoch && epoch > route.ours;
+      const isComing = own === undefined && route.owner === me && route.epoch === epoch && epoch > route.ours && !options.isDead();
       if (!isComing && (own?.epoch !== epoch || own.phase === 'draining')) {
         const known =
           own === undefined
@@ -402,9 +404,14 @@ export function createRouter(options: RouterOptions): Router {
     },
     lost(messages) {
       for (const message of messages) {
-        if (message.type !== 'entity') continue;
-        counts.forwarded -= 1;
-        bury({ ...message, ask: message.ask, from: undefined }, 'lost');
+        if (message.type === 'entity') {
+          counts.forwarded -= 1;
+          bury({ ...message, ask: message.ask, from: undefined }, 'lost');
+        } else if (message.type === 'bounced') {
+          counts.returned -= 1;
+          // The number of its question is the other node's.
+          bury({ ...message.message, ask: undefined, from: undefined }, 'lost');
+        }
       }
     },
     counts: () => ({ ...counts, waiting: routes.reduce((n, { waiting }) => n + waiting.length, 0) }),

@@ -219,6 +219,23 @@ describe('a message that was on its way to a node that is taken for dead', () =>
     expect(router.counts()).toMatchObject({ sent: 2, forwarded: 1, deadLettered: 1, waiting: 0 });
   });
 
+  it('does not wait there for a partition that was on its way to that node', () => {
+    const { router, sent, life } = route();
+    life.isOver = true;
+    router.receive('b', message);
+    expect(sent).toMatchObject([{ type: 'bounced', message: { name: 'old' } }]);
+    expect(router.counts()).toMatchObject({ returned: 1, waiting: 0 });
+  });
+
+  it('is a dead letter there when it is lost on its way back', () => {
+    const { router, sent, letters } = route();
+    router.learn(0, 2, 'c');
+    router.receive('b', message);
+    router.lost(sent);
+    expect(letters).toMatchObject([{ name: 'old', reason: 'lost' }]);
+    expect(router.counts()).toMatchObject({ received: 1, returned: 0, deadLettered: 1 });
+  });
+
   it.each(['before', 'after'])('is not passed on by that node when it came %s the node heard of its death', (when) => {
     const { router, sent, letters, life } = route(true, new Set(['bounced']));
     router.setLocal(0, { epoch: 1, phase: 'activating' });
