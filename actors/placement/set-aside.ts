@@ -7,7 +7,7 @@ import type { Candidate, Draw, Lease } from '#actors/store/store.ts';
 export class SetAside {
   readonly #exhausted = new Set<string>();
   /** Those of the exhausted whose claim saw all. A shard of theirs that pauses after a failure is found by the sweep. */
-  readonly #spent = new Set<string>();
+  readonly #surelyExhausted = new Set<string>();
   readonly #stuck = new Set<string>();
   /**
    * False: the last round found nothing of some tenant and has not looked at all of its jobs. The stuck stay then until one is through:
@@ -35,19 +35,19 @@ export class SetAside {
   /** It may yield something again. */
   takeUp(job: string): void {
     this.#exhausted.delete(job);
-    this.#spent.delete(job);
+    this.#surelyExhausted.delete(job);
     this.#stuck.delete(job);
   }
 
   /** A vote of it is on record. That makes no shard want more (its job would say so), but a claim may have passed by one that does. */
   voted(job: string): void {
-    if (!this.#spent.has(job)) this.takeUp(job);
+    if (!this.#surelyExhausted.has(job)) this.takeUp(job);
   }
 
   /** Something may have been hidden from the claims so far: they did not ask for a machine that is new, or they were not the only ones. */
   doubt(): void {
     this.seesAll = false;
-    this.#spent.clear();
+    this.#surelyExhausted.clear();
   }
 
   /** Jobs that nothing fitted may find room now. */
@@ -62,7 +62,7 @@ export class SetAside {
 
   sweep(): void {
     this.#exhausted.clear();
-    this.#spent.clear();
+    this.#surelyExhausted.clear();
     this.unstick();
   }
 
@@ -91,6 +91,6 @@ export class SetAside {
 
   #exhaust(job: string): void {
     this.#exhausted.add(job);
-    if (this.seesAll) this.#spent.add(job);
+    if (this.seesAll) this.#surelyExhausted.add(job);
   }
 }

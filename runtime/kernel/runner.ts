@@ -267,14 +267,14 @@ export abstract class Runner extends Receiver implements Runnable {
   private enqueue(code: number, body: unknown): Admission {
     const { flags } = this;
     // Most that are not idle have a ring, and room in it.
-    if ((flags & (CLOSED | FLOODED)) !== 0 || !this.pushToRing(code, body)) return this.overflow(code, body);
+    if ((flags & (CLOSED | FLOODED)) !== 0 || !this.pushToRing(code, body)) return this.joinFlood(code, body);
     this.flags = flags | QUEUED | ((flags & IN_HAND) << TO_ITSELF);
     this.dispatcher.admitted++;
     return 'accepted';
   }
 
   /** Apart from `admit`, so that V8 inlines this much for who floods an actor. */
-  private overflow(code: number, body: unknown): Admission {
+  private joinFlood(code: number, body: unknown): Admission {
     if ((this.flags & (CLOSED | FLOODED | IN_HAND)) !== FLOODED || this.flood?.push(code, body) !== true) return this.admit(code, body);
     this.dispatcher.admitted++;
     return 'accepted';
