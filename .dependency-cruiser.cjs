@@ -27,15 +27,15 @@ module.exports = {
     {
       name: 'contract-is-pure',
       severity: 'error',
-      comment: 'actors/contract may import zod and runtime/identity/canonical.ts only (docs/decisions/0001).',
-      from: { path: '^actors/contract/' },
-      to: { pathNot: '^actors/contract/|^runtime/identity/canonical\\.ts$|(^|/)node_modules/zod/' },
+      comment: 'contract may import zod and runtime/identity/canonical.ts only (docs/decisions/0001).',
+      from: { path: '^contract/' },
+      to: { pathNot: '^contract/|^runtime/identity/canonical\\.ts$|(^|/)node_modules/zod/' },
     },
     {
       name: 'no-node-in-contract',
       severity: 'error',
-      comment: 'actors/contract is browser-safe: no Node modules.',
-      from: { path: '^actors/contract/' },
+      comment: 'contract is browser-safe: no Node modules.',
+      from: { path: '^contract/' },
       to: { dependencyTypes: ['core'] },
     },
     {
@@ -66,21 +66,21 @@ module.exports = {
     {
       name: 'agent-imports',
       severity: 'error',
-      comment: 'agent/ may import runtime/{kernel,link,identity,observe,host,errors} and actors/contract.',
+      comment: 'agent/ may import runtime/{kernel,link,identity,observe,host,errors} and contract.',
       from: { path: '^agent/' },
       to: {
         path: '^(actors|runtime|bin|ui|scripts|tests)/',
-        pathNot: ['^actors/contract/', '^runtime/(kernel|link|identity|observe)/', '^runtime/(host|errors)\\.ts$'],
+        pathNot: ['^contract/', '^runtime/(kernel|link|identity|observe)/', '^runtime/(host|errors)\\.ts$'],
       },
     },
     {
       name: 'ui-imports',
       severity: 'error',
-      comment: 'ui/ may import actors/contract and the browser-safe files of runtime/identity.',
+      comment: 'ui/ may import contract and the browser-safe files of runtime/identity.',
       from: { path: '^ui/src/' },
       to: {
         path: '^(actors|runtime|agent|bin|scripts|tests)/',
-        pathNot: ['^actors/contract/', '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$'],
+        pathNot: ['^contract/', '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$'],
       },
     },
     {

@@ -1,6 +1,6 @@
-import { COMPARABLE_BYTES, readComparable, type Comparable, type Comparator } from '#actors/contract/comparator.ts';
-import type { ObjectRef } from '#actors/contract/primitives.ts';
 import type { VoteRow } from '#actors/store/store.ts';
+import { COMPARABLE_BYTES, readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 
 type Output = Pick<VoteRow, 'output' | 'bytes'>;

@@ -18,7 +18,7 @@ const OUTPUT = 'ui/dist';
 const BUILT = /^ui\/dist(\.\d+(\.old)?)?\//;
 const RECORD = '.inputs';
 /** What the pages are made of: their own room, the contract, the pure parts of identity, the versions of everything else. */
-const SOURCES = ['ui', 'actors/contract', 'runtime/identity', 'tsconfig.json', 'package-lock.json'];
+const SOURCES = ['ui', 'contract', 'runtime/identity', 'tsconfig.json', 'package-lock.json'];
 
 function read(file: string): string | null {
   try {

@@ -1,6 +1,6 @@
-import { modelIdentityOf } from '#actors/contract/adapted-model.ts';
-import { answerBytes, requestDigestOf, type SignedAnswer, textDigestOf, tokensDigestOf } from '#actors/contract/answer-receipt.ts';
-import type { GenerationRequest } from '#actors/contract/generation.ts';
+import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { answerBytes, requestDigestOf, type SignedAnswer, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 

@@ -1,4 +1,3 @@
-import type { AuditFinding } from '#actors/contract/answer-receipt.ts';
 import type { GenerationArgs } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { auditCoin } from '#actors/quorum/audit-coin.ts';
@@ -6,6 +5,7 @@ import type { Services } from '#actors/services.ts';
 import type { AnswerRow } from '#actors/store/answer-verbs.ts';
 import { isOwner } from '#actors/store/principal.ts';
 import type { DeviceRow, Lesson } from '#actors/store/store.ts';
+import type { AuditFinding } from '#contract/receipts/answer-receipt.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
 import { defineActor, type Settled } from '#runtime/kernel/actor.ts';
 

@@ -1,6 +1,6 @@
-import type { SignedAnswer } from '#actors/contract/answer-receipt.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

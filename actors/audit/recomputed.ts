@@ -1,5 +1,5 @@
-import { type AnswerStatement, textDigestOf } from '#actors/contract/answer-receipt.ts';
-import type { ModelTask } from '#actors/contract/generation.ts';
+import type { ModelTask } from '#contract/inference/generation.ts';
+import { type AnswerStatement, textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import type { SeenAnswer } from './answer-check.ts';

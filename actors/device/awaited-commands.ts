@@ -1,4 +1,4 @@
-import { fenceText, type Fence } from '#actors/contract/primitives.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
 
 /** Leases whose slots placement has used up and for which no job has sent a command yet. */
 export class AwaitedCommands {

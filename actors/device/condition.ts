@@ -1,4 +1,4 @@
-import { isTooHot, isWantedBack, type Vitals } from '#actors/contract/vitals.ts';
+import { isTooHot, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 import type { Draining } from './draining.ts';
 import type { Stay } from './open-generations.ts';

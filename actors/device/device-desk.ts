@@ -1,15 +1,15 @@
-import type { DeviceSummary, DeviceTrust } from '#actors/contract/live.ts';
-import { machineClasses } from '#actors/contract/machine-class.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Store, DeviceRow } from '#actors/store/store.ts';
+import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
+import { machineClasses } from '#contract/jobs/machine-class.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 
 import { clusterReport } from './cluster-report.ts';
-import { GRACE_SECONDS } from './draining.ts';
-import type { DeviceRef } from './device.protocol.ts';
 import { deviceSummary } from './device-view.ts';
+import type { DeviceRef } from './device.protocol.ts';
 import type { DeviceDesk, DevicesRef } from './devices.protocol.ts';
+import { GRACE_SECONDS } from './draining.ts';
 
 const ASK = { timeoutMs: 5_000 };
 

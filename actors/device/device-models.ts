@@ -1,9 +1,9 @@
-import type { Capabilities, FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
-import type { DeviceSummary } from '#actors/contract/live.ts';
-import { MIB } from '#actors/contract/primitives.ts';
-import type { Vitals } from '#actors/contract/vitals.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
+import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
+import { MIB } from '#contract/primitives.ts';
 
 import type { LoadOrder } from './device.protocol.ts';
 import { freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';

@@ -1,7 +1,7 @@
-import type { Gpu } from '#actors/contract/agent-link.ts';
-import type { DeviceSummary, GpuSummary } from '#actors/contract/live.ts';
-import { UNKNOWN_VITALS, type Vitals } from '#actors/contract/vitals.ts';
 import type { DeviceRow } from '#actors/store/store.ts';
+import type { Gpu } from '#contract/agent/agent-link.ts';
+import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
+import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 import { fingerprint } from '#runtime/identity/digest.ts';
 
 /** What only a live session knows. */

@@ -1,9 +1,3 @@
-import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#actors/contract/agent-link.ts';
-import type { DeviceSummary } from '#actors/contract/live.ts';
-import { isGridFault, LOWER_EPOCH } from '#actors/contract/grid-fault.ts';
-import { fenceText, type Fence } from '#actors/contract/primitives.ts';
-import type { Vitals } from '#actors/contract/vitals.ts';
-import { MAX_VOTE_BATCH } from '#actors/contract/vote-batch.ts';
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Revive } from '#actors/generation/revive.ts';
 import type { AttemptEvent, JobsRef } from '#actors/job/jobs.protocol.ts';
@@ -11,19 +5,25 @@ import type { ModelsRef, ServingDevice } from '#actors/model-pool/model-pool.pro
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { AttemptRow, Session } from '#actors/store/store.ts';
+import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
+import { isGridFault, LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
+import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 
 import { AwaitedCommands } from './awaited-commands.ts';
 import { Condition } from './condition.ts';
-import { DeviceProtocol } from './device.protocol.ts';
-import { BUSY_LEASE_MS, IDLE_LEASE_MS, SUSPECT_MS } from './device.state.ts';
 import { DeviceModels } from './device-models.ts';
 import { deviceSummary } from './device-view.ts';
+import { DeviceProtocol } from './device.protocol.ts';
+import { BUSY_LEASE_MS, IDLE_LEASE_MS, SUSPECT_MS } from './device.state.ts';
 import { createDownlink } from './downlink.ts';
 import { Draining } from './draining.ts';
-import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
 import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
+import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
 import { inRunBatches } from './run-batches.ts';
 import { SeenEpochs } from './seen-epochs.ts';
 import {

@@ -1,11 +1,11 @@
-import type { FromAgent, ModelDelivery, RunCommand } from '#actors/contract/agent-link.ts';
-import type { GenerationRequest, ModelTask } from '#actors/contract/generation.ts';
-import type { DeviceSummary } from '#actors/contract/live.ts';
-import type { Fence, SignedRequest } from '#actors/contract/primitives.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 import type { LeasedAttempt } from '#actors/store/open-work.ts';
+import type { FromAgent, ModelDelivery, RunCommand } from '#contract/agent/agent-link.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
+import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { Fence, SignedRequest } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -1,12 +1,12 @@
-import type { AgentHello } from '#actors/contract/agent-link.ts';
-import type { ClusterReport } from '#actors/contract/cluster-report.ts';
-import type { DeviceSummary, DeviceTrust } from '#actors/contract/live.ts';
-import type { Fence } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { HeldSession } from '#actors/device/held-session.ts';
-import type { PresenceEntry } from '#runtime/presence/presence.ts';
+import type { AgentHello } from '#contract/agent/agent-link.ts';
+import type { ClusterReport } from '#contract/api/cluster-report.ts';
+import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
+import type { Fence } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
+import type { PresenceEntry } from '#runtime/presence/presence.ts';
 
 /** The devices of this coordinator: opens a DeviceActor for each agent session. */
 export const DevicesProtocol = protocol('devices', {

@@ -1,5 +1,5 @@
-import { laneOfCommand } from '#actors/contract/agent-lanes.ts';
-import type { FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
+import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
+import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 

@@ -1,4 +1,4 @@
-import { MAX_GRACE_SECONDS, type ToAgent } from '#actors/contract/agent-link.ts';
+import { MAX_GRACE_SECONDS, type ToAgent } from '#contract/agent/agent-link.ts';
 
 /** The feature of an agent that empties itself within a grace and says when nothing is left. */
 const DRAIN = 'drain';

@@ -1,5 +1,5 @@
-import type { FromAgent, VoteMessage, VotesMessage } from '#actors/contract/agent-link.ts';
-import { fenceText, type Fence } from '#actors/contract/primitives.ts';
+import type { FromAgent, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
 
 export type Offer = Extract<FromAgent, { type: 'offer' }>;
 

@@ -1,4 +1,4 @@
-import type { FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
+import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 
 /** What a session's actor hears of its link. */

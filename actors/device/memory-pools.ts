@@ -1,4 +1,4 @@
-import type { Capabilities, FromAgent } from '#actors/contract/agent-link.ts';
+import type { Capabilities, FromAgent } from '#contract/agent/agent-link.ts';
 
 /**
  * The memories of one machine that models can lie in: that of each GPU which computes models, and the machine's own. A machine

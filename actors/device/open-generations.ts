@@ -1,7 +1,7 @@
-import type { FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
-import type { GenerationFailure } from '#actors/contract/generation.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { GenerationFailure } from '#contract/inference/generation.ts';
 
 type Report = Extract<FromAgent, { type: 'tokens' | 'values' | 'generationEnded' }>;
 type Command = Extract<ToAgent, { type: 'generate' | 'compute' }>;

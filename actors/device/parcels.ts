@@ -1,4 +1,4 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
 

@@ -1,4 +1,4 @@
-import type { RunCommand, ToAgent } from '#actors/contract/agent-link.ts';
+import type { RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
 
 import { inParcels } from './parcels.ts';
 

@@ -1,4 +1,4 @@
-import type { AgentHello } from '#actors/contract/agent-link.ts';
+import type { AgentHello } from '#contract/agent/agent-link.ts';
 
 /** The highest epoch of each partition that an agent has seen or was sent: by it the session knows which stops the agent would ignore. */
 export class SeenEpochs {

@@ -1,10 +1,10 @@
-import type { FromAgent, RunCommand } from '#actors/contract/agent-link.ts';
-import type { GenerationRequest, ModelTask } from '#actors/contract/generation.ts';
-import { INPUT_LISTS } from '#actors/contract/input-list.ts';
+import type { FromAgent, RunCommand } from '#contract/agent/agent-link.ts';
+import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 
 import { isTooLarge } from './parcels.ts';
 
-/** The feature of an agent that understands all of contract/generation.ts. */
+/** The feature of an agent that understands all of contract/inference/generation.ts. */
 export const GENERATION_2 = 'generation-2';
 
 /** What agents say that sign their answers and audit those of others. */

@@ -1,6 +1,6 @@
-import type { VoteMessage, VotesMessage } from '#actors/contract/agent-link.ts';
-import type { Fence } from '#actors/contract/primitives.ts';
 import type { IncomingVote, JobsRef } from '#actors/job/jobs.protocol.ts';
+import type { VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import type { Fence } from '#contract/primitives.ts';
 
 import type { HeldAttempts, Word } from './held-attempts.ts';
 

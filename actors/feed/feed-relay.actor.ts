@@ -1,5 +1,5 @@
 import type { GridCluster } from '#actors/cluster/grid-cluster.ts';
-import type { DeviceSummary } from '#actors/contract/live.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 
 import { FeedProtocol, type FeedRef } from './feed.protocol.ts';

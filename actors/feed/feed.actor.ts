@@ -1,4 +1,4 @@
-import type { DeviceSummary, JobDelta, JobSummary } from '#actors/contract/live.ts';
+import type { DeviceSummary, JobDelta, JobSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 
 import { FeedProtocol } from './feed.protocol.ts';

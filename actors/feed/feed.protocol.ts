@@ -1,4 +1,4 @@
-import type { DeviceSummary, JobDelta } from '#actors/contract/live.ts';
+import type { DeviceSummary, JobDelta } from '#contract/api/live.ts';
 import { protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -3,13 +3,13 @@ import type { Duplex } from 'node:stream';
 
 import { WebSocketServer } from 'ws';
 
-import { laneOfCommand } from '#actors/contract/agent-lanes.ts';
-import { GRID_LINK_LIMITS } from '#actors/contract/agent-limits.ts';
-import { AgentHello, type FromAgent, type ToAgent } from '#actors/contract/agent-link.ts';
-import { readFromAgent } from '#actors/contract/agent-link-readers.ts';
 import { holdSession } from '#actors/device/held-session.ts';
-import { createLinkServer } from '#runtime/link/server.ts';
+import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
+import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
+import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
+import { AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
+import { createLinkServer } from '#runtime/link/server.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 
 import type { GatewayArgs } from './gateway.ts';

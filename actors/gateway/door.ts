@@ -3,9 +3,9 @@ import type { ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { z } from 'zod';
 
-import { explainIssues } from '#actors/contract/explain.ts';
-import type { ProblemJson } from '#actors/contract/live.ts';
 import type { Principal, TenantRef } from '#actors/tenant/tenant.protocol.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
+import { explainIssues } from '#contract/explain.ts';
 import { asRefusal } from '#runtime/database/connection-errors.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
 import { Refusal } from '#runtime/kernel/errors.ts';

@@ -1,5 +1,5 @@
-import { DeviceState, SHARD_STATES } from '#actors/contract/job-states.ts';
 import { PARTITIONS } from '#actors/store/store.ts';
+import { DeviceState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import type { ActorReport } from '#runtime/kernel/inspect.ts';
 
 import type { GatewayArgs } from './gateway.ts';

@@ -3,11 +3,11 @@ import type { Server as HttpServer } from 'node:http';
 import { Server, type Socket } from 'socket.io';
 import { z } from 'zod';
 
-import { Submission } from '#actors/contract/job-spec.ts';
-import { JOBS_AT_ONCE, JobsBefore, type Answer } from '#actors/contract/live.ts';
-import { JobId, MAX_SHARDS } from '#actors/contract/primitives.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { JOBS_AT_ONCE, JobsBefore, type Answer } from '#contract/api/live.ts';
+import { Submission } from '#contract/jobs/job-spec.ts';
+import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
 import { Refusal } from '#runtime/kernel/errors.ts';
 
 import { authenticate, parse, problemOf, tenantScope } from './door.ts';
@@ -28,7 +28,7 @@ interface Visitor {
   readonly principal: Principal;
 }
 
-/** The people's door: submission and the live feed over socket.io; the events stand in contract/live.ts. */
+/** The people's door: submission and the live feed over socket.io; the events stand in contract/api/live.ts. */
 export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience: Audience; close(): Promise<void> } {
   const { tenants, jobs, deviceDesk, services, host } = args;
   const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_MESSAGE, destroyUpgrade: false });

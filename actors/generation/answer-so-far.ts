@@ -1,5 +1,5 @@
-import type { TokenLogprob } from '#actors/contract/generation.ts';
-import { THOUGHT_OPEN } from '#actors/contract/thought-text.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
+import { THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
 
 import type { GenerationNote } from './generation-note.ts';
 import { isBeyond, mostTokens, type Work } from './generation.state.ts';

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
-import { MOST_NOTE, type GenerationRequest } from '#actors/contract/generation.ts';
-import { Sha256, Signature } from '#actors/contract/primitives.ts';
+import { MOST_NOTE, type GenerationRequest } from '#contract/inference/generation.ts';
+import { Sha256, Signature } from '#contract/primitives.ts';
 import { canonicalBytes } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';

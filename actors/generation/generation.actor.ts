@@ -1,9 +1,9 @@
 import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
-import type { SignedAnswer } from '#actors/contract/answer-receipt.ts';
-import type { TokenLogprob } from '#actors/contract/generation.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
+import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 import type { AnyRef } from '#runtime/kernel/ref.ts';

@@ -1,6 +1,6 @@
-import type { FromAgent } from '#actors/contract/agent-link.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { FromAgent } from '#contract/agent/agent-link.ts';
 import type { GridError } from '#runtime/errors.ts';
 import { protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { AnyRef, Ref } from '#runtime/kernel/ref.ts';

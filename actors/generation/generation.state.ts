@@ -1,4 +1,4 @@
-import { type GenerationFailure, type GenerationRequest, type ModelTask, NO_TOKEN_LIMIT } from '#actors/contract/generation.ts';
+import { type GenerationFailure, type GenerationRequest, type ModelTask, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
 
 import type { Said } from './said.ts';
 

@@ -1,4 +1,4 @@
-import type { GenerationRequest } from '#actors/contract/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 /** Characters that are compared at once. */
 const BLOCK = 128;

@@ -1,5 +1,5 @@
-import type { FromAgent } from '#actors/contract/agent-link.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
+import type { FromAgent } from '#contract/agent/agent-link.ts';
 
 import type { GenerationRef } from './generation.protocol.ts';
 

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { Sha256 } from '#actors/contract/primitives.ts';
+import { Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { backoffMs } from '#runtime/kernel/backoff.ts';
 import type { Cancellable } from '#runtime/kernel/host.ts';

@@ -1,12 +1,12 @@
 import { createReadStream, existsSync } from 'node:fs';
 import path from 'node:path';
 
-import type { AddModel, JoinModel, PullModel, PullReport } from '#actors/contract/models.ts';
-import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { deleteAll } from '#actors/keeper/sweep.ts';
+import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
 import { keepBytes, wantObject } from '#actors/want-object.ts';
+import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';

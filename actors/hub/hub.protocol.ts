@@ -1,5 +1,5 @@
-import type { AddModel, JoinModel, PullModel, PullReport } from '#actors/contract/models.ts';
 import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
+import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import { ask, protocol } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -1,7 +1,7 @@
-import { BadGguf, type ByteSource } from '#actors/contract/gguf/gguf-bytes.ts';
-import { checkAdapter } from '#actors/contract/gguf/gguf-adapter.ts';
-import { readGgufFrame } from '#actors/contract/gguf/gguf-frame.ts';
-import { type GgufHeader, parseGgufHeader } from '#actors/contract/gguf/gguf-header.ts';
+import { checkAdapter } from '#contract/gguf/gguf-adapter.ts';
+import { BadGguf, type ByteSource } from '#contract/gguf/gguf-bytes.ts';
+import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
+import { type GgufHeader, parseGgufHeader } from '#contract/gguf/gguf-header.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 

@@ -1,8 +1,8 @@
-import { maxErrorOf } from '#actors/contract/job-spec.ts';
-import { SHARD_STATES } from '#actors/contract/job-states.ts';
-import type { DeviceReason } from '#actors/contract/why-pending.ts';
 import { barredFrom, boundClass } from '#actors/store/claim-rules.ts';
 import type { DeviceRow, JobRow, ShardRow, Store } from '#actors/store/store.ts';
+import { maxErrorOf } from '#contract/jobs/job-spec.ts';
+import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 
 /** Shards that are read to find one that waits. */
 const WINDOW = 2_000;

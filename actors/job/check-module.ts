@@ -1,8 +1,8 @@
-import type { JobSpec } from '#actors/contract/job-spec.ts';
-import { MODULE_RULES } from '#actors/contract/module-rules.ts';
-import type { ProgramArch } from '#actors/contract/native-program.ts';
-import type { ObjectRef } from '#actors/contract/primitives.ts';
-import { Constraints } from '#actors/contract/requirements.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { MODULE_RULES } from '#contract/jobs/module-rules.ts';
+import type { ProgramArch } from '#contract/jobs/native-program.ts';
+import { Constraints } from '#contract/jobs/requirements.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 

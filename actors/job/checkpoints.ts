@@ -1,7 +1,7 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import { maxErrorOf, quorumOf } from '#actors/contract/job-spec.ts';
 import type { CheckpointRow } from '#actors/store/keeping.ts';
 import type { JobRow, Lease, Store } from '#actors/store/store.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
 

@@ -1,8 +1,8 @@
-import { mapShardCount, needsOf } from '#actors/contract/job-spec.ts';
-import type { ShardState } from '#actors/contract/job-states.ts';
-import { REASON_TEXT, type DeviceReason, type JobHold, type WhyPending } from '#actors/contract/why-pending.ts';
 import type { Blocks } from '#actors/placement/placement.protocol.ts';
 import type { DeviceRow, JobRow } from '#actors/store/store.ts';
+import { mapShardCount, needsOf } from '#contract/jobs/job-spec.ts';
+import type { ShardState } from '#contract/jobs/job-states.ts';
+import { REASON_TEXT, type DeviceReason, type JobHold, type WhyPending } from '#contract/jobs/why-pending.ts';
 
 export interface PendingFacts {
   readonly job: JobRow;

@@ -1,5 +1,5 @@
-import type { Fence } from '#actors/contract/primitives.ts';
 import type { AttemptRow, Lease } from '#actors/store/store.ts';
+import type { Fence } from '#contract/primitives.ts';
 
 /**
  * The leases that may still vote when a life of a job begins. Of each, either its device still computes, or it has lost the work, or it has

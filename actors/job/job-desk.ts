@@ -1,27 +1,27 @@
-import { mapShardCount, needsOf, type JobSpec, type Submission } from '#actors/contract/job-spec.ts';
-import type { JobSnapshot, JobSummary } from '#actors/contract/live.ts';
-import { MAX_INLINE_SHARDS, type ObjectRef } from '#actors/contract/primitives.ts';
-import { emptyTally } from '#actors/store/job-tally.ts';
-import type { JobRow } from '#actors/store/store.ts';
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import { emptyTally } from '#actors/store/job-tally.ts';
+import { partitionOf } from '#actors/store/partition.ts';
+import type { JobRow } from '#actors/store/store.ts';
+import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
+import { mapShardCount, needsOf, type JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
+import { MAX_INLINE_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 
 import { barsOf, wantingShard } from './asked-shard.ts';
 import { checkModules, SUBMIT_AGAIN } from './check-module.ts';
 import { explainPending } from './explain-pending.ts';
-import { isFinal, ShardTable } from './job.state.ts';
-import { jobSummary, listedSummary } from './job-view.ts';
 import { outputCount, specAgain } from './job-needs.ts';
-import type { JobDesk, JobsRef, Submitter } from './jobs.protocol.ts';
+import { jobSummary, listedSummary } from './job-view.ts';
 import type { JobRef } from './job.protocol.ts';
+import { isFinal, ShardTable } from './job.state.ts';
+import type { JobDesk, JobsRef, Submitter } from './jobs.protocol.ts';
 import { Receipts } from './receipts.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { SealedLog } from './sealed-log.ts';
 import { readShard } from './shard-detail.ts';
-import { partitionOf } from '#actors/store/partition.ts';
 
 /** How long a question to one job may take. */
 const ASK = { timeoutMs: 10_000 };

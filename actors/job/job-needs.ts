@@ -1,6 +1,6 @@
-import { mapShardCount, needsOf, type JobSpec } from '#actors/contract/job-spec.ts';
-import { INLINE_LIMIT, type ObjectRef } from '#actors/contract/primitives.ts';
 import type { JobRow, Store } from '#actors/store/store.ts';
+import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 

@@ -1,5 +1,3 @@
-import type { JobSnapshot, JobSummary } from '#actors/contract/live.ts';
-import type { Fence, ObjectRef } from '#actors/contract/primitives.ts';
 import type {
   AttemptEvent,
   AttemptReport,
@@ -9,6 +7,8 @@ import type {
   OutputOffer,
   PlacedLease,
 } from '#actors/job/jobs.protocol.ts';
+import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
+import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -1,5 +1,5 @@
-import { mapShardCount, shardCount, type JobSpec } from '#actors/contract/job-spec.ts';
-import { SHARD_STATES, type JobState, type ShardState } from '#actors/contract/job-states.ts';
+import { mapShardCount, shardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
 
 /**
  * A job.

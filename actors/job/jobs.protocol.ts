@@ -1,14 +1,14 @@
-import type { CheckpointMessage, VoteMessage, VotesMessage } from '#actors/contract/agent-link.ts';
-import type { Submission } from '#actors/contract/job-spec.ts';
-import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#actors/contract/live.ts';
-import type { LogGrowth, SignedHead } from '#actors/contract/manifest-log.ts';
-import type { HistoryQuery } from '#actors/store/history.ts';
-import type { Fence, ObjectRef } from '#actors/contract/primitives.ts';
-import type { Receipt } from '#actors/contract/receipt.ts';
-import type { WhyPending } from '#actors/contract/why-pending.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
+import type { HistoryQuery } from '#actors/store/history.ts';
 import type { AttemptRow, Lease } from '#actors/store/store.ts';
+import type { CheckpointMessage, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { Submission } from '#contract/jobs/job-spec.ts';
+import type { WhyPending } from '#contract/jobs/why-pending.ts';
+import type { Fence, ObjectRef } from '#contract/primitives.ts';
+import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

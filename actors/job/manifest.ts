@@ -1,9 +1,9 @@
-import { classByOf, comparatorOf, maxErrorOf, quorumOf, shardCount } from '#actors/contract/job-spec.ts';
-import { toHex } from '#actors/contract/hex.ts';
-import { fenceText, type ObjectRef } from '#actors/contract/primitives.ts';
-import { leafOf, Manifest, manifestBytes, specDigestOf, type ReceiptLeaf, voteBytes } from '#actors/contract/receipt.ts';
-import { pathOf, signedBytes } from '#actors/contract/vote-batch.ts';
 import type { JobRow, ManifestRow, ShardRow, VoteRow } from '#actors/store/store.ts';
+import { toHex } from '#contract/hex.ts';
+import { classByOf, comparatorOf, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { fenceText, type ObjectRef } from '#contract/primitives.ts';
+import { leafOf, Manifest, manifestBytes, specDigestOf, type ReceiptLeaf, voteBytes } from '#contract/receipts/receipt.ts';
+import { pathOf, signedBytes } from '#contract/receipts/vote-batch.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';

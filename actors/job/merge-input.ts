@@ -1,5 +1,5 @@
-import { mapShardCount, type JobSpec } from '#actors/contract/job-spec.ts';
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import { mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 
 import { inputDigest } from './run-command.ts';
 

@@ -1,12 +1,12 @@
-import { fenceText, type ObjectRef } from '#actors/contract/primitives.ts';
-import { comparatorOf, shardCount } from '#actors/contract/job-spec.ts';
-import { groupsOf } from '#actors/contract/comparator.ts';
 import { readOutputs } from '#actors/read-outputs.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobRow, ShardRange, ShardRow, Store, VoteRow } from '#actors/store/store.ts';
+import { groupsOf } from '#contract/jobs/comparator.ts';
+import { comparatorOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { fenceText, type ObjectRef } from '#contract/primitives.ts';
 
-import { isMergeShard } from './run-command.ts';
 import type { Evidence } from './manifest.ts';
+import { isMergeShard } from './run-command.ts';
 
 /** Shards whose evidence is in memory at once. */
 const WINDOW = 2_000;

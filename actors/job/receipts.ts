@@ -1,9 +1,9 @@
-import { shardCount } from '#actors/contract/job-spec.ts';
-import type { LogProof } from '#actors/contract/manifest-log.ts';
-import { ProvingTree } from '#actors/contract/merkle.ts';
-import { leafHashOf, makeReceipt, Manifest, type Receipt } from '#actors/contract/receipt.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobRow, ManifestRow } from '#actors/store/store.ts';
+import { shardCount } from '#contract/jobs/job-spec.ts';
+import type { LogProof } from '#contract/receipts/manifest-log.ts';
+import { ProvingTree } from '#contract/receipts/merkle.ts';
+import { leafHashOf, makeReceipt, Manifest, type Receipt } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import { comparedOutputs, leavesOf } from './manifest.ts';

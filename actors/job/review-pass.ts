@@ -1,8 +1,8 @@
-import { isPlainCount, mapShardCount, shardCount } from '#actors/contract/job-spec.ts';
-import { GrowingTree } from '#actors/contract/merkle.ts';
-import { leafHashOf } from '#actors/contract/receipt.ts';
 import type { KnownLeaves, QuorumRef, ReviewAnswer } from '#actors/quorum/quorum.protocol.ts';
 import type { Decided, JobRow, Store } from '#actors/store/store.ts';
+import { isPlainCount, mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
+import { GrowingTree } from '#contract/receipts/merkle.ts';
+import { leafHashOf } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 

@@ -1,10 +1,10 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import { inputLine } from '#actors/contract/input-list.ts';
-import { argumentsOf, inputOf, mapShardCount, type JobSpec } from '#actors/contract/job-spec.ts';
-import { INLINE_LIMIT, type Body, type ObjectRef } from '#actors/contract/primitives.ts';
-import { inputDigestOf } from '#actors/contract/receipt.ts';
-import type { Disturbance } from '#actors/contract/vitals.ts';
 import type { JobRow, Lease } from '#actors/store/store.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { Disturbance } from '#contract/agent/vitals.ts';
+import { inputLine } from '#contract/jobs/input-list.ts';
+import { argumentsOf, inputOf, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { INLINE_LIMIT, type Body, type ObjectRef } from '#contract/primitives.ts';
+import { inputDigestOf } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 
-import { needsOf, type JobSpec } from '#actors/contract/job-spec.ts';
+import { needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 
 /**
  * Whether the job on record was made from this spec: then it was sent again, and is not another one under the same id. Whose the job is

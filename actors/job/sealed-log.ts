@@ -1,9 +1,9 @@
-import { toHex } from '#actors/contract/hex.ts';
-import { type LogGrowth, type LogProof, signHead, type SignedHead } from '#actors/contract/manifest-log.ts';
-import { inclusionProof, merkleRoot } from '#actors/contract/merkle.ts';
-import { consistencyProof } from '#actors/contract/merkle-consistency.ts';
 import type { Services } from '#actors/services.ts';
 import type { ManifestRow, Store } from '#actors/store/store.ts';
+import { toHex } from '#contract/hex.ts';
+import { type LogGrowth, type LogProof, signHead, type SignedHead } from '#contract/receipts/manifest-log.ts';
+import { consistencyProof } from '#contract/receipts/merkle-consistency.ts';
+import { inclusionProof, merkleRoot } from '#contract/receipts/merkle.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 

@@ -1,6 +1,6 @@
-import { maxErrorOf, quorumOf } from '#actors/contract/job-spec.ts';
-import type { ShardDetail } from '#actors/contract/live.ts';
 import type { JobRow } from '#actors/store/store.ts';
+import type { ShardDetail } from '#contract/api/live.ts';
+import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { resultOf } from './manifest.ts';

@@ -1,9 +1,9 @@
-import type { SweepReport } from '#actors/contract/sweep-report.ts';
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import type { SweepReport } from '#contract/api/sweep-report.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Log } from '#runtime/observe/log.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
+import type { Log } from '#runtime/observe/log.ts';
 
 import { KeeperProtocol } from './keeper.protocol.ts';
 import { foresee, sweep } from './sweep.ts';

@@ -1,4 +1,4 @@
-import type { SweepOrder, SweepReport } from '#actors/contract/sweep-report.ts';
+import type { SweepOrder, SweepReport } from '#contract/api/sweep-report.ts';
 import { ask, protocol } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -1,5 +1,5 @@
-import type { SweepReport } from '#actors/contract/sweep-report.ts';
 import type { Store } from '#actors/store/store.ts';
+import type { SweepReport } from '#contract/api/sweep-report.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 
 import { forget, foreseeForgotten, type Forgetting } from './forget.ts';

@@ -1,5 +1,5 @@
-import type { FileDelivery, ModelDelivery } from '#actors/contract/agent-link.ts';
 import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
+import type { FileDelivery, ModelDelivery } from '#contract/agent/agent-link.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 

@@ -1,6 +1,6 @@
-import type { ModelEngine } from '#actors/contract/requirements.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 import type { FairQueue } from './fair-queue.ts';
 import type { WarmPrompts } from './warm-prompts.ts';

@@ -1,7 +1,7 @@
-import { modelIdentityOf } from '#actors/contract/adapted-model.ts';
 import type { Services } from '#actors/services.ts';
 import type { ModelRow } from '#actors/store/store.ts';
 import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
+import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
 

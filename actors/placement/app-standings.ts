@@ -1,4 +1,4 @@
-import type { DeviceReason } from '#actors/contract/why-pending.ts';
+import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 
 import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';

@@ -1,6 +1,6 @@
-import { classByOf, quorumOf, type JobSpec } from '#actors/contract/job-spec.ts';
-import type { ClassBy } from '#actors/contract/machine-class.ts';
-import { Constraints, SANDBOX_GRADES, type GpuBackend, type JobKind, type SandboxGrade } from '#actors/contract/requirements.ts';
+import { classByOf, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { ClassBy } from '#contract/jobs/machine-class.ts';
+import { Constraints, SANDBOX_GRADES, type GpuBackend, type JobKind, type SandboxGrade } from '#contract/jobs/requirements.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 /** What one attempt of a job needs of its machine, in the units that placement counts in. */

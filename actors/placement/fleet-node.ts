@@ -1,8 +1,8 @@
-import type { Capabilities } from '#actors/contract/agent-link.ts';
-import { machineClasses, type MachineClasses } from '#actors/contract/machine-class.ts';
-import { MIB } from '#actors/contract/primitives.ts';
-import type { GpuBackend, JobKind } from '#actors/contract/requirements.ts';
-import { isTooHot, type Vitals } from '#actors/contract/vitals.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
+import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
+import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
+import { MIB } from '#contract/primitives.ts';
 
 import { rankOf, type Demand } from './demand.ts';
 

@@ -1,9 +1,9 @@
-import type { ClassBy } from '#actors/contract/machine-class.ts';
-import type { DeviceReason } from '#actors/contract/why-pending.ts';
+import type { ClassBy } from '#contract/jobs/machine-class.ts';
+import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+import { MIB } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
 import { fitsGpu, freeCores, freeMemoryMiB, type FleetNode } from './fleet-node.ts';
-import { MIB } from '#actors/contract/primitives.ts';
 
 /** What is known of a device and an app beyond the device itself. */
 export interface Standing {

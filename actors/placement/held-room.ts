@@ -1,4 +1,4 @@
-import { fenceText, type Fence } from '#actors/contract/primitives.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import { charge, refund, type Claim, type FleetNode } from './fleet-node.ts';
 import type { OpenJob } from './job-order.ts';

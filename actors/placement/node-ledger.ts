@@ -1,5 +1,5 @@
-import type { DeviceLedger } from '#actors/contract/cluster-report.ts';
-import { MIB } from '#actors/contract/primitives.ts';
+import type { DeviceLedger } from '#contract/api/cluster-report.ts';
+import { MIB } from '#contract/primitives.ts';
 
 import type { FleetNode } from './fleet-node.ts';
 

@@ -1,5 +1,5 @@
 import type { GridCluster } from '#actors/cluster/grid-cluster.ts';
-import type { DeviceReason } from '#actors/contract/why-pending.ts';
+import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 
 import { type Blocks, PlacementProtocol, type PlacementRef } from './placement.protocol.ts';

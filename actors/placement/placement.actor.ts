@@ -1,11 +1,11 @@
-import type { MachineClasses } from '#actors/contract/machine-class.ts';
-import type { Fence } from '#actors/contract/primitives.ts';
-import type { DeviceReason } from '#actors/contract/why-pending.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobsRef, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { QuotaRoom } from '#actors/store/quota.ts';
 import type { Candidate, Lease } from '#actors/store/store.ts';
+import type { MachineClasses } from '#contract/jobs/machine-class.ts';
+import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+import type { Fence } from '#contract/primitives.ts';
 import { defineActor, type Settled } from '#runtime/kernel/actor.ts';
 
 import { demandOf } from './demand.ts';

@@ -1,10 +1,10 @@
-import type { Capabilities } from '#actors/contract/agent-link.ts';
-import type { DeviceLedger } from '#actors/contract/cluster-report.ts';
-import type { Fence } from '#actors/contract/primitives.ts';
-import type { Vitals } from '#actors/contract/vitals.ts';
-import type { DeviceReason } from '#actors/contract/why-pending.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRow } from '#actors/store/store.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import type { DeviceLedger } from '#contract/api/cluster-report.ts';
+import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+import type { Fence } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -1,6 +1,6 @@
-import type { GrowingTree } from '#actors/contract/merkle.ts';
 import type { IncomingVote, IncomingVotes, OutputOffer } from '#actors/job/jobs.protocol.ts';
 import type { AttemptRow, ShardRow, VoteRow } from '#actors/store/store.ts';
+import type { GrowingTree } from '#contract/receipts/merkle.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -1,5 +1,5 @@
-import type { ComparedVote } from '#actors/contract/comparator.ts';
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import type { ComparedVote } from '#contract/jobs/comparator.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 
 import { mostBelieved, type Opinion } from './belief.ts';
 

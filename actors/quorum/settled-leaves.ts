@@ -1,8 +1,8 @@
-import { isPlainCount, type JobSpec } from '#actors/contract/job-spec.ts';
-import { type GrowingTree, merkleRoot } from '#actors/contract/merkle.ts';
-import { leafHashOf, leafOf } from '#actors/contract/receipt.ts';
-import { pathOf } from '#actors/contract/vote-batch.ts';
 import type { VoteRow } from '#actors/store/store.ts';
+import { isPlainCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { type GrowingTree, merkleRoot } from '#contract/receipts/merkle.ts';
+import { leafHashOf, leafOf } from '#contract/receipts/receipt.ts';
+import { pathOf } from '#contract/receipts/vote-batch.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import type { KnownLeaves } from './quorum.protocol.ts';

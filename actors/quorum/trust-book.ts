@@ -1,8 +1,8 @@
-import type { DeviceRow, StandingRow, Store } from '#actors/store/store.ts';
 import { PRIOR_A, PRIOR_B } from '#actors/store/standing-rules.ts';
-import { takesShards } from '#actors/contract/agent-link.ts';
-import { machineClasses } from '#actors/contract/machine-class.ts';
-import type { JobKind } from '#actors/contract/requirements.ts';
+import type { DeviceRow, StandingRow, Store } from '#actors/store/store.ts';
+import { takesShards } from '#contract/agent/agent-link.ts';
+import { machineClasses } from '#contract/jobs/machine-class.ts';
+import type { JobKind } from '#contract/jobs/requirements.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 
 import type { Machines } from './lessons.ts';

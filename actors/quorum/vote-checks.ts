@@ -1,7 +1,7 @@
-import type { VoteMessage, VotesMessage } from '#actors/contract/agent-link.ts';
-import { INLINE_LIMIT, type Fence, type ObjectRef } from '#actors/contract/primitives.ts';
-import { voteBytes } from '#actors/contract/receipt.ts';
-import { signedBytes, wholeBatch } from '#actors/contract/vote-batch.ts';
+import type { VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import { INLINE_LIMIT, type Fence, type ObjectRef } from '#contract/primitives.ts';
+import { voteBytes } from '#contract/receipts/receipt.ts';
+import { signedBytes, wholeBatch } from '#contract/receipts/vote-batch.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 

@@ -1,5 +1,5 @@
-import { fenceText, type Fence } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { Timer } from '#runtime/kernel/actor.ts';
 
 import type { LiveAttempt } from './shard.state.ts';

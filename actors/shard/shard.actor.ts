@@ -1,5 +1,3 @@
-import { resultPatienceMs, type RunCommand } from '#actors/contract/agent-link.ts';
-import { type Fence, fenceText } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { PlacedLease } from '#actors/job/jobs.protocol.ts';
@@ -8,6 +6,8 @@ import { NOT_NEEDED } from '#actors/store/history.ts';
 import { OPEN_SHARD_STATES } from '#actors/store/shard-rules.ts';
 import { isHandedOver, isStaleEpoch } from '#actors/store/stale-epoch.ts';
 import type { JobRow, Lease } from '#actors/store/store.ts';
+import { resultPatienceMs, type RunCommand } from '#contract/agent/agent-link.ts';
+import { type Fence, fenceText } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 
 import { createCheckpointBook, MOST_REFUSALS, type CheckpointBook } from './checkpoint-book.ts';

@@ -1,6 +1,6 @@
-import type { Fence } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { AttemptEvent, CheckpointEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import type { Fence } from '#contract/primitives.ts';
 import { protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -1,5 +1,5 @@
-import type { Fence } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
+import type { Fence } from '#contract/primitives.ts';
 
 /**
  * Attempts of shards, as far as their device's session decides about them.

@@ -1,6 +1,6 @@
 import type { Lessons, StandingRow } from './store.ts';
 
-/** An answer of a model that a device signed: see contract/answer-receipt.ts. */
+/** An answer of a model that a device signed: see contract/receipts/answer-receipt.ts. */
 export interface AnswerRow {
   /** Under which the client knows it. */
   readonly id: string;

@@ -1,5 +1,6 @@
-import type { ShardState } from '#actors/contract/job-states.ts';
-import type { Fence, ObjectRef } from '#actors/contract/primitives.ts';
+import type { ShardState } from '#contract/jobs/job-states.ts';
+import type { Fence, ObjectRef } from '#contract/primitives.ts';
+
 import type { StandingRow, VoteRow } from './store.ts';
 
 /** What happens to attempts and shards, as their owner has it written down. What it does to them stands in shard-rules.ts. */

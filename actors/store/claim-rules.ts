@@ -1,5 +1,6 @@
-import { classByOf, maxErrorOf, type JobSpec } from '#actors/contract/job-spec.ts';
-import type { AttemptState } from '#actors/contract/job-states.ts';
+import { classByOf, maxErrorOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { AttemptState } from '#contract/jobs/job-states.ts';
+
 import type { Quotas } from './quota.ts';
 import { BARRING_ATTEMPT_STATES } from './shard-rules.ts';
 import type { Assignment, AttemptRow, Candidate, ClaimRequest, DeviceRow } from './store.ts';

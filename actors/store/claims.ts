@@ -1,5 +1,6 @@
-import type { ClassBy, MachineClasses } from '#actors/contract/machine-class.ts';
-import type { Fence } from '#actors/contract/primitives.ts';
+import type { ClassBy, MachineClasses } from '#contract/jobs/machine-class.ts';
+import type { Fence } from '#contract/primitives.ts';
+
 import type { QuotaRoom } from './quota.ts';
 
 /** What placement asks of the store, and what it gets. */

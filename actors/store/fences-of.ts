@@ -1,4 +1,5 @@
-import type { Fence } from '#actors/contract/primitives.ts';
+import type { Fence } from '#contract/primitives.ts';
+
 import type { Change } from './store.ts';
 
 /** Fences of the attempts that these changes are about. */

@@ -1,5 +1,5 @@
-import type { AttemptState } from '#actors/contract/job-states.ts';
-import type { Fence } from '#actors/contract/primitives.ts';
+import type { AttemptState } from '#contract/jobs/job-states.ts';
+import type { Fence } from '#contract/primitives.ts';
 
 /** Something that happened to a shard: an attempt began or ended, or a vote was refused. */
 export interface HistoryRow {

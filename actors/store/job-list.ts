@@ -1,5 +1,6 @@
-import { type JobSpec, maxErrorOf, quorumOf, shardCount } from '#actors/contract/job-spec.ts';
-import type { JobSummary } from '#actors/contract/live.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { type JobSpec, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+
 import type { JobTally } from './job-tally.ts';
 import type { JobRow } from './store.ts';
 

@@ -1,4 +1,4 @@
-import type { ShardState } from '#actors/contract/job-states.ts';
+import type { ShardState } from '#contract/jobs/job-states.ts';
 
 /** How far a job is: its shards by state, and the votes that count. */
 export interface JobTally {

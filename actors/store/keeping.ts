@@ -1,4 +1,4 @@
-import type { Fence, ObjectRef } from '#actors/contract/primitives.ts';
+import type { Fence, ObjectRef } from '#contract/primitives.ts';
 
 /** Where an attempt of a shard stood: the newest of its device. */
 export interface CheckpointRow {

@@ -1,4 +1,4 @@
-import type { FormerKey } from '#actors/contract/former-keys.ts';
+import type { FormerKey } from '#contract/receipts/former-keys.ts';
 
 /** Keys of devices as they change; part of the store. Setting a device's state to `revoked` ends its key. */
 export interface KeyVerbs {

@@ -1,4 +1,5 @@
-import type { JobState } from '#actors/contract/job-states.ts';
+import type { JobState } from '#contract/jobs/job-states.ts';
+
 import type { AttemptRow } from './store.ts';
 
 export interface OpenJob {

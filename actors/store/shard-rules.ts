@@ -1,8 +1,9 @@
-import type { AttemptState, ShardState } from '#actors/contract/job-states.ts';
-import type { Fence, ObjectRef } from '#actors/contract/primitives.ts';
+import type { AttemptState, ShardState } from '#contract/jobs/job-states.ts';
+import type { Fence, ObjectRef } from '#contract/primitives.ts';
+
 import { partitionOf } from './partition.ts';
-import { storableText } from './storable-text.ts';
 import { learn, type StandingUnderChange } from './standing-rules.ts';
+import { storableText } from './storable-text.ts';
 import type { Change, Decided, Lessons, Outcome, StandingRow, VoteRow } from './store.ts';
 
 /**

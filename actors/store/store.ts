@@ -1,21 +1,22 @@
-import type { Capabilities } from '#actors/contract/agent-link.ts';
-import type { AttemptState, DeviceState, JobState, ShardState } from '#actors/contract/job-states.ts';
-import type { JobSpec } from '#actors/contract/job-spec.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
+import type { Fence, ObjectRef } from '#contract/primitives.ts';
+import type { BatchPlace, VoteBatch } from '#contract/receipts/vote-batch.ts';
+
 import type { AnswerVerbs } from './answer-verbs.ts';
-import type { KeyVerbs } from './key-verbs.ts';
 import type { Change, Outcome } from './changes.ts';
 import type { ClaimRequest, Lease } from './claims.ts';
-import type { StoredModelVerbs } from './stored-model-verbs.ts';
-import type { BatchPlace, VoteBatch } from '#actors/contract/vote-batch.ts';
-import type { Fence, ObjectRef } from '#actors/contract/primitives.ts';
-import type { TenantVerbs } from './tenant-policy.ts';
-import type { UsageVerbs } from './usage-verbs.ts';
 import type { HistoryVerbs } from './history.ts';
 import type { JobListVerbs } from './job-list.ts';
 import type { JobTally } from './job-tally.ts';
 import type { KeepingVerbs } from './keeping.ts';
+import type { KeyVerbs } from './key-verbs.ts';
 import type { OpenWorkVerbs } from './open-work.ts';
 import type { RetentionVerbs } from './retention.ts';
+import type { StoredModelVerbs } from './stored-model-verbs.ts';
+import type { TenantVerbs } from './tenant-policy.ts';
+import type { UsageVerbs } from './usage-verbs.ts';
 
 /**
  * The grid's memory, as verbs. Actors know only this file; `postgres/` implements one verb per file, `memory/` the same

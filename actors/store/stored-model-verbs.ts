@@ -1,5 +1,5 @@
-import type { AdapterPart } from '#actors/contract/adapted-model.ts';
-import type { GgufHeader } from '#actors/contract/gguf/gguf-header.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import type { AdapterPart } from '#contract/inference/adapted-model.ts';
 
 /** An adapter in the object store, as a part of a model. */
 export interface StoredAdapter extends AdapterPart {

@@ -1,5 +1,5 @@
-import { toHex } from '#actors/contract/hex.ts';
-import type { Sha256Function } from '#actors/contract/merkle.ts';
+import { toHex } from '#contract/hex.ts';
+import type { Sha256Function } from '#contract/receipts/merkle.ts';
 
 /**
  * The secrets that people and machines show at the door.

@@ -1,9 +1,6 @@
 import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { RunCommand, VoteMessage } from '#actors/contract/agent-link.ts';
-import { INLINE_LIMIT, fenceText, type Body, type ObjectRef } from '#actors/contract/primitives.ts';
-import { voteBytes } from '#actors/contract/receipt.ts';
 import { diskOf, inputRoom } from '#agent/bundle/disk-room.ts';
 import { appendObject, hashFile } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
@@ -12,12 +9,15 @@ import { AddressError, type Transfer, TransferError } from '#agent/bundle/transf
 import type { ExecutorResult, JobExecutor, RunningProcess } from '#agent/executors/executor.ts';
 import { mostCheckpointBytes } from '#agent/executors/wasm/checkpoint-file.ts';
 import { isSystemError } from '#agent/executors/wasm/standard-streams.ts';
+import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import { INLINE_LIMIT, fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
+import { voteBytes } from '#contract/receipts/receipt.ts';
 import { defineActor, type Timer } from '#runtime/kernel/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import type { VoteSigner } from './vote-signer.ts';
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt } from './attempt.protocol.ts';
 import { createCheckpointKeeper } from './checkpoint-keeper.ts';
+import type { VoteSigner } from './vote-signer.ts';
 
 /** Reasons cross the wire and are shown to people. */
 const REASON_LIMIT = 2_000;

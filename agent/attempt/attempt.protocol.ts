@@ -1,5 +1,5 @@
-import type { CheckpointMessage, VoteMessage } from '#actors/contract/agent-link.ts';
-import type { Fence, SignedRequest } from '#actors/contract/primitives.ts';
+import type { CheckpointMessage, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { Fence, SignedRequest } from '#contract/primitives.ts';
 import { protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

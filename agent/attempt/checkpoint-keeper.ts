@@ -1,9 +1,9 @@
 import { rm, stat } from 'node:fs/promises';
 
-import type { CheckpointMessage } from '#actors/contract/agent-link.ts';
-import { type Fence, OBJECT_LIMIT, type ObjectRef, type SignedRequest } from '#actors/contract/primitives.ts';
 import { hashFile, uploadFile } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
+import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
+import { type Fence, OBJECT_LIMIT, type ObjectRef, type SignedRequest } from '#contract/primitives.ts';
 import type { Settled } from '#runtime/kernel/actor.ts';
 
 export interface KeeperOptions {

@@ -1,4 +1,4 @@
-import { batchVotes, type VoteBatch } from '#actors/contract/vote-batch.ts';
+import { batchVotes, type VoteBatch } from '#contract/receipts/vote-batch.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 

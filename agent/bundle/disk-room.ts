@@ -1,7 +1,7 @@
 import { statfs } from 'node:fs/promises';
 
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import type { Body } from '#actors/contract/primitives.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { Body } from '#contract/primitives.ts';
 
 const GIB = 1024 ** 3;
 /** The owner of the machine keeps this much of its disk, and of a small one a fiftieth. */

@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs';
 import { stat, type FileHandle } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
-import type { Body, SignedRequest } from '#actors/contract/primitives.ts';
+import type { Body, SignedRequest } from '#contract/primitives.ts';
 
 import { expectOk, persist, type Transfer, TransferError, type Try } from './transfer.ts';
 

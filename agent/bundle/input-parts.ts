@@ -1,8 +1,8 @@
 import { open } from 'node:fs/promises';
 
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import { readInputLine } from '#actors/contract/input-list.ts';
-import type { Body } from '#actors/contract/primitives.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { readInputLine } from '#contract/jobs/input-list.ts';
+import type { Body } from '#contract/primitives.ts';
 
 import { appendObject } from './fetch-object.ts';
 import type { Transfer } from './transfer.ts';

@@ -1,7 +1,7 @@
 import { open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { Body } from '#actors/contract/primitives.ts';
+import type { Body } from '#contract/primitives.ts';
 
 import { appendObject, hashFile } from './fetch-object.ts';
 import type { Transfer } from './transfer.ts';

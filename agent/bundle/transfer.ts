@@ -1,4 +1,4 @@
-import { storeAnswered } from '#actors/contract/grid-fault.ts';
+import { storeAnswered } from '#contract/agent/grid-fault.ts';
 import { backoffMs } from '#runtime/kernel/backoff.ts';
 import type { Cancellable } from '#runtime/kernel/host.ts';
 

@@ -1,5 +1,5 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
 
 import type { Executor, JobExecutor } from './executor.ts';
 import { createKernelExecutor } from './kernel/kernel-executor.ts';

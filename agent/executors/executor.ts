@@ -1,6 +1,6 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import type { KernelLaunch } from '#actors/contract/gpu-kernel.ts';
-import type { Limits } from '#actors/contract/job-spec.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
+import type { Limits } from '#contract/jobs/job-spec.ts';
 
 /** One attempt. All paths are absolute; the caller owns the files. */
 export interface ExecutorRequest {

@@ -1,7 +1,7 @@
-import type { RunnableKind, SandboxGrade } from '#actors/contract/requirements.ts';
 import type { FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/orphans.ts';
 import { bareProcess, type GpuAccess } from '#agent/sandbox/sandbox.ts';
+import type { RunnableKind, SandboxGrade } from '#contract/jobs/requirements.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { createExecutor, JOB_KINDS } from './executor-by-kind.ts';

@@ -1,3 +1,5 @@
+import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import {
   answerBytes,
   type AnswerStatement,
@@ -5,9 +7,7 @@ import {
   type SignedAnswer,
   textDigestOf,
   tokensDigestOf,
-} from '#actors/contract/answer-receipt.ts';
-import type { GenerationRequest } from '#actors/contract/generation.ts';
-import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
+} from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 

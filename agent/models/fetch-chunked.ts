@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { open, readFile, rm, stat, type FileHandle } from 'node:fs/promises';
 
-import type { FileDelivery } from '#actors/contract/agent-link.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { expectOk, persist, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
+import type { FileDelivery } from '#contract/agent/agent-link.ts';
 
 /** Must be the grid's: it made the hashes. */
 const CHUNK_BYTES = 8 * 1024 * 1024;

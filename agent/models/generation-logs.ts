@@ -1,5 +1,5 @@
-import type { FromAgent } from '#actors/contract/agent-link.ts';
-import type { GenerationRequest } from '#actors/contract/generation.ts';
+import type { FromAgent } from '#contract/agent/agent-link.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 /**
  * Answers that outlive the coordinator that asked for them.

@@ -3,9 +3,6 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { AdapterScale } from '#actors/contract/adapted-model.ts';
-import type { AdapterDelivery, FileDelivery, ModelDelivery } from '#actors/contract/agent-link.ts';
-import { Label, Sha256 } from '#actors/contract/primitives.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { checkAdapterFile } from '#agent/executors/inference/gguf-header.ts';
 import {
@@ -16,6 +13,9 @@ import {
   type ModelFile,
 } from '#agent/executors/inference/model-file.ts';
 import { writeDurably } from '#agent/session/durable-file.ts';
+import type { AdapterDelivery, FileDelivery, ModelDelivery } from '#contract/agent/agent-link.ts';
+import { AdapterScale } from '#contract/inference/adapted-model.ts';
+import { Label, Sha256 } from '#contract/primitives.ts';
 
 import { fetchChunked, sizeOf } from './fetch-chunked.ts';
 import { filesOf, identityOf, type OfferedModel } from './offered-model.ts';

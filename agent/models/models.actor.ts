@@ -1,20 +1,20 @@
 import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 
-import type { FromAgent, ModelDelivery } from '#actors/contract/agent-link.ts';
 import type { StartEngine } from '#agent/executors/inference/engine-process.ts';
 import type { GpuPlan } from '#agent/executors/inference/gpu-plan.ts';
 import { defaultThreads } from '#agent/executors/inference/host-options.ts';
 import { createInferenceHost, type GenerationHandle, type InferenceHost } from '#agent/executors/inference/inference-host.ts';
-import type { GenerationOutcome, GenerationSink } from '#agent/executors/inference/running-generations.ts';
 import type { ModelFile } from '#agent/executors/inference/model-file.ts';
+import type { GenerationOutcome, GenerationSink } from '#agent/executors/inference/running-generations.ts';
+import type { FromAgent, ModelDelivery } from '#contract/agent/agent-link.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
+import { type AnswerSigner, createAnswerSigner, type Signatory } from './answer-signer.ts';
 import type { GenerationLogs } from './generation-logs.ts';
 import type { ModelFiles } from './model-files.ts';
-import { type AnswerSigner, createAnswerSigner, type Signatory } from './answer-signer.ts';
 import { type LoadOrder, ModelsProtocol } from './models.protocol.ts';
 import { filesOf, identityOf, partsOf, type OfferedModel, type OfferedUpstream } from './offered-model.ts';
 import { threadShare } from './thread-share.ts';

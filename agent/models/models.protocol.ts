@@ -1,7 +1,7 @@
 import type { z } from 'zod';
 
-import type { ModelDelivery } from '#actors/contract/agent-link.ts';
-import type { GenerateMessage, GenerationRequest, ModelTask } from '#actors/contract/generation.ts';
+import type { ModelDelivery } from '#contract/agent/agent-link.ts';
+import type { GenerateMessage, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

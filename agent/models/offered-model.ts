@@ -1,7 +1,7 @@
-import { type AdapterPart, modelIdentityOf } from '#actors/contract/adapted-model.ts';
-import { estimateModelMemory } from '#actors/contract/gguf/memory-estimate.ts';
 import type { StartEngine } from '#agent/executors/inference/engine-process.ts';
 import type { CheckedFile, LoadedAdapter, ModelFile } from '#agent/executors/inference/model-file.ts';
+import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
+import { type AdapterPart, modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 /** A model whose files lie on this machine. */

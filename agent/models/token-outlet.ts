@@ -1,5 +1,5 @@
-import type { FromAgent } from '#actors/contract/agent-link.ts';
-import type { TokenLogprob } from '#actors/contract/generation.ts';
+import type { FromAgent } from '#contract/agent/agent-link.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
 type Tokens = Extract<FromAgent, { type: 'tokens' }>;

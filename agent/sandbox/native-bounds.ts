@@ -1,6 +1,6 @@
 import { existsSync, lstatSync, readlinkSync } from 'node:fs';
 
-import { MIB } from '#actors/contract/primitives.ts';
+import { MIB } from '#contract/primitives.ts';
 
 import type { ConfinedProgram } from './sandbox.ts';
 

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 
-import type { SandboxGrade } from '#actors/contract/requirements.ts';
+import type { SandboxGrade } from '#contract/jobs/requirements.ts';
 
 import { giveWay } from '../executors/give-way.ts';
 

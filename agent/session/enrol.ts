@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { EnrolReply } from '#actors/contract/agent-link.ts';
-import { enrolBytes } from '#actors/contract/enrolment.ts';
-import { DeviceId, PublicKey } from '#actors/contract/primitives.ts';
+import { EnrolReply } from '#contract/agent/agent-link.ts';
+import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { DeviceId, PublicKey } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 

@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { pack, unpack } from 'msgpackr';
 
-import { VoteMessage } from '#actors/contract/agent-link.ts';
-import { fenceText, type Fence } from '#actors/contract/primitives.ts';
+import { VoteMessage } from '#contract/agent/agent-link.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 

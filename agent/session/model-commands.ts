@@ -1,6 +1,6 @@
-import type { ToAgent } from '#actors/contract/agent-link.ts';
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
+import type { ToAgent } from '#contract/agent/agent-link.ts';
 
 type ModelCommand = Extract<ToAgent, { type: 'loadModel' | 'unloadModel' | 'generate' | 'compute' | 'reattach' | 'cancelGeneration' }>;
 

@@ -1,6 +1,6 @@
-import type { FromAgent, VoteMessage } from '#actors/contract/agent-link.ts';
-import { fenceText, type Fence, type SignedRequest } from '#actors/contract/primitives.ts';
 import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
+import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
+import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
 import type { Settled, Timer } from '#runtime/kernel/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 

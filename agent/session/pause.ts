@@ -1,7 +1,7 @@
 import { readFile, rm } from 'node:fs/promises';
 import path from 'node:path';
 
-import { Pause } from '#actors/contract/vitals.ts';
+import { Pause } from '#contract/agent/vitals.ts';
 
 import { writeDurably } from './durable-file.ts';
 

@@ -1,6 +1,6 @@
-import type { VoteMessage } from '#actors/contract/agent-link.ts';
-import { fenceText, type Fence } from '#actors/contract/primitives.ts';
 import type { FinishedAttempt } from '#agent/attempt/attempt.protocol.ts';
+import type { VoteMessage } from '#contract/agent/agent-link.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { Settled } from '#runtime/kernel/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 

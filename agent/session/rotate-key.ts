@@ -1,7 +1,7 @@
 import { existsSync, renameSync } from 'node:fs';
 import path from 'node:path';
 
-import { rotateBytes } from '#actors/contract/former-keys.ts';
+import { rotateBytes } from '#contract/receipts/former-keys.ts';
 import { GridError } from '#runtime/errors.ts';
 import { loadOrCreateKey, type KeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -1,6 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
 
-import { laneOfReport } from '#actors/contract/agent-lanes.ts';
+import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
+import type { AttemptProtocol, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
+import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
+import type { JobExecutor } from '#agent/executors/executor.ts';
+import { GenerationLogs } from '#agent/models/generation-logs.ts';
+import type { ModelsArgs } from '#agent/models/models.actor.ts';
+import type { ModelsProtocol, ModelsRef } from '#agent/models/models.protocol.ts';
+import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import {
   commandsOf,
   type AgentHello,
@@ -9,26 +16,19 @@ import {
   resultPatienceMs,
   type RunCommand,
   type ToAgent,
-} from '#actors/contract/agent-link.ts';
-import { LOWER_EPOCH } from '#actors/contract/grid-fault.ts';
-import { fenceText, type Fence, type SignedRequest } from '#actors/contract/primitives.ts';
-import { isTooHot, isWantedBack, type Disturbance, type Vitals } from '#actors/contract/vitals.ts';
-import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
-import type { AttemptProtocol, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
-import type { JobExecutor } from '#agent/executors/executor.ts';
-import { GenerationLogs } from '#agent/models/generation-logs.ts';
-import type { ModelsProtocol, ModelsRef } from '#agent/models/models.protocol.ts';
-import type { ModelsArgs } from '#agent/models/models.actor.ts';
+} from '#contract/agent/agent-link.ts';
+import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
+import { isTooHot, isWantedBack, type Disturbance, type Vitals } from '#contract/agent/vitals.ts';
+import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { defineActor, type ActorDefinition, type Settled } from '#runtime/kernel/actor.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkClient, LinkClientOptions } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
+import { createDrain } from './drain.ts';
 import type { Epochs } from './epochs.ts';
 import type { Journal } from './journal.ts';
-import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
-import { createDrain } from './drain.ts';
 import { tellModels } from './model-commands.ts';
 import { createOutbox } from './outbox.ts';
 import { createResultWriter } from './result-writer.ts';

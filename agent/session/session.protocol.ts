@@ -1,7 +1,7 @@
-import type { CheckpointMessage, FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
-import type { Fence } from '#actors/contract/primitives.ts';
-import type { Vitals } from '#actors/contract/vitals.ts';
 import type { FinishedAttempt } from '#agent/attempt/attempt.protocol.ts';
+import type { CheckpointMessage, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import type { Fence } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 

@@ -1,5 +1,5 @@
-import type { FromAgent, VoteMessage } from '#actors/contract/agent-link.ts';
-import type { Fence } from '#actors/contract/primitives.ts';
+import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { Fence } from '#contract/primitives.ts';
 
 /** A message, and the votes that it brings. */
 export interface VoteParcel {

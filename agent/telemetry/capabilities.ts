@@ -1,9 +1,9 @@
 import { availableParallelism, hostname } from 'node:os';
 
-import { Capabilities } from '#actors/contract/agent-link.ts';
-import { INPUT_LISTS } from '#actors/contract/input-list.ts';
-import type { JobKind, SandboxGrade } from '#actors/contract/requirements.ts';
 import { identityOf, needOf, type OfferedModel, type OfferedUpstream } from '#agent/models/offered-model.ts';
+import { Capabilities } from '#contract/agent/agent-link.ts';
+import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
+import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { readCpuFamily } from './cpu-family.ts';

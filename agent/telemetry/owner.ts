@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { Vitals } from '#actors/contract/vitals.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 
 import { holdReading } from './held-reading.ts';

@@ -1,7 +1,7 @@
 import { readdir, readFile, statfs } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { Vitals } from '#actors/contract/vitals.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
 
 import type { GpuReading } from './gpus/found-gpu.ts';
 import { run } from './run.ts';

@@ -1,4 +1,4 @@
-import type { Pause, Vitals } from '#actors/contract/vitals.ts';
+import type { Pause, Vitals } from '#contract/agent/vitals.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
 import { readAgain } from './watch-vitals.ts';

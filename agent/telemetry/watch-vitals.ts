@@ -1,4 +1,4 @@
-import type { Vitals } from '#actors/contract/vitals.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
 /** Whoever comes back to his machine has it within a second: the rest of that is for telling the grid, and for its answer. */

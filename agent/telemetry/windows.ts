@@ -1,4 +1,4 @@
-import type { Vitals } from '#actors/contract/vitals.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 
 import { RunningProgram } from './running-program.ts';

@@ -1,6 +1,6 @@
-import type { JobState } from '#actors/contract/job-states.ts';
-import type { JobSummary } from '#actors/contract/live.ts';
-import { DeviceId, JobId } from '#actors/contract/primitives.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import type { JobState } from '#contract/jobs/job-states.ts';
+import { DeviceId, JobId } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from './grid-client.ts';

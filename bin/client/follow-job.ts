@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { type JobSummary, restsOnTrusted } from '#actors/contract/live.ts';
+import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from './grid-client.ts';

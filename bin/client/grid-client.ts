@@ -3,12 +3,12 @@ import { ReadableStream } from 'node:stream/web';
 
 import { z } from 'zod';
 
-import type { ClusterReport } from '#actors/contract/cluster-report.ts';
-import type { Submission } from '#actors/contract/job-spec.ts';
-import type { DeviceSummary, JobSummary, ShardDetail } from '#actors/contract/live.ts';
-import { SignedRequest, type ObjectRef } from '#actors/contract/primitives.ts';
-import type { WhyPending } from '#actors/contract/why-pending.ts';
-import type { Receipt } from '#actors/contract/receipt.ts';
+import type { ClusterReport } from '#contract/api/cluster-report.ts';
+import type { DeviceSummary, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { Submission } from '#contract/jobs/job-spec.ts';
+import type { WhyPending } from '#contract/jobs/why-pending.ts';
+import { SignedRequest, type ObjectRef } from '#contract/primitives.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
 import { ERRORS, GridError, type ErrorCode } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import type { Host } from '#runtime/kernel/host.ts';

@@ -4,11 +4,11 @@ import path from 'node:path';
 import { parseDocument } from 'yaml';
 import type { z } from 'zod';
 
-import { explainAll } from '#actors/contract/explain.ts';
-import { type FileWork, JobFile, JobsFile } from '#actors/contract/job-file.ts';
-import { JobSpec, type Trust } from '#actors/contract/job-spec.ts';
-import { MODULE_RULES } from '#actors/contract/module-rules.ts';
-import { JobId, MIB, type ObjectRef } from '#actors/contract/primitives.ts';
+import { explainAll } from '#contract/explain.ts';
+import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
+import { JobSpec, type Trust } from '#contract/jobs/job-spec.ts';
+import { MODULE_RULES } from '#contract/jobs/module-rules.ts';
+import { JobId, MIB, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { bytesObject, packShards, type PackedObject } from './pack-shards.ts';

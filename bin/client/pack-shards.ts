@@ -3,9 +3,9 @@ import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { FileShards, FileWork } from '#actors/contract/job-file.ts';
-import type { JobSpec } from '#actors/contract/job-spec.ts';
-import { MAX_INLINE_SHARDS, OBJECT_LIMIT, type ObjectRef } from '#actors/contract/primitives.ts';
+import type { FileShards, FileWork } from '#contract/jobs/job-file.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { MAX_INLINE_SHARDS, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { type FoundFile, type Walk, walkFiles } from './walk-files.ts';

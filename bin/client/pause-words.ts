@@ -1,4 +1,4 @@
-import type { Pause } from '#actors/contract/vitals.ts';
+import type { Pause } from '#contract/agent/vitals.ts';
 
 /** How a machine is that its owner has taken back. */
 export function pauseWords({ until }: Pause): string {

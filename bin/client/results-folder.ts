@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { Receipt, type ReceiptCheck } from '#actors/contract/receipt.ts';
+import { Receipt, type ReceiptCheck } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { bytesOf, type GridClient } from './grid-client.ts';

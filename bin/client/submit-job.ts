@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 
-import type { JobSummary } from '#actors/contract/live.ts';
+import type { JobSummary } from '#contract/api/live.ts';
 
 import type { GridClient } from './grid-client.ts';
 import { packJobs, type PackOverrides } from './pack-job.ts';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 
-import { OBJECT_LIMIT, type ObjectRef } from '#actors/contract/primitives.ts';
+import { OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 
 import type { GridClient } from './grid-client.ts';
 

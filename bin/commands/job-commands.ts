@@ -3,12 +3,12 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import { type JobSummary, restsOnTrusted } from '#actors/contract/live.ts';
-import type { WhyPending } from '#actors/contract/why-pending.ts';
-import { EXIT, say, sayJson, sayTable } from '#bin/client/print.ts';
 import { CONTROLLED, findJob, newest, newestCutShort, newestDone } from '#bin/client/find-one.ts';
 import { decidedWord, followJob, whyStill } from '#bin/client/follow-job.ts';
+import { EXIT, say, sayJson, sayTable } from '#bin/client/print.ts';
 import { fetchResults } from '#bin/client/results-folder.ts';
+import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
+import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';

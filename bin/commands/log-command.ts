@@ -2,10 +2,10 @@ import { readFile } from 'node:fs/promises';
 
 import type { Command } from 'commander';
 
-import { SignedKeyList } from '#actors/contract/former-keys.ts';
-import { growthProblem, headProblem, LogGrowth, SignedHead } from '#actors/contract/manifest-log.ts';
 import { EXIT, say, sayJson } from '#bin/client/print.ts';
 import { saveFile } from '#bin/client/save-file.ts';
+import { SignedKeyList } from '#contract/receipts/former-keys.ts';
+import { growthProblem, headProblem, LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';

@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
 
-import type { HistoryEntry } from '#actors/contract/live.ts';
 import { findJob, newest } from '#bin/client/find-one.ts';
 import { whyStill } from '#bin/client/follow-job.ts';
 import { say, sayJson } from '#bin/client/print.ts';
+import type { HistoryEntry } from '#contract/api/live.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';

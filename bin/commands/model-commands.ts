@@ -3,15 +3,15 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import { AdapterScale } from '#actors/contract/adapted-model.ts';
-import { kindOf } from '#actors/contract/model-kind.ts';
-import { ModelName, type ModelReport, type PullReport } from '#actors/contract/models.ts';
-import { MODEL_LIMIT } from '#actors/contract/primitives.ts';
 import { readGgufHeader } from '#agent/executors/inference/gguf-header.ts';
 import { follow } from '#bin/client/follow-job.ts';
 import type { GridClient } from '#bin/client/grid-client.ts';
 import { createProgress, say, sayJson, sayTable } from '#bin/client/print.ts';
 import { type CutFile, cutFile, uploadParts } from '#bin/client/upload-parts.ts';
+import { AdapterScale } from '#contract/inference/adapted-model.ts';
+import { kindOf } from '#contract/inference/model-kind.ts';
+import { ModelName, type ModelReport, type PullReport } from '#contract/inference/models.ts';
+import { MODEL_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { withGrid } from './job-commands.ts';

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
-import type { SweepReport } from '#actors/contract/sweep-report.ts';
 import { say, sayJson } from '#bin/client/print.ts';
+import type { SweepReport } from '#contract/api/sweep-report.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions } from './settings.ts';

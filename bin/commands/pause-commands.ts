@@ -3,12 +3,12 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import type { Pause } from '#actors/contract/vitals.ts';
 import { readMembership } from '#agent/session/enrol.ts';
 import { endPause, readPause, writePause } from '#agent/session/pause.ts';
 import { agentIn } from '#agent/session/state-folder.ts';
 import { pauseWords } from '#bin/client/pause-words.ts';
 import { say, sayJson } from '#bin/client/print.ts';
+import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { DATA_FOLDER, STATE_FOLDER } from './settings.ts';

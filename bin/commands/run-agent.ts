@@ -2,12 +2,12 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { RunnableKind } from '#actors/contract/requirements.ts';
 import { startAgent } from '#agent/agent.ts';
 import type { GpuWish } from '#agent/executors/inference/gpu-plan.ts';
 import { checkGridUrls } from '#bin/client/grid-client.ts';
 import { EXIT, say } from '#bin/client/print.ts';
 import { logFor } from '#bin/client/terminal-log.ts';
+import { RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { AgentOptions } from './agent-command.ts';

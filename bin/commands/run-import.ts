@@ -2,7 +2,6 @@ import { createPrivateKey } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { MODEL_LIMIT } from '#actors/contract/primitives.ts';
 import { openObjects } from '#actors/open-objects.ts';
 import { checkDump } from '#actors/store/dump/dump-file.ts';
 import { importGrid, type ImportReport } from '#actors/store/dump/import-grid.ts';
@@ -10,6 +9,7 @@ import { entities } from '#actors/store/entities.ts';
 import { migrations } from '#actors/store/migrations.ts';
 import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
 import { createProgress, say, sayJson } from '#bin/client/print.ts';
+import { MODEL_LIMIT } from '#contract/primitives.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';

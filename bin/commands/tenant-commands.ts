@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
 
-import type { TenantSummary } from '#actors/contract/tenant-policy.ts';
 import type { GridClient } from '#bin/client/grid-client.ts';
 import { sayJson, sayTable } from '#bin/client/print.ts';
+import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { withGrid } from './job-commands.ts';

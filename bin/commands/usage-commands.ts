@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
 
-import { type UsageReport, userOf } from '#actors/contract/usage.ts';
 import type { KeyLimits } from '#actors/store/store.ts';
 import { findKey } from '#bin/client/find-one.ts';
 import { say, sayJson, sayTable } from '#bin/client/print.ts';
+import { type UsageReport, userOf } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { withGrid } from './job-commands.ts';

@@ -2,12 +2,12 @@ import { open, readFile, stat } from 'node:fs/promises';
 
 import type { Command } from 'commander';
 
-import { SignedKeyList } from '#actors/contract/former-keys.ts';
-import { PublicKey } from '#actors/contract/primitives.ts';
-import { type ReceiptVerdict, verifyReceipt } from '#actors/contract/receipt.ts';
-import { isAnswerReceipt, verifyAnswerReceipt } from '#actors/contract/verify-answer.ts';
 import { EXIT, say, sayJson } from '#bin/client/print.ts';
 import { checkOutput, receiptsIn, unprovenOutputs } from '#bin/client/results-folder.ts';
+import { PublicKey } from '#contract/primitives.ts';
+import { SignedKeyList } from '#contract/receipts/former-keys.ts';
+import { type ReceiptVerdict, verifyReceipt } from '#contract/receipts/receipt.ts';
+import { isAnswerReceipt, verifyAnswerReceipt } from '#contract/receipts/verify-answer.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';

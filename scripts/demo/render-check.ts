@@ -1,5 +1,4 @@
-import type { View } from '#actors/contract/job-spec.ts';
-
+import type { View } from '#contract/jobs/job-spec.ts';
 import { readPng } from '#tests/support/png-reader.ts';
 
 /**

@@ -1,10 +1,10 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { JobSummary } from '#actors/contract/live.ts';
-import { Receipt } from '#actors/contract/receipt.ts';
 import { followJob } from '#bin/client/follow-job.ts';
 import { submitJobFile } from '#bin/client/submit-job.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { Receipt } from '#contract/receipts/receipt.ts';
 import type { Grid } from '#tests/support/grid.ts';
 
 /** What the demo reports of one job. */

@@ -3,9 +3,9 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
-import type { JobSummary } from '#actors/contract/live.ts';
-import { MAX_SHARDS, type ObjectRef } from '#actors/contract/primitives.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { MAX_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import { runningUrl } from '#runtime/database/embedded/running-url.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';

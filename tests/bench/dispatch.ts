@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { io, type Socket } from 'socket.io-client';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
-import type { Answer, JobSummary } from '#actors/contract/live.ts';
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import type { Answer, JobSummary } from '#contract/api/live.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { runningUrl } from '#runtime/database/embedded/running-url.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 

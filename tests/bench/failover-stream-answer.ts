@@ -1,4 +1,4 @@
-import { callsAsText } from '#actors/contract/tool-text.ts';
+import { callsAsText } from '#contract/inference/tool-text.ts';
 
 /** One streamed answer, as a client sees it. */
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { AnswerReceipt, type AnswerStatement, textDigestOf } from '#actors/contract/answer-receipt.ts';
 import type { UsageSum } from '#actors/store/usage-verbs.ts';
+import { AnswerReceipt, type AnswerStatement, textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 

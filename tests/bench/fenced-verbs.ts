@@ -1,6 +1,5 @@
 import { type DatabaseConnection, type Kysely, type QueryResult, sql } from 'kysely';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
 import { partitionOf } from '#actors/store/partition.ts';
 import { claim } from '#actors/store/postgres/claim.ts';
 import { commit } from '#actors/store/postgres/commit.ts';
@@ -8,6 +7,7 @@ import { createJob } from '#actors/store/postgres/create-job.ts';
 import { moveJob } from '#actors/store/postgres/move-job.ts';
 import { takePartitions } from '#actors/store/postgres/take-partitions.ts';
 import type { Change, Lease } from '#actors/store/store.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 
 import { median } from './benchmark.ts';
 

@@ -1,5 +1,7 @@
 import { WebSocket } from 'ws';
 
+import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
+import { inBatches } from '#agent/session/vote-batches.ts';
 import {
   ToAgent,
   commandsOf,
@@ -9,12 +11,10 @@ import {
   type FromAgent,
   type RunCommand,
   type VoteMessage,
-} from '#actors/contract/agent-link.ts';
-import { enrolBytes } from '#actors/contract/enrolment.ts';
-import type { Vitals } from '#actors/contract/vitals.ts';
-import { voteBytes } from '#actors/contract/receipt.ts';
-import { inBatches } from '#agent/session/vote-batches.ts';
-import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
+} from '#contract/agent/agent-link.ts';
+import { enrolBytes } from '#contract/agent/enrolment.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import { voteBytes } from '#contract/receipts/receipt.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

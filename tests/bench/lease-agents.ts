@@ -4,11 +4,11 @@
  */
 import { WebSocket } from 'ws';
 
-import { AGENT_LINK_LIMITS } from '#actors/contract/agent-limits.ts';
-import { ToAgent, type EnrolReply, type FromAgent, type RunCommand } from '#actors/contract/agent-link.ts';
-import { enrolBytes } from '#actors/contract/enrolment.ts';
-import { fenceText } from '#actors/contract/primitives.ts';
-import { voteBytes } from '#actors/contract/receipt.ts';
+import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
+import { ToAgent, type EnrolReply, type FromAgent, type RunCommand } from '#contract/agent/agent-link.ts';
+import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { fenceText } from '#contract/primitives.ts';
+import { voteBytes } from '#contract/receipts/receipt.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

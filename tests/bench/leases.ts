@@ -3,8 +3,8 @@ import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
-import type { JobSummary } from '#actors/contract/live.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { type Benchmark, type Findings, rounded } from './benchmark.ts';

@@ -1,4 +1,3 @@
-import { MIB } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { DeviceProtocol } from '#actors/device/device.protocol.ts';
 import { type Debit, type MemoryPool, splitByLayers } from '#actors/device/memory-pools.ts';
@@ -9,6 +8,7 @@ import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { charge, type FleetNode, readLoad, readTaken, readVitals, refund } from '#actors/placement/fleet-node.ts';
 import { roomBlock } from '#actors/placement/hard-filters.ts';
 import type { Services } from '#actors/services.ts';
+import { MIB } from '#contract/primitives.ts';
 import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
 import type { Protocol } from '#runtime/kernel/protocol.ts';
 import { createSystem } from '#runtime/kernel/system.ts';

@@ -1,12 +1,12 @@
-import type { Capabilities } from '#actors/contract/agent-link.ts';
-import { JobSpec } from '#actors/contract/job-spec.ts';
-import { MIB } from '#actors/contract/primitives.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { fleetNode, freeCores, freeMemoryMiB, freeVramMiB, charge, type FleetNode } from '#actors/placement/fleet-node.ts';
 import { roomBlock } from '#actors/placement/hard-filters.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
 import { PlacementBook } from '#actors/placement/placement.state.ts';
 import type { Candidate } from '#actors/store/store.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { MIB } from '#contract/primitives.ts';
 
 /** A machine and a task of a trace. A GPU counts as 1000 MiB of memory: the trace gives shares in thousandths. */
 export interface TraceNode {

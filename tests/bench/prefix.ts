@@ -3,11 +3,11 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 
-import type { ChatMessage, GenerationRequest } from '#actors/contract/generation.ts';
 import { promptChain } from '#actors/generation/prompt-chain.ts';
 import { bestFor, type Replica, RETRY_MS } from '#actors/model-pool/model-pool.state.ts';
 import { WarmPrompts } from '#actors/model-pool/warm-prompts.ts';
 import { createInferenceHost, type InferenceHost } from '#agent/executors/inference/inference-host.ts';
+import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';

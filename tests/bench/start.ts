@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';

@@ -1,5 +1,3 @@
-import { JobSpec, type Trust } from '#actors/contract/job-spec.ts';
-import type { ObjectRef } from '#actors/contract/primitives.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { JobProtocol } from '#actors/job/job.protocol.ts';
 import { quorumActor } from '#actors/quorum/quorum.actor.ts';
@@ -9,6 +7,8 @@ import type { Services } from '#actors/services.ts';
 import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import { partitionOf } from '#actors/store/partition.ts';
 import type { Assignment, Candidate, Change, Lease, Outcome, Store } from '#actors/store/store.ts';
+import { JobSpec, type Trust } from '#contract/jobs/job-spec.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { fenceText } from '#actors/contract/primitives.ts';
 import { partitionOf } from '#actors/store/partition.ts';
 import type { Candidate } from '#actors/store/store.ts';
+import { fenceText } from '#contract/primitives.ts';
+
 import { greedy, JOB, jobId, object, type OpenStore, Scene } from './store-scene.ts';
 
 export function storeClaimContract(open: OpenStore): void {

@@ -1,8 +1,9 @@
-import { needsOf } from '#actors/contract/job-spec.ts';
-import type { JobState } from '#actors/contract/job-states.ts';
 import { partitionOf } from '#actors/store/partition.ts';
 import type { Candidate, Change, Decided, Lease } from '#actors/store/store.ts';
+import { needsOf } from '#contract/jobs/job-spec.ts';
+import type { JobState } from '#contract/jobs/job-states.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+
 import { DEVICES, JOBS, NODES, type Step, type Teller } from './store-histories-teller.ts';
 import { CAPABILITIES, greedy, object, spec } from './store-scene.ts';
 

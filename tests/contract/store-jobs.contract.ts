@@ -1,9 +1,10 @@
-import { SHARD_STATES } from '#actors/contract/job-states.ts';
 import { describe, expect, it } from 'vitest';
 
 import { type ListedJob, SETTLED_MS } from '#actors/store/job-list.ts';
 import { partitionOf } from '#actors/store/partition.ts';
 import { StaleEpoch, type ManifestRow } from '#actors/store/store.ts';
+import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+
 import { JOB, jobId, object, type OpenStore, Scene, spec } from './store-scene.ts';
 
 const MERGE = { module: object('merge') };

@@ -1,9 +1,9 @@
 import { expect, onTestFinished } from 'vitest';
 
-import type { Capabilities } from '#actors/contract/agent-link.ts';
-import { JobSpec } from '#actors/contract/job-spec.ts';
 import { partitionOf } from '#actors/store/partition.ts';
 import type { Assignment, Candidate, Change, ClaimRequest, JobRow, Lease, Outcome, ShardRow, Store, VoteRow } from '#actors/store/store.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 
 /** An answer that somebody had, without its id and time. */
 export const USED = {

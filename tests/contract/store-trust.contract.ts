@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { logLeaf } from '#actors/contract/log-leaf.ts';
-import { sha256 } from '#runtime/identity/digest.ts';
 import type { Change, Lease, Lesson } from '#actors/store/store.ts';
+import { logLeaf } from '#contract/receipts/log-leaf.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+
 import { JOB, object, type OpenStore, Scene } from './store-scene.ts';
 
 const APP = object('m').sha256;

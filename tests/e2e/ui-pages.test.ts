@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Page } from 'playwright-core';
 
-import type { ShardState } from '#actors/contract/job-states.ts';
+import type { ShardState } from '#contract/jobs/job-states.ts';
 import { accessibilityViolations, sidewaysOverflow } from '#tests/support/browser.ts';
 import { FAILURE, inventDevice, inventJob, outputOf, START } from '#tests/support/invented-jobs.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

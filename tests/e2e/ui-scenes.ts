@@ -1,4 +1,4 @@
-import type { ShardState } from '#actors/contract/job-states.ts';
+import type { ShardState } from '#contract/jobs/job-states.ts';
 import { inventDevice, inventJob, type InventedJob } from '#tests/support/invented-jobs.ts';
 import { inventFacts, inventModel } from '#tests/support/invented-models.ts';
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { Page } from 'playwright-core';
 
-import type { ShardState } from '#actors/contract/job-states.ts';
+import type { ShardState } from '#contract/jobs/job-states.ts';
 import { accessibilityViolations } from '#tests/support/browser.ts';
 
 import { beginStory, describePages } from './pages-under-test.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import type { CheckpointMessage } from '#actors/contract/agent-link.ts';
+import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { untilOver } from '#tests/support/fault-job.ts';
 import { startLiar } from '#tests/support/liar.ts';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import type { ShardDetail } from '#actors/contract/live.ts';
-import type { RunCommand } from '#actors/contract/agent-link.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { ShardDetail } from '#contract/api/live.ts';
 import { paintAlone, submitPicture, untilOver, type Painted, type Picture } from '#tests/support/fault-job.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { startLiar, type Liar } from '#tests/support/liar.ts';

@@ -5,7 +5,7 @@ import path from 'node:path';
 import OpenAI, { APIError } from 'openai';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import type { ModelReport } from '#actors/contract/models.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
 import { newKey } from '#tests/integration/doors/visitors.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { INLINE_LIMIT } from '#actors/contract/primitives.ts';
+import { INLINE_LIMIT } from '#contract/primitives.ts';
 import { submitPicture, untilOver } from '#tests/support/fault-job.ts';
 import { startProxy } from '#tests/support/proxy.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

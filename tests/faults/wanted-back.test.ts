@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { newKey } from '#tests/integration/doors/visitors.ts';
 import { untilOver } from '#tests/support/fault-job.ts';

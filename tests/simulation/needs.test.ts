@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import type { JobSpec } from '#actors/contract/job-spec.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';
 

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
 
-import { resultPatienceMs, type RunCommand } from '#actors/contract/agent-link.ts';
+import { resultPatienceMs, type RunCommand } from '#contract/agent/agent-link.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import type { Answer } from '#tests/support/simulated-device.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import { verifyReceipt } from '#actors/contract/receipt.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { verifyReceipt } from '#contract/receipts/receipt.ts';
 import { pause } from '#runtime/database/backoff.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';

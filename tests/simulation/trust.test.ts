@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
 
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import { type KeyList, keyListBytes } from '#actors/contract/former-keys.ts';
-import { restsOnTrusted } from '#actors/contract/live.ts';
-import { verifyReceipt } from '#actors/contract/receipt.ts';
 import { REFUSALS_KEPT } from '#actors/refusal-quota.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { restsOnTrusted } from '#contract/api/live.ts';
+import { type KeyList, keyListBytes } from '#contract/receipts/former-keys.ts';
+import { verifyReceipt } from '#contract/receipts/receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { SHARD_STATES } from '#actors/contract/job-states.ts';
+import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';
 

@@ -6,7 +6,6 @@ import path from 'node:path';
 
 import { Server, type Socket } from 'socket.io';
 
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
 import {
   JOBS_AT_ONCE,
   JobsBefore,
@@ -15,10 +14,11 @@ import {
   type DeviceTrust,
   type JobDelta,
   type ProblemJson,
-} from '#actors/contract/live.ts';
-import type { ModelReport } from '#actors/contract/models.ts';
-import type { UsageReport } from '#actors/contract/usage.ts';
-import type { Receipt } from '#actors/contract/receipt.ts';
+} from '#contract/api/live.ts';
+import type { UsageReport } from '#contract/api/usage.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
 
 import { newestFirst } from '../../ui/src/routes/jobs/job-filter.ts';
 import { countStates, detailOf, outputOf, receiptOf, type InventedJob } from './invented-jobs.ts';

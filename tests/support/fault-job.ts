@@ -3,11 +3,11 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { argumentsOf, JobSpec, mapShardCount } from '#actors/contract/job-spec.ts';
-import type { JobSummary } from '#actors/contract/live.ts';
 import { createWasmExecutor } from '#agent/executors/wasm/wasm-executor.ts';
 import { isOver } from '#bin/client/follow-job.ts';
 import type { GridClient } from '#bin/client/grid-client.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { argumentsOf, JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 
-import type { View } from '#actors/contract/job-spec.ts';
-import { SHARD_STATES, type JobState, type ShardState } from '#actors/contract/job-states.ts';
-import type { AttemptDetail, DeviceSummary, JobSummary, ShardCounts, ShardDetail, VoteDetail } from '#actors/contract/live.ts';
-import { merkleRoot, treeOf } from '#actors/contract/merkle.ts';
+import type { AttemptDetail, DeviceSummary, JobSummary, ShardCounts, ShardDetail, VoteDetail } from '#contract/api/live.ts';
+import type { View } from '#contract/jobs/job-spec.ts';
+import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
+import { merkleRoot, treeOf } from '#contract/receipts/merkle.ts';
 import {
   leafHashOf,
   leafOf,
@@ -13,7 +13,7 @@ import {
   type Manifest,
   type Receipt,
   type ReceiptLeaf,
-} from '#actors/contract/receipt.ts';
+} from '#contract/receipts/receipt.ts';
 import { fingerprint, sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 

@@ -1,4 +1,4 @@
-import type { ModelReport } from '#actors/contract/models.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 type Facts = NonNullable<ModelReport['facts']>;

@@ -4,11 +4,11 @@ import path from 'node:path';
 
 import { WebSocket } from 'ws';
 
-import { type FromAgent, type RunCommand, ToAgent, type VoteMessage } from '#actors/contract/agent-link.ts';
-import { type Fence, fenceText, type SignedRequest } from '#actors/contract/primitives.ts';
-import { voteBytes } from '#actors/contract/receipt.ts';
-import { UNKNOWN_VITALS } from '#actors/contract/vitals.ts';
 import { enrol } from '#agent/session/enrol.ts';
+import { type FromAgent, type RunCommand, ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
+import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
+import { type Fence, fenceText, type SignedRequest } from '#contract/primitives.ts';
+import { voteBytes } from '#contract/receipts/receipt.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

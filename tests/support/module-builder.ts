@@ -1,4 +1,4 @@
-import { leb } from '#actors/contract/wasm-reader.ts';
+import { leb } from '#contract/wasm/wasm-reader.ts';
 
 /** Assembles WebAssembly modules byte by byte, also ones that no compiler would make. */
 

@@ -1,5 +1,5 @@
-import type { Capabilities } from '#actors/contract/agent-link.ts';
 import { readCapabilities } from '#agent/telemetry/capabilities.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
 
 type Options = Parameters<typeof readCapabilities>[0];
 

@@ -1,7 +1,7 @@
-import { toHex } from '#actors/contract/hex.ts';
-import { type LogGrowth, type LogProof, signHead, type SignedHead } from '#actors/contract/manifest-log.ts';
-import { inclusionProof, merkleRoot } from '#actors/contract/merkle.ts';
-import { consistencyProof } from '#actors/contract/merkle-consistency.ts';
+import { toHex } from '#contract/hex.ts';
+import { type LogGrowth, type LogProof, signHead, type SignedHead } from '#contract/receipts/manifest-log.ts';
+import { consistencyProof } from '#contract/receipts/merkle-consistency.ts';
+import { inclusionProof, merkleRoot } from '#contract/receipts/merkle.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 

@@ -1,5 +1,5 @@
-import type { Receipt } from '#actors/contract/receipt.ts';
 import type { JobDesk } from '#actors/job/jobs.protocol.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
 
 /** The receipts of a sealed job, or of one of its shards, when all portions have come. */
 export async function receiptsOf(desk: JobDesk, job: string, index: number | null = null): Promise<Receipt[]> {

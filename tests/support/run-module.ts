@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 
-import { runWasi } from '#agent/executors/wasm/wasi.ts';
 import { logSink, type ByteSink, type ByteSource } from '#agent/executors/wasm/standard-streams.ts';
-import { validateModule } from '#actors/contract/wasm-module.ts';
+import { runWasi } from '#agent/executors/wasm/wasi.ts';
+import { validateModule } from '#contract/wasm/wasm-module.ts';
 
 export interface ModuleRun {
   readonly code: number;

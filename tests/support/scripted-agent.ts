@@ -1,9 +1,9 @@
 import { WebSocket } from 'ws';
 
-import { laneOfReport } from '#actors/contract/agent-lanes.ts';
-import type { ToAgent, AgentHello, EnrolReply, FromAgent } from '#actors/contract/agent-link.ts';
-import { readToAgent } from '#actors/contract/agent-link-readers.ts';
-import { enrolBytes } from '#actors/contract/enrolment.ts';
+import { laneOfReport } from '#contract/agent/agent-lanes.ts';
+import { readToAgent } from '#contract/agent/agent-link-readers.ts';
+import type { ToAgent, AgentHello, EnrolReply, FromAgent } from '#contract/agent/agent-link.ts';
+import { enrolBytes } from '#contract/agent/enrolment.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { Host } from '#runtime/kernel/host.ts';

@@ -1,8 +1,8 @@
-import type { RunCommand, VoteMessage } from '#actors/contract/agent-link.ts';
-import { fenceText, INLINE_LIMIT, type Fence, type ObjectRef, type SignedRequest } from '#actors/contract/primitives.ts';
-import { voteBytes } from '#actors/contract/receipt.ts';
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
+import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import { fenceText, INLINE_LIMIT, type Fence, type ObjectRef, type SignedRequest } from '#contract/primitives.ts';
+import { voteBytes } from '#contract/receipts/receipt.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
 

@@ -1,15 +1,15 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { Submission, Trust } from '#actors/contract/job-spec.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import { spawnGrid, type GridRefs } from '#actors/grid.ts';
 import { createJobDesk } from '#actors/job/job-desk.ts';
 import type { JobDesk } from '#actors/job/jobs.protocol.ts';
-import type { Services } from '#actors/services.ts';
 import { patience } from '#actors/patience.ts';
+import type { Services } from '#actors/services.ts';
 import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import type { Change, Outcome, Store } from '#actors/store/store.ts';
+import type { Submission, Trust } from '#contract/jobs/job-spec.ts';
 import { pause } from '#runtime/database/backoff.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';

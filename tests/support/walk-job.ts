@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
 import type { GridClient } from '#bin/client/grid-client.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { exampleModule, runModule } from './run-module.ts';

@@ -1,8 +1,8 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { Label } from '#actors/contract/primitives.ts';
-import { TenantName } from '#actors/contract/tenant-policy.ts';
+import { TenantName } from '#contract/api/tenant-policy.ts';
+import { Label } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { authenticate, bearerOf, parse, requireAdmin } from '../door.ts';

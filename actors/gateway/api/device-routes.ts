@@ -1,8 +1,8 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { MAX_GRACE_SECONDS } from '#actors/contract/agent-link.ts';
-import { DeviceId, Sha256 } from '#actors/contract/primitives.ts';
+import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
+import { DeviceId, Sha256 } from '#contract/primitives.ts';
 
 import { authenticate, bearerOf, parse, requireAdmin } from '../door.ts';
 import type { GatewayArgs } from '../gateway.ts';

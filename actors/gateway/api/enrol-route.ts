@@ -1,9 +1,9 @@
 import type { FastifyInstance } from 'fastify';
 
-import { RotateRequest, rotateBytes } from '#actors/contract/former-keys.ts';
-import { EnrolRequest, type EnrolReply } from '#actors/contract/agent-link.ts';
-import { enrolBytes } from '#actors/contract/enrolment.ts';
 import { secretHash } from '#actors/tenant/key.ts';
+import { EnrolRequest, type EnrolReply } from '#contract/agent/agent-link.ts';
+import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { RotateRequest, rotateBytes } from '#contract/receipts/former-keys.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { isAdmissibleKey } from '#runtime/identity/signature-law.ts';

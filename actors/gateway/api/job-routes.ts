@@ -3,8 +3,8 @@ import { Readable } from 'node:stream';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { z } from 'zod';
 
-import { Submission } from '#actors/contract/job-spec.ts';
-import { JobId, MAX_SHARDS, type ObjectRef } from '#actors/contract/primitives.ts';
+import { Submission } from '#contract/jobs/job-spec.ts';
+import { JobId, MAX_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { authenticate, bearerOf, parse, tenantScope } from '../door.ts';

@@ -1,8 +1,8 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { type KeyList, keyListBytes, type SignedKeyList } from '#actors/contract/former-keys.ts';
-import { toHex } from '#actors/contract/hex.ts';
+import { toHex } from '#contract/hex.ts';
+import { type KeyList, keyListBytes, type SignedKeyList } from '#contract/receipts/former-keys.ts';
 
 import { authenticate, bearerOf, parse } from '../door.ts';
 import type { GatewayArgs } from '../gateway.ts';

@@ -1,8 +1,8 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { AddModel, JoinModel, LoadModel, ModelName, PullModel, type ModelReport } from '#actors/contract/models.ts';
 import type { ModelPoolRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
+import { AddModel, JoinModel, LoadModel, ModelName, PullModel, type ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { authenticate, bearerOf, parse, requireAdmin } from '../door.ts';

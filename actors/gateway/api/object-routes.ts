@@ -1,8 +1,8 @@
 import type { FastifyInstance } from 'fastify';
 
-import { ObjectRef } from '#actors/contract/primitives.ts';
-import { SweepOrder } from '#actors/contract/sweep-report.ts';
 import { wantObject } from '#actors/want-object.ts';
+import { SweepOrder } from '#contract/api/sweep-report.ts';
+import { ObjectRef } from '#contract/primitives.ts';
 
 import { authenticate, bearerOf, parse, requireAdmin } from '../door.ts';
 import type { GatewayArgs } from '../gateway.ts';

@@ -1,7 +1,7 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import type { UsageReport } from '#actors/contract/usage.ts';
+import type { UsageReport } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { authenticate, bearerOf, parse, requireAdmin, tenantScope } from '../door.ts';

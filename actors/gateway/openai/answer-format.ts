@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import type { ChatMessage } from '#actors/contract/generation.ts';
+import type { ChatMessage } from '#contract/inference/generation.ts';
 
 import { Description, JsonSchema, optional, textWithin } from './schema-parts.ts';
 

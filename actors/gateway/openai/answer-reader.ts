@@ -1,4 +1,4 @@
-import { ThoughtSplitter } from '#actors/contract/thought-text.ts';
+import { ThoughtSplitter } from '#contract/inference/thought-text.ts';
 
 import { type AnswerPart, ToolCallReader } from './tool-calls.ts';
 

@@ -1,16 +1,16 @@
-import type { GenerationRequest, TokenLogprob } from '#actors/contract/generation.ts';
 import type { GenerationResult, GenerationSink } from '#actors/generation/generation-sink.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Failure } from '#actors/generation/generation.state.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../gateway.ts';
 import { generationRefused, openAiError, type OpenAiErrorReply } from './errors.ts';
 import { choiceSeed } from './schema-parts.ts';
-import { ThoughtTokens } from './thought-tokens.ts';
 import { computedAs, type Tier, waitingAs } from './service-tier.ts';
+import { ThoughtTokens } from './thought-tokens.ts';
 
 /** Tokens of a whole reply, all its choices together. A prompt that several choices share counts once. */
 export interface ReplyUsage {

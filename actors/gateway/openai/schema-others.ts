@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { GenerationRequest, ModelTask } from '#actors/contract/generation.ts';
+import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 
 import { BadChatRequest } from './errors.ts';
 import { givenFields } from './given-fields.ts';

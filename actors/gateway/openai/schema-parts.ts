@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
-import type { SamplingOptions } from '#actors/contract/generation.ts';
-import { MOST_STOPS, positionSeed } from '#actors/contract/generation.ts';
+import type { SamplingOptions } from '#contract/inference/generation.ts';
+import { MOST_STOPS, positionSeed } from '#contract/inference/generation.ts';
 
 import { ServiceTier } from './service-tier.ts';
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import type { Thinking } from '#actors/contract/generation.ts';
+import type { Thinking } from '#contract/inference/generation.ts';
 
 import { optional, Text } from './schema-parts.ts';
 

@@ -7,12 +7,12 @@ import {
   NO_TOKEN_LIMIT,
   type ToolChoice,
   type ToolUse,
-} from '#actors/contract/generation.ts';
+} from '#contract/inference/generation.ts';
 
 import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
-import { answerGrammar, UnsupportedAnswer } from './grammar/answer-grammar.ts';
 import { BadChatRequest } from './errors.ts';
 import { givenFields } from './given-fields.ts';
+import { answerGrammar, UnsupportedAnswer } from './grammar/answer-grammar.ts';
 import { lastLook } from './last-look.ts';
 import { badChatRequest, paramOf } from './schema-errors.ts';
 import {

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import type { TokenLogprob } from '#actors/contract/generation.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
 
 import type { ReplyUsage } from './answers.ts';
 import { type ChatHead, type ChoiceReading, ChoiceStream, SSE_DONE, sseEvent, usageEvent, usageOf } from './chunks.ts';

@@ -1,5 +1,5 @@
-import type { ModelTask } from '#actors/contract/generation.ts';
 import type { TaskValues } from '#actors/generation/generation-sink.ts';
+import type { ModelTask } from '#contract/inference/generation.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { type Call, enter, type OpenAiContext, read, type Whole } from './endpoint.ts';

@@ -1,4 +1,4 @@
-import { ThoughtSplitter } from '#actors/contract/thought-text.ts';
+import { ThoughtSplitter } from '#contract/inference/thought-text.ts';
 
 /**
  * Counts the tokens of an answer that were thoughts. Text comes in pieces of several tokens: one that has the end of the thoughts and the beginning of the

@@ -1,5 +1,5 @@
-import { overlap } from '#actors/contract/thought-text.ts';
-import { CALL_OPEN } from '#actors/contract/tool-text.ts';
+import { overlap } from '#contract/inference/thought-text.ts';
+import { CALL_OPEN } from '#contract/inference/tool-text.ts';
 
 /** What an answer's text turns out to be, piece by piece. */
 export type AnswerPart =
@@ -17,7 +17,7 @@ const HEAD_END = ',"arguments":';
 const PATIENCE = 400;
 
 /**
- * Finds tool calls (contract/tool-text.ts) in text that arrives in pieces of any size; the parts joined are the same for every way to cut
+ * Finds tool calls (contract/inference/tool-text.ts) in text that arrives in pieces of any size; the parts joined are the same for every way to cut
  * it. What looks like a call and is none stays text.
  */
 export class ToolCallReader {

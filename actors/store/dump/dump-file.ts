@@ -8,7 +8,7 @@ import { createGunzip, createGzip } from 'node:zlib';
 
 import { z } from 'zod';
 
-import { PublicKey, Sha256 } from '#actors/contract/primitives.ts';
+import { PublicKey, Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**

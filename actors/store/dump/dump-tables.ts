@@ -1,7 +1,7 @@
 import { sql } from 'kysely';
 import { z } from 'zod';
 
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { entities } from '../entities.ts';

@@ -1,6 +1,6 @@
 import type { MikroORM } from '@mikro-orm/postgresql';
 
-import { ObjectRef } from '#actors/contract/primitives.ts';
+import { ObjectRef } from '#contract/primitives.ts';
 import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';

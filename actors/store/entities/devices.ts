@@ -1,7 +1,7 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
-import type { Capabilities } from '#actors/contract/agent-link.ts';
-import { DeviceState } from '#actors/contract/job-states.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { DeviceState } from '#contract/jobs/job-states.ts';
 
 /** Keys that are no device's key any more. */
 export const FormerKeyEntity = defineEntity({

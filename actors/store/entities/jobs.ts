@@ -1,9 +1,10 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
-import { AttemptState, JobState, ShardState } from '#actors/contract/job-states.ts';
-import { ClassBy } from '#actors/contract/machine-class.ts';
-import type { VoteBatch } from '#actors/contract/vote-batch.ts';
-import type { JobSpec } from '#actors/contract/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { AttemptState, JobState, ShardState } from '#contract/jobs/job-states.ts';
+import { ClassBy } from '#contract/jobs/machine-class.ts';
+import type { VoteBatch } from '#contract/receipts/vote-batch.ts';
+
 import type { JobOutline } from '../job-list.ts';
 import type { JobTally } from '../job-tally.ts';
 

@@ -1,5 +1,6 @@
-import { classByOf, mapShardCount, maxErrorOf } from '#actors/contract/job-spec.ts';
-import type { ClassBy } from '#actors/contract/machine-class.ts';
+import { classByOf, mapShardCount, maxErrorOf } from '#contract/jobs/job-spec.ts';
+import type { ClassBy } from '#contract/jobs/machine-class.ts';
+
 import { admissible, anyMayRun, barredFrom, boundClass, type KnownDevices, takesAnyMachine } from '../claim-rules.ts';
 import { NO_QUOTAS, Quotas } from '../quota.ts';
 import { OPEN_SHARD_STATES, type ShardUnderChange } from '../shard-rules.ts';

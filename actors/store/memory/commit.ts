@@ -1,4 +1,5 @@
-import { fenceText } from '#actors/contract/primitives.ts';
+import { fenceText } from '#contract/primitives.ts';
+
 import { fencesOf } from '../fences-of.ts';
 import { applyChange, type AttemptUnderChange, type Scene, type ShardUnderChange } from '../shard-rules.ts';
 import type { Change, Outcome, VoteRow } from '../store.ts';

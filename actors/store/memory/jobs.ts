@@ -1,10 +1,11 @@
-import { mapShardCount, needsOf, quorumOf, shardCount } from '#actors/contract/job-spec.ts';
-import { logLeaf } from '#actors/contract/log-leaf.ts';
-import { SHARD_STATES, type JobState } from '#actors/contract/job-states.ts';
+import { mapShardCount, needsOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { SHARD_STATES, type JobState } from '#contract/jobs/job-states.ts';
+import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+
+import { takesAnyMachine } from '../claim-rules.ts';
 import { outlineOf } from '../job-list.ts';
 import { emptyTally, type JobTally } from '../job-tally.ts';
-import { takesAnyMachine } from '../claim-rules.ts';
 import { refuseWithout } from '../needed-jobs.ts';
 import { partitionOf } from '../partition.ts';
 import { idOfDeleted } from '../retention.ts';

@@ -1,4 +1,4 @@
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 
 import { ONES_OWN, type KeepingVerbs } from '../keeping.ts';
 import { FINAL } from './jobs.ts';

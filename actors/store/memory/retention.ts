@@ -1,5 +1,5 @@
-import { needsOf } from '#actors/contract/job-spec.ts';
-import { fenceText } from '#actors/contract/primitives.ts';
+import { needsOf } from '#contract/jobs/job-spec.ts';
+import { fenceText } from '#contract/primitives.ts';
 
 import type { RetentionVerbs, Served } from '../retention.ts';
 import { FINAL } from './jobs.ts';

@@ -1,15 +1,13 @@
-import type { FormerKey } from '#actors/contract/former-keys.ts';
-import type { TenantPolicy } from '../tenant-policy.ts';
+import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { fenceText } from '#contract/primitives.ts';
+import type { FormerKey } from '#contract/receipts/former-keys.ts';
 import type { NodeLife } from '#runtime/cluster/cluster-store.ts';
-import { mapShardCount } from '#actors/contract/job-spec.ts';
-import { fenceText } from '#actors/contract/primitives.ts';
-import type { ShardUnderChange } from '../shard-rules.ts';
+
+import type { AnswerRow } from '../answer-verbs.ts';
 import type { CheckpointRow } from '../keeping.ts';
+import type { ShardUnderChange } from '../shard-rules.ts';
 import type { StandingUnderChange } from '../standing-rules.ts';
 import { PARTITIONS, StaleEpoch } from '../store.ts';
-import type { MemoryNode } from './cluster.ts';
-import type { Transaction } from './transaction.ts';
-import type { AnswerRow } from '../answer-verbs.ts';
 import type {
   ApiKeyRow,
   AttemptRow,
@@ -27,6 +25,9 @@ import type {
   VoteRow,
 } from '../store.ts';
 import type { StoredModelRow } from '../stored-model-verbs.ts';
+import type { TenantPolicy } from '../tenant-policy.ts';
+import type { MemoryNode } from './cluster.ts';
+import type { Transaction } from './transaction.ts';
 
 export type Mutable<Row> = { -readonly [Key in keyof Row]: Row[Key] };
 export type MemoryAttempt = Mutable<AttemptRow>;

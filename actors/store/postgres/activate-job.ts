@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import { quorumOf } from '#actors/contract/job-spec.ts';
+import { quorumOf } from '#contract/jobs/job-spec.ts';
+
 import { partitionOf } from '../partition.ts';
 import { BEGUN_SHARD_STATES, OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../shard-rules.ts';
 import type { ActiveJob } from '../store.ts';

@@ -1,4 +1,4 @@
-import { toHex } from '#actors/contract/hex.ts';
+import { toHex } from '#contract/hex.ts';
 
 /**
  * Array parameters of the statements that carry hundreds of rows, as PostgreSQL reads them. The driver would look at each element by

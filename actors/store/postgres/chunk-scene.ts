@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+
 import { fencesOf } from '../fences-of.ts';
 import type { AttemptUnderChange, ShardUnderChange } from '../shard-rules.ts';
 import type { Change } from '../store.ts';

@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { ClassBy } from '#actors/contract/machine-class.ts';
+import type { ClassBy } from '#contract/jobs/machine-class.ts';
+
 import { admissible, anyMayRun } from '../claim-rules.ts';
 import type { Candidate, ClaimRequest, Lease } from '../store.ts';
 import { numbers, words } from './arrays.ts';

@@ -1,9 +1,10 @@
 import { sql } from 'kysely';
 
-import { classByOf, mapShardCount, maxErrorOf, needsOf, quorumOf, shardCount } from '#actors/contract/job-spec.ts';
+import { classByOf, mapShardCount, maxErrorOf, needsOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+
 import { takesAnyMachine } from '../claim-rules.ts';
-import { partitionOf } from '../partition.ts';
 import { refuseWithout } from '../needed-jobs.ts';
+import { partitionOf } from '../partition.ts';
 import { idOfDeleted } from '../retention.ts';
 import type { JobRow, NewJob } from '../store.ts';
 import { holdEpochs } from './hold-epochs.ts';

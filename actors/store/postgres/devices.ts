@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { DeviceState } from '#actors/contract/job-states.ts';
+import type { DeviceState } from '#contract/jobs/job-states.ts';
+
 import type { DeviceRow, Store } from '../store.ts';
 import { DEVICE_COLUMNS, type DeviceRecord, deviceRow } from './rows.ts';
 import type { Database } from './transaction.ts';

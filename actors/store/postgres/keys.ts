@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { FormerKey } from '#actors/contract/former-keys.ts';
+import type { FormerKey } from '#contract/receipts/former-keys.ts';
+
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
 export interface KeyChange {

@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { ShardState } from '#actors/contract/job-states.ts';
+import type { ShardState } from '#contract/jobs/job-states.ts';
+
 import { BARRING_ATTEMPT_STATES, OPEN_SHARD_STATES } from '../shard-rules.ts';
 import type { ClaimRequest } from '../store.ts';
 import { words } from './arrays.ts';

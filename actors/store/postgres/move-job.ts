@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { JobState } from '#actors/contract/job-states.ts';
+import type { JobState } from '#contract/jobs/job-states.ts';
+
 import { partitionOf } from '../partition.ts';
 import { BEGUN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../shard-rules.ts';
 import { storableText } from '../storable-text.ts';

@@ -1,6 +1,6 @@
 import { sql } from 'kysely';
 
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 
 import { ONES_OWN, type KeepingVerbs } from '../keeping.ts';
 import { chunkedAttempts } from './chunks.ts';

@@ -1,7 +1,8 @@
 import { sql } from 'kysely';
 
-import type { Capabilities } from '#actors/contract/agent-link.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { isRetryable } from '#runtime/database/connection-errors.ts';
+
 import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../shard-rules.ts';
 import type { Session, Store } from '../store.ts';
 import { chunkedAttempts } from './chunks.ts';

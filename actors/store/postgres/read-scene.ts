@@ -1,8 +1,9 @@
 import { sql } from 'kysely';
 
-import type { AttemptState, JobState } from '#actors/contract/job-states.ts';
-import type { AttemptUnderChange, Scene, ShardUnderChange } from '../shard-rules.ts';
+import type { AttemptState, JobState } from '#contract/jobs/job-states.ts';
+
 import { fencesOf } from '../fences-of.ts';
+import type { AttemptUnderChange, Scene, ShardUnderChange } from '../shard-rules.ts';
 import type { StandingUnderChange } from '../standing-rules.ts';
 import type { Change, VoteRow } from '../store.ts';
 import { numbers, words } from './arrays.ts';

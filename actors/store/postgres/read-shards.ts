@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import { SHARD_STATES } from '#actors/contract/job-states.ts';
+import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+
 import type { AttemptRow, ShardRange, ShardRow } from '../store.ts';
 import { chunkedAttempts, chunkedIn, chunkedShards } from './chunks.ts';
 import { inRange } from './in-range.ts';

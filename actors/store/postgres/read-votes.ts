@@ -1,6 +1,7 @@
 import { sql, type RawBuilder } from 'kysely';
 
-import type { VoteBatch } from '#actors/contract/vote-batch.ts';
+import type { VoteBatch } from '#contract/receipts/vote-batch.ts';
+
 import type { ShardRange, VoteRow } from '../store.ts';
 import { byShardAndTime } from '../vote-order.ts';
 import { chunkedAttempts, chunkedIn } from './chunks.ts';

@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { JobSpec } from '#actors/contract/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+
 import { partitionOf } from '../partition.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { isJobId } from './rows.ts';

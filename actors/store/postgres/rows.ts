@@ -1,8 +1,9 @@
 import { sql, type RawBuilder } from 'kysely';
 
-import type { Capabilities } from '#actors/contract/agent-link.ts';
-import type { AttemptState, DeviceState, JobState, ShardState } from '#actors/contract/job-states.ts';
-import type { JobSpec } from '#actors/contract/job-spec.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
+
 import type { AttemptRow, Decided, DeviceRow, JobRow, ShardRow } from '../store.ts';
 
 /**

@@ -1,8 +1,9 @@
 import { sql } from 'kysely';
 
-import { partitionOf } from '../partition.ts';
+import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
-import { logLeaf } from '#actors/contract/log-leaf.ts';
+
+import { partitionOf } from '../partition.ts';
 import type { ManifestRow } from '../store.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { isJobId } from './rows.ts';

@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { BatchPlace } from '#actors/contract/vote-batch.ts';
+import type { BatchPlace } from '#contract/receipts/vote-batch.ts';
+
 import type { VoteRow } from '../store.ts';
 import { byteas, numbers, words } from './arrays.ts';
 

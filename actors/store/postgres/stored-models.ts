@@ -1,7 +1,7 @@
 import type { MikroORM } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
 
-import type { GgufHeader } from '#actors/contract/gguf/gguf-header.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 
 import { StoredModel } from '../entities/serving.ts';
 import type { StoredModelRow } from '../stored-model-verbs.ts';

@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import type { ShardState } from '#actors/contract/job-states.ts';
+import type { ShardState } from '#contract/jobs/job-states.ts';
+
 import { emptyTally, type JobTally } from '../job-tally.ts';
 import { isJobId, sealedState } from './rows.ts';
 import type { Database } from './transaction.ts';

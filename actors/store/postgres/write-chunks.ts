@@ -1,6 +1,7 @@
 import { sql, type RawBuilder } from 'kysely';
 
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+
 import type { ShardUnderChange } from '../shard-rules.ts';
 import { byteas } from './arrays.ts';
 import type { ChunkDevice, ChunkUnderChange } from './chunk-scene.ts';

@@ -1,7 +1,8 @@
 import { sql } from 'kysely';
 
-import { pathOf } from '#actors/contract/vote-batch.ts';
+import { pathOf } from '#contract/receipts/vote-batch.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+
 import type { AttemptUnderChange, ShardUnderChange } from '../shard-rules.ts';
 import type { VoteRow } from '../store.ts';
 import { byteas, numbers, words } from './arrays.ts';

@@ -1,6 +1,6 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { GenerationRequest } from '#actors/contract/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 import type { LoadedModel } from './engine.ts';
 import { readOverlong } from './overlong.ts';

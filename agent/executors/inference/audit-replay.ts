@@ -1,10 +1,10 @@
 import { GgmlType, type Token } from 'node-llama-cpp';
 
-import { type GenerationRequest, type ModelTask, positionSeed } from '#actors/contract/generation.ts';
+import { type GenerationRequest, type ModelTask, positionSeed } from '#contract/inference/generation.ts';
 
 import { createAnswerText } from './answer-text.ts';
-import type { LoadedModel } from './engine.ts';
 import { engineDraw } from './engine-draw.ts';
+import type { LoadedModel } from './engine.ts';
 import type { GrammarState } from './grammar.ts';
 import { distanceBetween } from './last-likelihoods.ts';
 import type { Place } from './thoughts.ts';

@@ -1,12 +1,13 @@
 import type { ControlledEvaluateInputItem, LlamaContextSequence, Token } from 'node-llama-cpp';
 
-import { textDigestOf, tokensDigestOf } from '#actors/contract/answer-receipt.ts';
-import { type GenerationRequest, positionSeed } from '#actors/contract/generation.ts';
+import { type GenerationRequest, positionSeed } from '#contract/inference/generation.ts';
+import { textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import { wholeText } from './answer-text.ts';
 import { type AuditTask, createReplay, type ReplayOptions } from './audit-replay.ts';
 import type { LoadedModel } from './engine.ts';
+import type { TaskValues } from './host-protocol.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import { prefill } from './prefill.ts';
 import type { PromptTokens } from './prompt.ts';
@@ -14,7 +15,6 @@ import type { Turns } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';
 import { countsOf, type Distribution, isPenalised } from './token-sampler.ts';
 import { samplerOptions } from './token-source.ts';
-import type { TaskValues } from './host-protocol.ts';
 
 export interface AuditOptions extends ReplayOptions {
   readonly pool: SequencePool;

@@ -1,4 +1,4 @@
-import type { ModelEngine } from '#actors/contract/requirements.ts';
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 /** What computes a model: GPUs by one of the engine's binaries, or the processor. */
 export interface ComputeDevice {

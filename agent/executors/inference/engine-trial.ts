@@ -4,9 +4,10 @@ import { promisify } from 'node:util';
 
 import { z } from 'zod';
 
-import type { ModelEngine } from '#actors/contract/requirements.ts';
-import type { Unused } from './gpu-plan.ts';
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
+
 import { installCommand, isInstalled } from './gpu-packages.ts';
+import type { Unused } from './gpu-plan.ts';
 import { hostEnvironment } from './host-environment.ts';
 
 /** The GPUs that an engine sees, by name, or why it computes on none. */

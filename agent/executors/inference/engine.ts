@@ -12,19 +12,19 @@ import {
   type Token,
 } from 'node-llama-cpp';
 
-import { textDigestOf } from '#actors/contract/answer-receipt.ts';
-import type { ModelPurpose } from '#actors/contract/gguf/gguf-purpose.ts';
+import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
+import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
-import { createGrammars, type GrammarState } from './grammar.ts';
 import { createBatchOrder, queuedSequenceIds, type RowOrder } from './batch-order.ts';
-import { type ChatTemplate, createChatTemplate } from './prompt.ts';
 import type { Evaluating } from './evaluating.ts';
-import { findGpuPackages } from './gpu-packages.ts';
 import { readModelPurpose } from './gguf-header.ts';
+import { findGpuPackages } from './gpu-packages.ts';
+import { createGrammars, type GrammarState } from './grammar.ts';
 import type { LoadOptions } from './host-protocol.ts';
 import { createNumberContexts, type Taken, takenBy } from './number-contexts.ts';
+import { type ChatTemplate, createChatTemplate } from './prompt.ts';
 import { bytesOfPiece } from './token-bytes.ts';
 import { Tokenizer } from './tokenizer.ts';
 import { warmUp } from './warm-up.ts';

@@ -1,4 +1,4 @@
-import type { GenerationFailure } from '#actors/contract/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation.ts';
 
 /** Why a generation or a task cannot be done, in the contract's words. */
 export class Failure extends Error {

@@ -1,13 +1,13 @@
 import type { LlamaContextSequence, Token } from 'node-llama-cpp';
 
-import type { GenerationRequest, TokenLogprob } from '#actors/contract/generation.ts';
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 
 import { createAnswerText } from './answer-text.ts';
 import type { Credit } from './credit.ts';
 import type { LoadedModel } from './engine.ts';
 import type { GrammarState } from './grammar.ts';
-import { likelihoodOf } from './likelihood.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
+import { likelihoodOf } from './likelihood.ts';
 import { prefill } from './prefill.ts';
 import type { Turns } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';

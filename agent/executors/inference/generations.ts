@@ -1,16 +1,16 @@
 import type { LlamaModel, Token } from 'node-llama-cpp';
 
-import { tokensDigestOf } from '#actors/contract/answer-receipt.ts';
-import type { SamplingOptions } from '#actors/contract/generation.ts';
+import type { SamplingOptions } from '#contract/inference/generation.ts';
+import { tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
 import { Credit } from './credit.ts';
 import type { LoadedModel } from './engine.ts';
 import type { Evaluating } from './evaluating.ts';
+import { Failure } from './failure.ts';
 import { runGeneration } from './generation-run.ts';
 import type { GrammarState } from './grammar.ts';
-import { Failure } from './failure.ts';
 import { type ComputeCommand, type FromHost, type GenerateCommand, type GenerationEnd, shortReason } from './host-protocol.ts';
 import { chatPrompt, type PromptRequest, type PromptTokens, type WrittenPrompt } from './prompt.ts';
 import { Rounds } from './rounds.ts';

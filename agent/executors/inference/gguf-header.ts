@@ -1,10 +1,10 @@
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 
-import { checkAdapter } from '#actors/contract/gguf/gguf-adapter.ts';
-import { BadGguf, type ByteSource } from '#actors/contract/gguf/gguf-bytes.ts';
-import { readGgufFrame } from '#actors/contract/gguf/gguf-frame.ts';
-import { type GgufHeader, parseGgufHeader } from '#actors/contract/gguf/gguf-header.ts';
-import { type ModelPurpose, purposeOf } from '#actors/contract/gguf/gguf-purpose.ts';
+import { checkAdapter } from '#contract/gguf/gguf-adapter.ts';
+import { BadGguf, type ByteSource } from '#contract/gguf/gguf-bytes.ts';
+import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
+import { type GgufHeader, parseGgufHeader } from '#contract/gguf/gguf-header.ts';
+import { type ModelPurpose, purposeOf } from '#contract/gguf/gguf-purpose.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**

@@ -3,7 +3,7 @@ import { registerHooks } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
-import type { ModelEngine } from '#actors/contract/requirements.ts';
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 /**
  * The engine's binaries for GPUs. They are larger than all else together and most machines have no use for them, so the lockfile leaves

@@ -1,6 +1,6 @@
-import type { Gpu } from '#actors/contract/agent-link.ts';
-import type { ModelEngine } from '#actors/contract/requirements.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
+import type { Gpu } from '#contract/agent/agent-link.ts';
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 import { type ComputeDevice, PROCESSOR } from './compute-device.ts';
 import type { EngineTrial } from './engine-trial.ts';

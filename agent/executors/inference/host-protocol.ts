@@ -1,9 +1,8 @@
 import { z } from 'zod';
 
-import { AnswerStatement } from '#actors/contract/answer-receipt.ts';
-import { GenerationFailure, type GenerationRequest, type ModelTask, TokenLogprob, ValuesMessage } from '#actors/contract/generation.ts';
-
-import type { ModelEngine } from '#actors/contract/requirements.ts';
+import { GenerationFailure, type GenerationRequest, type ModelTask, TokenLogprob, ValuesMessage } from '#contract/inference/generation.ts';
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
+import { AnswerStatement } from '#contract/receipts/answer-receipt.ts';
 
 /**
  * What an agent and its inference host say to each other. The agent parses everything it hears: the host works on model
@@ -40,7 +39,7 @@ export interface ComputeCommand {
   readonly tenant?: string | undefined;
 }
 
-/** What a task computed: see contract/generation.ts. `from` is the index of the first. */
+/** What a task computed: see contract/inference/generation.ts. `from` is the index of the first. */
 export const TaskValues = ValuesMessage.omit({ type: true, generation: true });
 export type TaskValues = z.infer<typeof TaskValues>;
 
@@ -59,7 +58,7 @@ const Reason = z.string().max(2000);
 
 const Counts = { promptTokens: Count, completionTokens: Count, cachedTokens: Count.optional() };
 
-/** What is signed about an answer besides what everybody sees: see contract/answer-receipt.ts. Only engines that know it say it. */
+/** What is signed about an answer besides what everybody sees: see contract/receipts/answer-receipt.ts. Only engines that know it say it. */
 const AnswerProof = AnswerStatement.pick({ prompt: true, template: true, engine: true, likelihoods: true });
 export type AnswerProof = z.infer<typeof AnswerProof>;
 

@@ -1,4 +1,4 @@
-import type { GenerationFailure, GenerationRequest, ModelTask } from '#actors/contract/generation.ts';
+import type { GenerationFailure, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Cancellable } from '#runtime/kernel/host.ts';
 

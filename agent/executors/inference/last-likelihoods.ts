@@ -1,6 +1,6 @@
 import type { LlamaContextSequence, Token } from 'node-llama-cpp';
 
-import { MOST_LIKELIHOODS } from '#actors/contract/answer-receipt.ts';
+import { MOST_LIKELIHOODS } from '#contract/receipts/answer-receipt.ts';
 
 import type { Turns } from './rounds.ts';
 import { FAR } from './token-deviation.ts';

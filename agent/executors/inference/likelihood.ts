@@ -1,4 +1,4 @@
-import type { TokenLogprob } from '#actors/contract/generation.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
 
 import type { Distribution } from './token-sampler.ts';
 

@@ -1,6 +1,7 @@
 import { getLlama } from 'node-llama-cpp';
 
-import type { ModelEngine } from '#actors/contract/requirements.ts';
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
+
 import { findGpuPackages, missingLibrary } from './gpu-packages.ts';
 
 /** Loads the native library as the agent does, says what it computes with or why it does not, and ends. */

@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 
-import type { GgufHeader } from '#actors/contract/gguf/gguf-header.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { readGgufHeader } from './gguf-header.ts';

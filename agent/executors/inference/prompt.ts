@@ -11,8 +11,8 @@ import {
   type Tokenizer as EngineTokenizer,
 } from 'node-llama-cpp';
 
-import type { ChatMessage, GenerationRequest, ToolUse } from '#actors/contract/generation.ts';
-import { callsAsText, toolInstructions } from '#actors/contract/tool-text.ts';
+import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
 import { Failure } from './failure.ts';
 import { type PromptPiece, type TemplateWish, templateText } from './template-text.ts';

@@ -1,4 +1,4 @@
-import { type GenerationFailure, isRetryable, type TokenLogprob } from '#actors/contract/generation.ts';
+import { type GenerationFailure, isRetryable, type TokenLogprob } from '#contract/inference/generation.ts';
 
 import type { AnswerProof, GenerationEnd, TaskValues } from './host-protocol.ts';
 

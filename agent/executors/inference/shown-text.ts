@@ -1,4 +1,4 @@
-import { type ThoughtPart, ThoughtSplitter } from '#actors/contract/thought-text.ts';
+import { type ThoughtPart, ThoughtSplitter } from '#contract/inference/thought-text.ts';
 
 import { createStopStrings } from './stop-strings.ts';
 import type { Place, Translator } from './thoughts.ts';
@@ -27,7 +27,7 @@ export function plainText({ stop, turnEnds }: ShownTextOptions): ShownText {
 }
 
 /**
- * Thoughts first, in the common form (contract/thought-text.ts). Stop strings are looked for in the answer behind them: many a thought has an empty line.
+ * Thoughts first, in the common form (contract/inference/thought-text.ts). Stop strings are looked for in the answer behind them: many a thought has an empty line.
  *
  * @param translator undefined: the model has no form of its own for thoughts
  * @param place where the prompt left the model

@@ -1,6 +1,6 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { ModelTask } from '#actors/contract/generation.ts';
+import type { ModelTask } from '#contract/inference/generation.ts';
 
 import { audit, type AuditOptions, distributionsAtOnce } from './audit-run.ts';
 import type { LoadedModel } from './engine.ts';

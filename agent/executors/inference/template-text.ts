@@ -1,6 +1,6 @@
 import { Template } from '@huggingface/jinja';
 
-import type { ChatMessage, Thinking } from '#actors/contract/generation.ts';
+import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
 
 import { leadIn, type Place, thinkingParameters, type ThoughtForm } from './thoughts.ts';
 

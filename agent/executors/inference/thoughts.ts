@@ -1,8 +1,8 @@
-import type { Thinking } from '#actors/contract/generation.ts';
-import { overlap, THOUGHT_CLOSE, THOUGHT_OPEN } from '#actors/contract/thought-text.ts';
+import type { Thinking } from '#contract/inference/generation.ts';
+import { overlap, THOUGHT_CLOSE, THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
 
 /**
- * How a model marks its thoughts, read out of its chat template, and how its text becomes that of contract/thought-text.ts. Two kinds: a mark before and one
+ * How a model marks its thoughts, read out of its chat template, and how its text becomes that of contract/inference/thought-text.ts. Two kinds: a mark before and one
  * behind the thoughts, or channels (gpt-oss), of which one is for thoughts and another for the answer.
  */
 export interface ThoughtForm {

@@ -1,4 +1,4 @@
-import type { TokenLogprob } from '#actors/contract/generation.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
 /** Tokens on their way to the consumer: `from` is the position of the first of `ids` in the generation. */

@@ -1,4 +1,4 @@
-import { positionSeed, type SamplingOptions } from '#actors/contract/generation.ts';
+import { positionSeed, type SamplingOptions } from '#contract/inference/generation.ts';
 
 /**
  * Sampling from a whole distribution, in the engine's own order: bias and penalties, top-k, top-p, min-p, temperature, draw.

@@ -1,6 +1,6 @@
 import { type LlamaContextSequence, type LlamaModel, type SequenceEvaluateOptions, type Token, TokenBias } from 'node-llama-cpp';
 
-import { positionSeed, type SamplingOptions } from '#actors/contract/generation.ts';
+import { positionSeed, type SamplingOptions } from '#contract/inference/generation.ts';
 
 import type { GrammarState } from './grammar.ts';
 import { reseed } from './reseeding.ts';

@@ -1,8 +1,8 @@
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
-import type { KernelLaunch } from '#actors/contract/gpu-kernel.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
+import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 
 import { verdictOf } from '../child-verdict.ts';
 import { completeOutput, type Outcome } from '../complete-output.ts';

@@ -1,7 +1,7 @@
 import { chmod, open } from 'node:fs/promises';
 
-import { MIB } from '#actors/contract/primitives.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
+import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/kernel/host.ts';
 
 import { completeOutput, type Outcome } from '../complete-output.ts';

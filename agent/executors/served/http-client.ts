@@ -1,7 +1,7 @@
 import { createParser } from 'eventsource-parser';
 import { z } from 'zod';
 
-import type { GenerationFailure } from '#actors/contract/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation.ts';
 
 /** Characters that one event, or an answer that is no stream, may have. */
 const LARGEST_ANSWER = 8 * 1024 * 1024;

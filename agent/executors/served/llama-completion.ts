@@ -1,8 +1,8 @@
 import { z } from 'zod';
 
-import { type GenerationRequest, positionSeed, type TokenLogprob } from '#actors/contract/generation.ts';
 import { plainText, thoughtfulText } from '#agent/executors/inference/shown-text.ts';
 import { type ThoughtForm, thoughtFormOf } from '#agent/executors/inference/thoughts.ts';
+import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contract/inference/generation.ts';
 
 import { type HttpClient, parse, ServedError } from './http-client.ts';
 import { llamaPrompt, tokenize } from './llama-prompt.ts';

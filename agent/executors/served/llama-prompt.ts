@@ -2,9 +2,9 @@ import { randomBytes } from 'node:crypto';
 
 import { z } from 'zod';
 
-import type { ChatMessage, GenerationRequest, ToolUse } from '#actors/contract/generation.ts';
-import { callsAsText, toolInstructions } from '#actors/contract/tool-text.ts';
 import { leadIn, type Place, thinkingParameters, type ThoughtForm } from '#agent/executors/inference/thoughts.ts';
+import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
 import type { HttpClient } from './http-client.ts';
 

@@ -5,8 +5,6 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import type { ModelPurpose } from '#actors/contract/gguf/gguf-purpose.ts';
-import { estimateModelMemory } from '#actors/contract/gguf/memory-estimate.ts';
 import type { EngineEvents, StartEngine } from '#agent/executors/inference/engine-process.ts';
 import { readLines } from '#agent/executors/inference/forked-host.ts';
 import { readModelPurpose } from '#agent/executors/inference/gguf-header.ts';
@@ -16,6 +14,8 @@ import type { ModelFile } from '#agent/executors/inference/model-file.ts';
 import { mostBytes } from '#agent/executors/inference/model-process.ts';
 import { biasProblem } from '#agent/executors/inference/token-sampler.ts';
 import { threadShare } from '#agent/models/thread-share.ts';
+import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
+import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
 import { freePort } from './free-port.ts';

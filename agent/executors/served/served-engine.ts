@@ -1,9 +1,9 @@
-import type { GenerationRequest } from '#actors/contract/generation.ts';
 import { Credit } from '#agent/executors/inference/credit.ts';
 import type { EngineEvents, EngineProcess } from '#agent/executors/inference/engine-process.ts';
 import { type GenerationEnd, type LoadOptions, shortReason, type ToHost } from '#agent/executors/inference/host-protocol.ts';
 import { SignsOfLife } from '#agent/executors/inference/signs-of-life.ts';
 import { createTokenBatcher, type TokenBatcher } from '#agent/executors/inference/token-batcher.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 
 import { ServedError } from './http-client.ts';

@@ -1,8 +1,8 @@
 import { z } from 'zod';
 
-import type { ModelTask } from '#actors/contract/generation.ts';
 import type { TaskValues } from '#agent/executors/inference/host-protocol.ts';
 import { unitVector } from '#agent/executors/inference/unit-vector.ts';
+import type { ModelTask } from '#contract/inference/generation.ts';
 
 import { type HttpClient, ServedError } from './http-client.ts';
 

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { thinkingParameters } from '#agent/executors/inference/thoughts.ts';
 import {
   type ChatMessage,
   type GenerationRequest,
@@ -7,10 +8,9 @@ import {
   type SamplingOptions,
   type Thinking,
   type ToolUse,
-} from '#actors/contract/generation.ts';
-import { THOUGHT_CLOSE, THOUGHT_OPEN } from '#actors/contract/thought-text.ts';
-import { callsAsText } from '#actors/contract/tool-text.ts';
-import { thinkingParameters } from '#agent/executors/inference/thoughts.ts';
+} from '#contract/inference/generation.ts';
+import { THOUGHT_CLOSE, THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
+import { callsAsText } from '#contract/inference/tool-text.ts';
 import type { Cancellable, Host } from '#runtime/kernel/host.ts';
 
 import { type HttpClient, parse, ServedError } from './http-client.ts';

@@ -1,14 +1,14 @@
 import { closeSync, fstatSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 
-import { MAX_MODULE_BYTES, validateModule } from '#actors/contract/wasm-module.ts';
+import { MAX_MODULE_BYTES, validateModule } from '#contract/wasm/wasm-module.ts';
 
 import type { Verdict } from '../child-verdict.ts';
 import { oneLine } from '../one-line.ts';
 import type { AttemptRequest, LifelineOrder } from './attempt-protocol.ts';
-import { fileSink, fileSource, isSystemError, logSink, OutputTooLarge } from './standard-streams.ts';
-import { checkpointsOf, type Checkpoints } from './checkpoints.ts';
 import { CheckpointRefused } from './checkpoint-file.ts';
+import { checkpointsOf, type Checkpoints } from './checkpoints.ts';
+import { fileSink, fileSource, isSystemError, logSink, OutputTooLarge } from './standard-streams.ts';
 import { runWasi } from './wasi.ts';
 
 /**

@@ -1,4 +1,4 @@
-import { WASI_MODULE, WASI_TYPES } from '#actors/contract/wasi-imports.ts';
+import { WASI_MODULE, WASI_TYPES } from '#contract/wasm/wasi-imports.ts';
 
 import { seededBytes, type SeededBytes } from './seeded-random.ts';
 import type { ByteSink, ByteSource } from './standard-streams.ts';

@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto';
 
-import type { SignedAnswer } from '#actors/contract/answer-receipt.ts';
-import type { GenerationRequest } from '#actors/contract/generation.ts';
 import type { SeenAnswer } from '#actors/audit/answer-check.ts';
 import { auditTaskOf, type Recomputed } from '#actors/audit/recomputed.ts';
 import { createInferenceHost } from '#agent/executors/inference/inference-host.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 

@@ -1,7 +1,7 @@
 import { falsehoodOf, isSignedBy } from '#actors/audit/answer-check.ts';
 import { ALIKE } from '#actors/audit/judgement.ts';
 import { compareAnswer, type Recomputed } from '#actors/audit/recomputed.ts';
-import { answerBytes } from '#actors/contract/answer-receipt.ts';
+import { answerBytes } from '#contract/receipts/answer-receipt.ts';
 
 import type { Answered, AuditedModel } from './audited-model.ts';
 

@@ -1,4 +1,4 @@
-import type { GenerationRequest, SamplingOptions } from '#actors/contract/generation.ts';
+import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
 
 const NAMES = ['Lily', 'Tom', 'Max', 'Sara', 'Ben', 'Mia', 'Tim', 'Anna', 'Sam', 'Lucy', 'Jack', 'Amy'];
 const THINGS = ['dog', 'boat', 'tree', 'ball', 'bird', 'cake', 'car', 'hat', 'frog', 'star', 'book', 'cat', 'kite', 'box'];

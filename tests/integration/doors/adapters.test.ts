@@ -3,8 +3,8 @@ import path from 'node:path';
 import OpenAI from 'openai';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { AnswerReceipt } from '#actors/contract/answer-receipt.ts';
-import type { ModelReport } from '#actors/contract/models.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
+import { AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { randomAdapter, recitingAdapter, writeAdapter } from '#tests/support/gguf/tiny-adapter.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';

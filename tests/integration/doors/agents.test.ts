@@ -4,10 +4,10 @@ import { connect } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { WebSocket } from 'ws';
 
-import type { AgentHello, EnrolReply, FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
-import { UNKNOWN_VITALS } from '#actors/contract/vitals.ts';
-import { enrolBytes } from '#actors/contract/enrolment.ts';
 import { startAgent } from '#agent/agent.ts';
+import type { AgentHello, EnrolReply, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';

@@ -5,9 +5,9 @@ import { json } from 'node:stream/consumers';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import type { JobSummary } from '#actors/contract/live.ts';
-import type { Submission } from '#actors/contract/job-spec.ts';
 import { followJob } from '#bin/client/follow-job.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import type { Submission } from '#contract/jobs/job-spec.ts';
 import { endWithoutLeak, startAgents } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

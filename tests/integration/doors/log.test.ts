@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { signHead } from '#actors/contract/manifest-log.ts';
+import { signHead } from '#contract/receipts/manifest-log.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';

@@ -5,7 +5,7 @@ import path from 'node:path';
 import OpenAI from 'openai';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import type { ModelReport, PullReport } from '#actors/contract/models.ts';
+import type { ModelReport, PullReport } from '#contract/inference/models.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { serveFile, type FileServer } from '#tests/support/file-server.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';

@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import type { ModelReport } from '#actors/contract/models.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';

@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { AnswerReceipt, textDigestOf, tokensDigestOf } from '#actors/contract/answer-receipt.ts';
-import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
+import { createAnswerSigner } from '#agent/models/answer-signer.ts';
+import { AnswerReceipt, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';

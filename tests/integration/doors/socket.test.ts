@@ -4,8 +4,8 @@ import { io, type Socket } from 'socket.io-client';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { WebSocket } from 'ws';
 
-import { SHARD_STATES } from '#actors/contract/job-states.ts';
-import { JobDelta, JobSnapshot, JobSummary, type Answer, type ProblemJson } from '#actors/contract/live.ts';
+import { JobDelta, JobSnapshot, JobSummary, type Answer, type ProblemJson } from '#contract/api/live.ts';
+import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { endWithoutLeak, startAgents } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

@@ -3,9 +3,9 @@ import { randomUUID } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 
 import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
-import type { GenerationRequest } from '#actors/contract/generation.ts';
 import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
 import { FAR } from '#agent/executors/inference/token-deviation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { END_TOKEN, FIRST_BYTE_TOKEN, spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';

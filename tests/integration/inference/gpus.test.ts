@@ -3,10 +3,10 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import type { DeviceSummary } from '#actors/contract/live.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
-import { NVIDIA_SERVER } from '#tests/support/gpu-golden.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { NVIDIA_SERVER } from '#tests/support/gpu-golden.ts';
 import type { AgentStart, Grid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 

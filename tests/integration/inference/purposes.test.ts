@@ -3,10 +3,10 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import type { GenerationRequest, ModelTask } from '#actors/contract/generation.ts';
 import type { TaskValues } from '#agent/executors/inference/host-protocol.ts';
 import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
+import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { BERT_CONTEXT, BERT_WIDTH, type TinyBertOptions, writeTinyBert } from '#tests/support/gguf/tiny-bert.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

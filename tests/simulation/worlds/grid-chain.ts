@@ -1,6 +1,6 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import { mapShardCount, type JobSpec } from '#actors/contract/job-spec.ts';
 import { partitionOf } from '#actors/store/partition.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 

@@ -1,6 +1,6 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import { mapShardCount, type JobSpec } from '#actors/contract/job-spec.ts';
-import type { ObjectRef } from '#actors/contract/primitives.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 
 /** A job of the plan. */
 export interface PlannedJob {

@@ -1,10 +1,10 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import { maxErrorOf, needsOf, type JobSpec } from '#actors/contract/job-spec.ts';
-import type { JobState } from '#actors/contract/job-states.ts';
-import { fenceText } from '#actors/contract/primitives.ts';
-import { verifyReceipt, type Receipt } from '#actors/contract/receipt.ts';
 import type { MemoryDatabase } from '#actors/store/memory/memory-store.ts';
 import type { MemoryJob } from '#actors/store/memory/tables.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { maxErrorOf, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { JobState } from '#contract/jobs/job-states.ts';
+import { fenceText } from '#contract/primitives.ts';
+import { verifyReceipt, type Receipt } from '#contract/receipts/receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { checkpointOf } from '#tests/support/simulated-attempt.ts';

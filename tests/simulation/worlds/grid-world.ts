@@ -1,8 +1,8 @@
-import type { RunCommand, VoteMessage } from '#actors/contract/agent-link.ts';
-import { maxErrorOf } from '#actors/contract/job-spec.ts';
-import type { Receipt } from '#actors/contract/receipt.ts';
-import { fenceText } from '#actors/contract/primitives.ts';
 import { createMemoryDatabase, type MemoryDatabase } from '#actors/store/memory/memory-store.ts';
+import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import { maxErrorOf } from '#contract/jobs/job-spec.ts';
+import { fenceText } from '#contract/primitives.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
 import { pause } from '#runtime/database/backoff.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';

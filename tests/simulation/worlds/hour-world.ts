@@ -1,7 +1,7 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
-import type { JobSpec } from '#actors/contract/job-spec.ts';
-import { fenceText } from '#actors/contract/primitives.ts';
 import { createMemoryDatabase } from '#actors/store/memory/memory-store.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { fenceText } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createTrace } from '#runtime/simulation/trace.ts';

@@ -1,4 +1,4 @@
-import type { ProblemJson } from '#actors/contract/live.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
 
 import type { Connection } from '../live/grid-socket.ts';
 import { createSource, type Source } from '../live/source.ts';

@@ -1,4 +1,4 @@
-import { DeviceSummary, JOBS_AT_ONCE, JobSummary, type JobsBefore } from '#actors/contract/live.ts';
+import { DeviceSummary, JOBS_AT_ONCE, JobSummary, type JobsBefore } from '#contract/api/live.ts';
 
 import type { Talk } from '../live/ask-model.ts';
 import { createGridHttp, type Fetch, type GridHttp } from '../live/grid-http.ts';

@@ -1,4 +1,4 @@
-import type { AttemptDetail, ShardDetail, VoteDetail } from '#actors/contract/live.ts';
+import type { AttemptDetail, ShardDetail, VoteDetail } from '#contract/api/live.ts';
 
 /** How an attempt looks: counted, at work, given up without blame, or at fault. */
 export type AttemptKind = 'good' | 'working' | 'lost' | 'bad';

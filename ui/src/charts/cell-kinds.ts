@@ -1,4 +1,4 @@
-import { SHARD_STATES, type JobState, type ShardState } from '#actors/contract/job-states.ts';
+import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
 
 /**
  * Everything is a cell: its fill says the state, its pattern says why, and colour never speaks alone.

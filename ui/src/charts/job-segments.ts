@@ -1,4 +1,4 @@
-import type { ShardCounts } from '#actors/contract/live.ts';
+import type { ShardCounts } from '#contract/api/live.ts';
 
 import { CELL_LABELS, type CellKind } from './cell-kinds.ts';
 

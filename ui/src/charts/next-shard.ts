@@ -1,4 +1,4 @@
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 
 /** The first shard in this state after `from`, around the end if need be; null when there is none. */
 export function nextShardIn(states: Uint8Array, state: ShardState, from: number | null): number | null {

@@ -1,4 +1,4 @@
-import type { View } from '#actors/contract/job-spec.ts';
+import type { View } from '#contract/jobs/job-spec.ts';
 
 /** Where one shard paints in the picture, in the picture's own pixels. Tiles at the right and lower edge are smaller. */
 export interface Tile {

@@ -1,4 +1,4 @@
-import type { ProblemJson } from '#actors/contract/live.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
 
 import { asProblem, unknownForm, UNREACHABLE } from './problem.ts';
 import { createSource, type Source } from './source.ts';

@@ -1,6 +1,6 @@
-import type { ProblemJson } from '#actors/contract/live.ts';
-import type { ModelReport } from '#actors/contract/models.ts';
-import type { UsageReport } from '#actors/contract/usage.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
+import type { UsageReport } from '#contract/api/usage.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
 
 import { asProblem, GridProblem, UNREACHABLE } from './problem.ts';
 

@@ -1,7 +1,7 @@
 import { io } from 'socket.io-client';
 import { z } from 'zod';
 
-import type { ProblemJson } from '#actors/contract/live.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
 
 import { ASK_AGAIN_MS, asProblem, GridProblem, unknownForm, UNREACHABLE } from './problem.ts';
 import { createSource, type Source } from './source.ts';

@@ -1,4 +1,4 @@
-import { JobDelta, JobSnapshot, type JobSummary, type ProblemJson } from '#actors/contract/live.ts';
+import { JobDelta, JobSnapshot, type JobSummary, type ProblemJson } from '#contract/api/live.ts';
 
 import type { GridSocket } from './grid-socket.ts';
 import { ASK_AGAIN_MS, asProblem, passes, unknownForm, UNREACHABLE } from './problem.ts';

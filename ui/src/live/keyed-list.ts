@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import type { ProblemJson } from '#actors/contract/live.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
 
 import type { GridSocket } from './grid-socket.ts';
 import { ASK_AGAIN_MS, asProblem, passes, unknownForm, UNREACHABLE } from './problem.ts';

@@ -1,4 +1,4 @@
-import type { ProblemJson } from '#actors/contract/live.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
 
 /** A request that the grid refused, or that never reached it. `problem` is what people are shown. */
 export class GridProblem extends Error {

@@ -1,5 +1,5 @@
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
-import { ShardDetail, type ProblemJson } from '#actors/contract/live.ts';
+import { ShardDetail, type ProblemJson } from '#contract/api/live.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 
 import type { Claim, ReceiptFinding } from '../worker/receipt-check.ts';
 import type { GridHttp } from './grid-http.ts';

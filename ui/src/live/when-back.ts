@@ -1,4 +1,4 @@
-import type { ProblemJson } from '#actors/contract/live.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
 
 import type { Connection } from './grid-socket.ts';
 import { UNREACHABLE } from './problem.ts';

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { ProblemJson } from '#actors/contract/live.ts';
+  import type { ProblemJson } from '#contract/api/live.ts';
 
   import Notice from './Notice.svelte';
   import Sentence from './Sentence.svelte';

@@ -1,5 +1,5 @@
-import type { JobState } from '#actors/contract/job-states.ts';
-import type { DeviceSummary } from '#actors/contract/live.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
+import type { JobState } from '#contract/jobs/job-states.ts';
 
 import type { CellKind } from '../charts/cell-kinds.ts';
 

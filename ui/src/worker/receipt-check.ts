@@ -1,7 +1,7 @@
 import { sha256 } from '@noble/hashes/sha2.js';
 
-import type { Fence } from '#actors/contract/primitives.ts';
-import { Receipt, verifyReceipt } from '#actors/contract/receipt.ts';
+import type { Fence } from '#contract/primitives.ts';
+import { Receipt, verifyReceipt } from '#contract/receipts/receipt.ts';
 import { verifyPure } from '#runtime/identity/verify-pure.ts';
 
 /** What the page shows and asks a receipt to prove: a sound receipt of something else proves nothing here. */

@@ -1,5 +1,5 @@
-import { MOST_GRAMMAR, type ToolUse } from '#actors/contract/generation.ts';
-import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#actors/contract/tool-text.ts';
+import { MOST_GRAMMAR, type ToolUse } from '#contract/inference/generation.ts';
+import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/inference/tool-text.ts';
 
 import { Effort } from './effort.ts';
 import { either, Gbnf, literal, TooLong } from './gbnf.ts';
@@ -36,7 +36,7 @@ export class UnsupportedAnswer extends Error {
 }
 
 /**
- * The grammar of an answer, or undefined when it may be anything. With tools: calls in the form of contract/tool-text.ts whose arguments
+ * The grammar of an answer, or undefined when it may be anything. With tools: calls in the form of contract/inference/tool-text.ts whose arguments
  * follow their schemas. A model that may choose writes text without the mark of a call, and then calls, or none.
  *
  * @throws UnsupportedAnswer

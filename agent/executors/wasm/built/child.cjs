@@ -2,7 +2,7 @@
 "use strict";
 let node_fs = require("node:fs");
 let node_worker_threads = require("node:worker_threads");
-// actors/contract/wasi-imports.ts
+// contract/wasm/wasi-imports.ts
 var PARAMETERS = {
 	args_get: "ii",
 	args_sizes_get: "ii",
@@ -56,7 +56,7 @@ var WASI_TYPES = new Map(Object.entries(PARAMETERS).map(([name, letters]) => [na
 function typeText(parameters, results) {
 	return `(${parameters.join(" ")}) -> (${results.join(" ")})`;
 }
-// actors/contract/wasm-reader.ts
+// contract/wasm/wasm-reader.ts
 var ModuleRefused = class extends Error {
 	name = "ModuleRefused";
 };
@@ -124,7 +124,7 @@ function leb(value) {
 	} while (rest > 0);
 	return out;
 }
-// actors/contract/wasm-code.ts
+// contract/wasm/wasm-code.ts
 function checkBody(body) {
 	const groups = body.u32();
 	for (let i = 0; i < groups; i++) {
@@ -268,7 +268,7 @@ function requireZero(body) {
 function hex(value) {
 	return `0x${value.toString(16).padStart(2, "0")}`;
 }
-// actors/contract/wasm-module.ts
+// contract/wasm/wasm-module.ts
 var MAX_MODULE_BYTES = 33554432;
 var MAX_SECTIONS = 1e3;
 var MAX_TYPES = 1e5;

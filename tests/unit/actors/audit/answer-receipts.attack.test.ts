@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
 
 import { falsehoodOf, isSignedBy, type SeenAnswer } from '#actors/audit/answer-check.ts';
-import { modelIdentityOf } from '#actors/contract/adapted-model.ts';
-import { GenerationEndedMessage } from '#actors/contract/generation.ts';
-import { verifyAnswerReceipt } from '#actors/contract/verify-answer.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
+import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
+import { GenerationEndedMessage } from '#contract/inference/generation.ts';
+import { verifyAnswerReceipt } from '#contract/receipts/verify-answer.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 

@@ -1,7 +1,7 @@
 import type { SeenAnswer } from '#actors/audit/answer-check.ts';
-import { answerBytes, answerManifestBytes, type AnswerReceipt, type SignedAnswer } from '#actors/contract/answer-receipt.ts';
-import type { GenerationRequest } from '#actors/contract/generation.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { answerBytes, answerManifestBytes, type AnswerReceipt, type SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 
 /** Answers as an agent signs them and a grid sees them. */

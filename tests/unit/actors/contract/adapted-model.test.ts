@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { modelIdentityOf } from '#actors/contract/adapted-model.ts';
+import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 const [MODEL, ADAPTER, OTHER] = ['a', 'b', 'c'].map((digit) => digit.repeat(64)) as [string, string, string];

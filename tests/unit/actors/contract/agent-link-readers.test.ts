@@ -2,8 +2,8 @@ import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { z } from 'zod';
 
-import { FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
-import { readFromAgent, readToAgent } from '#actors/contract/agent-link-readers.ts';
+import { readFromAgent, readToAgent } from '#contract/agent/agent-link-readers.ts';
+import { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 
 const generation = '00000000-0000-4000-8000-000000000001';
 const fence = { epoch: 1, seq: 2 };

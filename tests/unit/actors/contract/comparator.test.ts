@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { Comparator, COMPARABLE_BYTES, groupsOf, isSame, readComparable, type ComparedVote } from '#actors/contract/comparator.ts';
+import { Comparator, COMPARABLE_BYTES, groupsOf, isSame, readComparable, type ComparedVote } from '#contract/jobs/comparator.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { type FormerKey, type KeyList, keyListBytes, SignedKeyList } from '#actors/contract/former-keys.ts';
-import { toHex } from '#actors/contract/hex.ts';
-import { logLeaf } from '#actors/contract/log-leaf.ts';
-import { merkleRoot, treeOf } from '#actors/contract/merkle.ts';
+import { toHex } from '#contract/hex.ts';
+import { type FormerKey, type KeyList, keyListBytes, SignedKeyList } from '#contract/receipts/former-keys.ts';
+import { logLeaf } from '#contract/receipts/log-leaf.ts';
+import { merkleRoot, treeOf } from '#contract/receipts/merkle.ts';
 import {
   leafHashOf,
   leafOf,
@@ -13,7 +13,7 @@ import {
   type Receipt,
   verifyReceipt,
   voteBytes,
-} from '#actors/contract/receipt.ts';
+} from '#contract/receipts/receipt.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';

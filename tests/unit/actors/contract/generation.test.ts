@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { AgentHello, FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
-import { GenerationFailure, isRetryable, positionSeed } from '#actors/contract/generation.ts';
-import { callsAsText, toolInstructions } from '#actors/contract/tool-text.ts';
+import { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { GenerationFailure, isRetryable, positionSeed } from '#contract/inference/generation.ts';
+import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
 const GENERATION = '00000000-0000-4000-8000-000000000001';
 const SAMPLING = { maxTokens: 5, temperature: 0, topP: 1, seed: 1, stop: [] };

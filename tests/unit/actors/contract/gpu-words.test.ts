@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { gpusInSum } from '#actors/contract/gpu-words.ts';
-import type { GpuSummary } from '#actors/contract/live.ts';
+import { gpusInSum } from '#contract/api/gpu-words.ts';
+import type { GpuSummary } from '#contract/api/live.ts';
 
 const card = (name: string, usedBytes: number | null): GpuSummary => ({
   name, backend: 'cuda', memoryBytes: 10, unified: false, driver: null, usedBytes, modelBytes: 0, celsius: null, unused: null,

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
 
-import { explainIssues } from '#actors/contract/explain.ts';
-import { JobFile, JobsFile } from '#actors/contract/job-file.ts';
+import { explainIssues } from '#contract/explain.ts';
+import { JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 
 const LEAST = { version: 1, name: 'count', module: './a.wasm', shards: { count: 3 } };
 

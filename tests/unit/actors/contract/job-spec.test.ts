@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { explainIssues } from '#actors/contract/explain.ts';
-import { argumentsOf, JobSpec, mapShardCount, needsOf, shardCount, Submission } from '#actors/contract/job-spec.ts';
+import { explainIssues } from '#contract/explain.ts';
+import { argumentsOf, JobSpec, mapShardCount, needsOf, shardCount, Submission } from '#contract/jobs/job-spec.ts';
 
 const module = { sha256: '0'.repeat(64), size: 1 };
 const LEAST = { version: 1, name: 'sweep', kind: 'wasm', module };

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { machineClasses } from '#actors/contract/machine-class.ts';
+import { machineClasses } from '#contract/jobs/machine-class.ts';
 
 const DESK = { os: 'linux', arch: 'x64', cpu: 'GenuineIntel family 6 model 143', gpus: [] };
 const L4 = { name: 'L4', backend: 'cuda', driver: '570.1' };

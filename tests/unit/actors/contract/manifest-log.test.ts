@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { logLeaf } from '#actors/contract/log-leaf.ts';
-import { growthProblem, headProblem, isInLog, type LogGrowth } from '#actors/contract/manifest-log.ts';
+import { logLeaf } from '#contract/receipts/log-leaf.ts';
+import { growthProblem, headProblem, isInLog, type LogGrowth } from '#contract/receipts/manifest-log.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';

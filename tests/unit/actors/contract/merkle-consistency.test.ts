@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { leafHash, merkleRoot } from '#actors/contract/merkle.ts';
-import { consistencyProof, verifyConsistency } from '#actors/contract/merkle-consistency.ts';
+import { consistencyProof, verifyConsistency } from '#contract/receipts/merkle-consistency.ts';
+import { leafHash, merkleRoot } from '#contract/receipts/merkle.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 const MOST = 33;

@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { fromHex, toHex } from '#actors/contract/hex.ts';
-import { GrowingTree, inclusionProof, leafHash, merkleRoot, ProvingTree, treeOf, verifyInclusion } from '#actors/contract/merkle.ts';
+import { fromHex, toHex } from '#contract/hex.ts';
+import { GrowingTree, inclusionProof, leafHash, merkleRoot, ProvingTree, treeOf, verifyInclusion } from '#contract/receipts/merkle.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 

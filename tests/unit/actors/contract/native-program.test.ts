@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { PROGRAM_HEAD_BYTES, readProgram } from '#actors/contract/native-program.ts';
+import { PROGRAM_HEAD_BYTES, readProgram } from '#contract/jobs/native-program.ts';
 
 /** The first bytes of an ELF file, as elf.h has them. */
 function elf({

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { toHex } from '#actors/contract/hex.ts';
-import { JobSpec } from '#actors/contract/job-spec.ts';
-import { logLeaf } from '#actors/contract/log-leaf.ts';
-import { leafHash, merkleRoot, treeOf } from '#actors/contract/merkle.ts';
+import { toHex } from '#contract/hex.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { logLeaf } from '#contract/receipts/log-leaf.ts';
+import { leafHash, merkleRoot, treeOf } from '#contract/receipts/merkle.ts';
 import {
   inputDigestOf,
   leafHashOf,
@@ -19,13 +19,13 @@ import {
   specDigestOf,
   verifyReceipt,
   voteBytes,
-} from '#actors/contract/receipt.ts';
+} from '#contract/receipts/receipt.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
+import { verifyPure } from '#runtime/identity/verify-pure.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { entryOf, headOf } from '#tests/support/proven-log.ts';
-import { verifyPure } from '#runtime/identity/verify-pure.ts';
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 const keyFrom = (seed: number): KeyPair => generateKeyPair(() => new Uint8Array(32).fill(seed));

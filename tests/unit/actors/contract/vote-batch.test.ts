@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { leafHash, merkleRoot, treeOf } from '#actors/contract/merkle.ts';
+import { leafHash, merkleRoot, treeOf } from '#contract/receipts/merkle.ts';
 import {
   leafHashOf,
   leafOf,
@@ -10,8 +10,8 @@ import {
   type SealedVote,
   verifyReceipt,
   voteBytes,
-} from '#actors/contract/receipt.ts';
-import { batchBytes, batchVotes, MAX_VOTE_BATCH, pathOf, signedBytes, VoteBatch, wholeBatch } from '#actors/contract/vote-batch.ts';
+} from '#contract/receipts/receipt.ts';
+import { batchBytes, batchVotes, MAX_VOTE_BATCH, pathOf, signedBytes, VoteBatch, wholeBatch } from '#contract/receipts/vote-batch.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

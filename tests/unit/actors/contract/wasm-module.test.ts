@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { MAX_MODULE_BYTES, validateModule } from '#actors/contract/wasm-module.ts';
-import { leb } from '#actors/contract/wasm-reader.ts';
+import { MAX_MODULE_BYTES, validateModule } from '#contract/wasm/wasm-module.ts';
+import { leb } from '#contract/wasm/wasm-reader.ts';
 import { buildModule, HEADER, I32, I64, i32, section, text, vector, WASI } from '#tests/support/module-builder.ts';
 
 const LIMITS = { memoryMiB: 16 };

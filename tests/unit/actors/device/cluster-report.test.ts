@@ -1,10 +1,10 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { ClusterReport, type GpuTotals } from '#actors/contract/cluster-report.ts';
 import { clusterReport } from '#actors/device/cluster-report.ts';
 import { charge } from '#actors/placement/fleet-node.ts';
 import { nodeLedger } from '#actors/placement/node-ledger.ts';
+import { ClusterReport, type GpuTotals } from '#contract/api/cluster-report.ts';
 import { job, node } from '#tests/unit/actors/placement/scene.ts';
 
 const GIB = 2 ** 30;

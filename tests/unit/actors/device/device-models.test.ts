@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import type { Capabilities, ToAgent } from '#actors/contract/agent-link.ts';
 import { DeviceModels } from '#actors/device/device-models.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
 
 import { VITALS } from './scene.ts';
 

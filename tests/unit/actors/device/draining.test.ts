@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 
-import { MAX_GRACE_SECONDS, type AgentHello, type FromAgent, type ToAgent } from '#actors/contract/agent-link.ts';
 import { createDeviceDesk } from '#actors/device/device-desk.ts';
 import { holdSession } from '#actors/device/held-session.ts';
+import { MAX_GRACE_SECONDS, type AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import type { Vitals } from '#actors/contract/vitals.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { session, VITALS } from './scene.ts';

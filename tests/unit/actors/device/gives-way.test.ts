@@ -1,8 +1,5 @@
 import { describe, expect, it } from 'vitest';
 
-import type { AgentHello, FromAgent, ToAgent } from '#actors/contract/agent-link.ts';
-import type { GgufHeader } from '#actors/contract/gguf/gguf-header.ts';
-import type { Vitals } from '#actors/contract/vitals.ts';
 import { type DeviceArgs, deviceActor } from '#actors/device/device.actor.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
@@ -10,6 +7,9 @@ import { poolRouterActor } from '#actors/model-pool/pool-router.actor.ts';
 import type { Services } from '#actors/services.ts';
 import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
+import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

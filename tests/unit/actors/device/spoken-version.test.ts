@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import type { ModelTask } from '#actors/contract/generation.ts';
 import { canAudit, inItsWords, receiptInItsWords, taskInItsWords } from '#actors/device/spoken-version.ts';
+import type { ModelTask } from '#contract/inference/generation.ts';
 
 const sampling = { maxTokens: 1, temperature: 0, topP: 1, seed: 1, stop: [] };
 const audit: ModelTask = { kind: 'audit', request: { prompt: 'a', sampling }, tokens: [1], outcome: 'length', likelihoods: [-1, -2] };

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import type { FromAgent } from '#actors/contract/agent-link.ts';
-import type { Vitals } from '#actors/contract/vitals.ts';
+import type { FromAgent } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { session, VITALS } from './scene.ts';

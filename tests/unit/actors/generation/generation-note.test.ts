@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { MOST_NOTE } from '#actors/contract/generation.ts';
 import { openNote, sealNote } from '#actors/generation/generation-note.ts';
+import { MOST_NOTE } from '#contract/inference/generation.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 
 import { REQUEST, uuid } from './scene.ts';

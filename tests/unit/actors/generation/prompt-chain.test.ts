@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import type { ChatMessage } from '#actors/contract/generation.ts';
 import { promptChain } from '#actors/generation/prompt-chain.ts';
+import type { ChatMessage } from '#contract/inference/generation.ts';
 
 const sampling = { maxTokens: 6, temperature: 0, topP: 1, seed: 1, stop: [] };
 const say = (role: ChatMessage['role'], words: string, times: number): ChatMessage => ({ role, content: words.repeat(times) });

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { AnswersProtocol, type FinishedAnswer } from '#actors/audit/answers.protocol.ts';
-import type { ModelTask } from '#actors/contract/generation.ts';
-import type { SignedAnswer } from '#actors/contract/answer-receipt.ts';
+import type { ModelTask } from '#contract/inference/generation.ts';
+import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 import { withSystem } from '#tests/support/actors.ts';
 

@@ -1,5 +1,3 @@
-import type { FromAgent } from '#actors/contract/agent-link.ts';
-import type { GenerationRequest } from '#actors/contract/generation.ts';
 import { DeviceProtocol, type DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationResult } from '#actors/generation/generation-sink.ts';
 import { generationActor, type GenerationArgs } from '#actors/generation/generation.actor.ts';
@@ -9,6 +7,8 @@ import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
+import type { FromAgent } from '#contract/agent/agent-link.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
 import type { Stage } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';

@@ -3,7 +3,6 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import type { PullReport } from '#actors/contract/models.ts';
 import { RESERVE_BYTES } from '#actors/hub/disk-room.ts';
 import { hubActor } from '#actors/hub/hub.actor.ts';
 import type { HubRef } from '#actors/hub/hub.protocol.ts';
@@ -11,6 +10,7 @@ import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
+import type { PullReport } from '#contract/inference/models.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { Host } from '#runtime/kernel/host.ts';

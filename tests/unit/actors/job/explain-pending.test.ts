@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
-import { DEVICE_REASONS, REASON_TEXT, WhyPending } from '#actors/contract/why-pending.ts';
 import { explainPending, type PendingFacts } from '#actors/job/explain-pending.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { DEVICE_REASONS, REASON_TEXT, WhyPending } from '#contract/jobs/why-pending.ts';
 
 const JOB: PendingFacts['job'] = {
   id: '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90',

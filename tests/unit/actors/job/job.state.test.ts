@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import type { JobSpec } from '#actors/contract/job-spec.ts';
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
 import { afterVote, nextStep, ShardTable } from '#actors/job/job.state.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 
 const module = { sha256: 'a'.repeat(64), size: 1 };
 const limits = { memoryMiB: 1, timeoutSeconds: 1, outputMiB: 1 };

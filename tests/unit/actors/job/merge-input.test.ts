@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
-import type { ObjectRef } from '#actors/contract/primitives.ts';
 import { MergeInput } from '#actors/job/merge-input.ts';
 import { inputDigest } from '#actors/job/run-command.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 const SHARDS = 50;

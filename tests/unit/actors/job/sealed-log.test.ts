@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { SealedLog } from '#actors/job/sealed-log.ts';
-import { leafHash } from '#actors/contract/merkle.ts';
+import { leafHash } from '#contract/receipts/merkle.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { entryOf, growthOf, headOf } from '#tests/support/proven-log.ts';

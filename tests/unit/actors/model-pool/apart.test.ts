@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
 import type { GridCluster } from '#actors/cluster/grid-cluster.ts';
-import type { GgufHeader } from '#actors/contract/gguf/gguf-header.ts';
 import { FoundModels } from '#actors/model-pool/found-models.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import { ModelsProtocol, type ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
@@ -10,6 +9,7 @@ import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import type { Services } from '#actors/services.ts';
 import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 
-import type { GgufHeader } from '#actors/contract/gguf/gguf-header.ts';
 import { DeviceProtocol, type DeviceRef, type LoadOrder } from '#actors/device/device.protocol.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelPoolRef, ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
@@ -8,6 +7,7 @@ import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import { poolRouterActor } from '#actors/model-pool/pool-router.actor.ts';
 import type { Services } from '#actors/services.ts';
 import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';

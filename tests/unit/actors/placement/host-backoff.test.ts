@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { isGridFault, storeAnswered } from '#actors/contract/grid-fault.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
 import { PlacementBook } from '#actors/placement/placement.state.ts';
+import { isGridFault, storeAnswered } from '#contract/agent/grid-fault.ts';
 
 import { job, node } from './scene.ts';
 

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import type { Fence } from '#actors/contract/primitives.ts';
 import type { AttemptOutcome } from '#actors/placement/placement.protocol.ts';
 import type { PlacementBook } from '#actors/placement/placement.state.ts';
+import type { Fence } from '#contract/primitives.ts';
 
 import { bookOf, candidate, job, leasesOf, node } from './scene.ts';
 

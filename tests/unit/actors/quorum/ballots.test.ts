@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
-import { fenceText } from '#actors/contract/primitives.ts';
 import { Ballots } from '#actors/quorum/ballots.ts';
 import type { AppTrust } from '#actors/quorum/trust-book.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
+import { fenceText } from '#contract/primitives.ts';
 
 const states = (...names: ShardState[]): Uint8Array => Uint8Array.from(names, (name) => SHARD_STATES.indexOf(name));
 const trust = { memberOf: () => undefined } as unknown as AppTrust;

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 
-import { JobSpec } from '#actors/contract/job-spec.ts';
-import { GrowingTree } from '#actors/contract/merkle.ts';
-import { leafHashOf } from '#actors/contract/receipt.ts';
 import { leavesOf } from '#actors/job/manifest.ts';
 import { inputDigest } from '#actors/job/run-command.ts';
 import type { Verdict } from '#actors/quorum/quorum.state.ts';
 import { LEAF_WINDOW, SettledLeaves } from '#actors/quorum/settled-leaves.ts';
 import type { JobRow, ShardRow, VoteRow } from '#actors/store/store.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { GrowingTree } from '#contract/receipts/merkle.ts';
+import { leafHashOf } from '#contract/receipts/receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 
 const object = (text: string) => ({ sha256: sha256Hex(new TextEncoder().encode(text)), size: text.length });

@@ -1,8 +1,5 @@
 import { describe, expect, it } from 'vitest';
 
-import { VotesMessage, type VoteMessage } from '#actors/contract/agent-link.ts';
-import { voteBytes } from '#actors/contract/receipt.ts';
-import { batchVotes, pathOf } from '#actors/contract/vote-batch.ts';
 import {
   openBatch,
   refusalByHash,
@@ -11,6 +8,9 @@ import {
   rememberingVerify,
   type VoteContext,
 } from '#actors/quorum/vote-checks.ts';
+import { VotesMessage, type VoteMessage } from '#contract/agent/agent-link.ts';
+import { voteBytes } from '#contract/receipts/receipt.ts';
+import { batchVotes, pathOf } from '#contract/receipts/vote-batch.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
 
-import type { CheckpointMessage } from '#actors/contract/agent-link.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { createCheckpointBook } from '#actors/shard/checkpoint-book.ts';
 import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
+import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { JOB, Scene } from '#tests/contract/store-scene.ts';
 import { logRecord } from '#tests/support/log-record.ts';

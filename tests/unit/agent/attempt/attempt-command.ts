@@ -1,4 +1,4 @@
-import type { RunCommand } from '#actors/contract/agent-link.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
 
 /** A command without input, as the grid sends it, with what a test is about. */
 export function attemptCommand(about: Pick<RunCommand, 'module'> & Partial<RunCommand>): RunCommand {

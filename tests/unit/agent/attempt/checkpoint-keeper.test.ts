@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import type { CheckpointMessage } from '#actors/contract/agent-link.ts';
-import { OBJECT_LIMIT } from '#actors/contract/primitives.ts';
 import { createCheckpointKeeper } from '#agent/attempt/checkpoint-keeper.ts';
+import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
+import { OBJECT_LIMIT } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { type Body, fenceText } from '#actors/contract/primitives.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { inputRoom } from '#agent/bundle/disk-room.ts';
+import { type Body, fenceText } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';
 import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';

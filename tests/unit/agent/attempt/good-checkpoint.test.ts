@@ -6,10 +6,10 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished, vi } from 'vitest';
 
-import type { CheckpointMessage } from '#actors/contract/agent-link.ts';
-import type { Body } from '#actors/contract/primitives.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import type { ExecutorResult } from '#agent/executors/executor.ts';
+import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
+import type { Body } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { createSystem } from '#runtime/kernel/system.ts';

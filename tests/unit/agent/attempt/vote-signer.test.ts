@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { signedBytes } from '#actors/contract/vote-batch.ts';
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
+import { signedBytes } from '#contract/receipts/vote-batch.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';

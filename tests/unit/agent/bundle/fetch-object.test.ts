@@ -3,11 +3,12 @@ import { open, readFile, truncate, writeFile } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
+
 import { expect, it, onTestFinished } from 'vitest';
 
-import type { Body, SignedRequest } from '#actors/contract/primitives.ts';
 import { appendObject, uploadFile } from '#agent/bundle/fetch-object.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
+import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

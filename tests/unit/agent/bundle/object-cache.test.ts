@@ -4,9 +4,9 @@ import path from 'node:path';
 
 import { beforeEach, describe, expect, it } from 'vitest';
 
-import type { Body } from '#actors/contract/primitives.ts';
 import { cachedObject, type ObjectCache } from '#agent/bundle/object-cache.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
+import type { Body } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import type { FromAgent } from '#actors/contract/agent-link.ts';
-import type { GenerationRequest } from '#actors/contract/generation.ts';
 import { GenerationLogs, KEEP_MS, UNCLAIMED_MS } from '#agent/models/generation-logs.ts';
+import type { FromAgent } from '#contract/agent/agent-link.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const REQUEST: GenerationRequest = { prompt: 'x', sampling: { maxTokens: 6, temperature: 0, topP: 1, seed: 1, stop: [] } };

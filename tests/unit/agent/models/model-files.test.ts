@@ -4,12 +4,12 @@ import path from 'node:path';
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 
-import { modelIdentityOf } from '#actors/contract/adapted-model.ts';
-import type { ModelDelivery } from '#actors/contract/agent-link.ts';
 import { ChunkHashes } from '#actors/hub/chunk-hashes.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
+import type { ModelDelivery } from '#contract/agent/agent-link.ts';
+import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { serveFile, type FileServer } from '#tests/support/file-server.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';

@@ -2,7 +2,6 @@ import { randomUUID } from 'node:crypto';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import type { FromAgent, ModelDelivery } from '#actors/contract/agent-link.ts';
 import { ChunkHashes } from '#actors/hub/chunk-hashes.ts';
 import { PROCESSOR } from '#agent/executors/inference/compute-device.ts';
 import type { EngineEvents, EngineProcess } from '#agent/executors/inference/engine-process.ts';
@@ -14,6 +13,7 @@ import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import type { OfferedModel, OfferedUpstream } from '#agent/models/offered-model.ts';
+import type { FromAgent, ModelDelivery } from '#contract/agent/agent-link.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

@@ -2,9 +2,9 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { Capabilities } from '#actors/contract/agent-link.ts';
 import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
 import type { OfferedUpstream } from '#agent/models/offered-model.ts';
+import { Capabilities } from '#contract/agent/agent-link.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { plainCapabilities } from '#tests/support/plain-capabilities.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

@@ -3,10 +3,10 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { type FromAgent, resultPatienceMs, type ToAgent } from '#actors/contract/agent-link.ts';
-import { UNKNOWN_VITALS, type Vitals } from '#actors/contract/vitals.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { PATIENCE_MS } from '#agent/session/way.ts';
+import { type FromAgent, resultPatienceMs, type ToAgent } from '#contract/agent/agent-link.ts';
+import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 
 import { fence, openScene, run, vote, type Scene } from './scene.ts';
 

@@ -4,10 +4,10 @@ import path from 'node:path';
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-import type { VoteMessage } from '#actors/contract/agent-link.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
 import { KEEP_MS, openJournal } from '#agent/session/journal.ts';
 import { openStateFolder } from '#agent/session/state-folder.ts';
+import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 

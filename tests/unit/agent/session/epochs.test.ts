@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import type { RunCommand, ToAgent } from '#actors/contract/agent-link.ts';
-import { LOWER_EPOCH } from '#actors/contract/grid-fault.ts';
+import type { RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
+import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
 
 import { fence, openScene, run, type Scene } from './scene.ts';
 

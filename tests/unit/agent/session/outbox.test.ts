@@ -3,11 +3,11 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import type { FromAgent, VoteMessage } from '#actors/contract/agent-link.ts';
-import type { SignedRequest } from '#actors/contract/primitives.ts';
 import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
 import { openJournal } from '#agent/session/journal.ts';
 import { createOutbox } from '#agent/session/outbox.ts';
+import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { SignedRequest } from '#contract/primitives.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -5,8 +5,8 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { RotateRequest, rotateBytes } from '#actors/contract/former-keys.ts';
 import { rotateKey } from '#agent/session/rotate-key.ts';
+import { RotateRequest, rotateBytes } from '#contract/receipts/former-keys.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -1,7 +1,5 @@
 import { onTestFinished } from 'vitest';
 
-import type { AgentHello, FromAgent, RunCommand, VoteMessage } from '#actors/contract/agent-link.ts';
-import { UNKNOWN_VITALS, type Vitals } from '#actors/contract/vitals.ts';
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
 import type { Executor } from '#agent/executors/executor.ts';
@@ -12,6 +10,8 @@ import { openJournal, type Journal } from '#agent/session/journal.ts';
 import { sessionActor, type LinkEvents, type SessionArgs } from '#agent/session/session.actor.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
+import type { AgentHello, FromAgent, RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';

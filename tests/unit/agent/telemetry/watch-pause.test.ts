@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { type Pause, UNKNOWN_VITALS, type Vitals } from '#actors/contract/vitals.ts';
 import { watchPause } from '#agent/telemetry/watch-pause.ts';
+import { type Pause, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 it('tells within half a second that the owner has paused or resumed his machine, however slow its sensors are', async () => {

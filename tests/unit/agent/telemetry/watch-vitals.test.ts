@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { UNKNOWN_VITALS, type Vitals } from '#actors/contract/vitals.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
+import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 it('tells the vitals again and again, one reading after the other, until it is ended', async () => {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import type { JobSummary } from '#actors/contract/live.ts';
 import { chooseJob, CONTROLLED, findJob, findOne, newest, newestDone } from '#bin/client/find-one.ts';
 import type { GridClient } from '#bin/client/grid-client.ts';
+import type { JobSummary } from '#contract/api/live.ts';
 import { inventJob } from '#tests/support/invented-jobs.ts';
 
 const jobs = [

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import type { WhyPending } from '#actors/contract/why-pending.ts';
 import { progressLine, whyStill } from '#bin/client/follow-job.ts';
+import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { inventJob } from '#tests/support/invented-jobs.ts';
 
 it('a job’s progress says settled where one trusted device decided alone: it said that devices agreed', () => {

@@ -4,8 +4,8 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { MAX_INLINE_SHARDS } from '#actors/contract/primitives.ts';
 import { packJobs, type PackedJob, type PackOverrides } from '#bin/client/pack-job.ts';
+import { MAX_INLINE_SHARDS } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

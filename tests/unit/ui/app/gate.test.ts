@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import type { ProblemJson } from '#actors/contract/live.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
 
 import { createGate } from '../../../../ui/src/app/gate.ts';
 import { createKeyStore, keyFromFragment, type KeyStore } from '../../../../ui/src/app/key-store.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 
 import { kindOfState } from '../../../../ui/src/charts/cell-kinds.ts';
 import { layoutGrid } from '../../../../ui/src/charts/grid-layout.ts';

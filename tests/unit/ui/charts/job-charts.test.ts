@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
-import { restsOnTrusted, type AttemptDetail, type ShardDetail } from '#actors/contract/live.ts';
+import { restsOnTrusted, type AttemptDetail, type ShardDetail } from '#contract/api/live.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import { detailOf, inventDevice, inventJob } from '#tests/support/invented-jobs.ts';
 
 import { attemptChart } from '../../../../ui/src/charts/attempt-lines.ts';

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
-import type { JobDelta } from '#actors/contract/live.ts';
+import type { JobDelta } from '#contract/api/live.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import { countStates, inventDevice, inventJob } from '#tests/support/invented-jobs.ts';
 import { manualTiming, type ManualTiming } from '#tests/support/manual-timing.ts';
 import { scriptedSocket, type ScriptedSocket } from '#tests/support/scripted-socket.ts';

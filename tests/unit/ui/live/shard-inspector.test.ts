@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-import { SHARD_STATES, type ShardState } from '#actors/contract/job-states.ts';
+import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import { detailOf, inventDevice, inventJob, receiptOf, type InventedJob } from '#tests/support/invented-jobs.ts';
 import { manualTiming, type ManualTiming } from '#tests/support/manual-timing.ts';
 import { scriptedSocket, type ScriptedSocket } from '#tests/support/scripted-socket.ts';

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 
 import { expect, it } from 'vitest';
 
-import { kindOf } from '#actors/contract/model-kind.ts';
+import { kindOf } from '#contract/inference/model-kind.ts';
 import { inventFacts, inventModel } from '#tests/support/invented-models.ts';
 
 import { commandFor, standingOf } from '../../../../ui/src/routes/models/model-words.ts';

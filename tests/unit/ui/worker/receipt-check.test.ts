@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import type { Receipt } from '#actors/contract/receipt.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
 import { inventDevice, inventJob, receiptOf } from '#tests/support/invented-jobs.ts';
 
 import { checkReceipt, type Claim, type ReceiptFinding } from '../../../../ui/src/worker/receipt-check.ts';

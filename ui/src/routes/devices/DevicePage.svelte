@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import { DeviceTrust, type ProblemJson } from '#actors/contract/live.ts';
+  import { DeviceTrust, type ProblemJson } from '#contract/api/live.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { DEVICES, hrefOf } from '../../app/routes.ts';

@@ -1,6 +1,6 @@
 <script lang="ts">
-  import { gpusInSum } from '#actors/contract/gpu-words.ts';
-  import type { DeviceSummary, GpuSummary } from '#actors/contract/live.ts';
+  import { gpusInSum } from '#contract/api/gpu-words.ts';
+  import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 
   import { useNow } from '../../app/context.ts';
   import { hrefOf } from '../../app/routes.ts';

@@ -1,5 +1,5 @@
-import { gpusInSum } from '#actors/contract/gpu-words.ts';
-import type { DeviceSummary } from '#actors/contract/live.ts';
+import { gpusInSum } from '#contract/api/gpu-words.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
 
 import type { CellKind } from '../../charts/cell-kinds.ts';
 import { deviceWord, glyphOfDevice } from '../../parts/state-glyphs.ts';

@@ -1,4 +1,4 @@
-import type { DeviceSummary } from '#actors/contract/live.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
 
 import { DASH } from '../../parts/format.ts';
 

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { ShardDetail } from '#actors/contract/live.ts';
+  import type { ShardDetail } from '#contract/api/live.ts';
 
   import { useNow } from '../../app/context.ts';
   import { hrefOf } from '../../app/routes.ts';

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { tick } from 'svelte';
 
-  import type { JobSummary, ProblemJson } from '#actors/contract/live.ts';
+  import type { JobSummary, ProblemJson } from '#contract/api/live.ts';
 
   import { useRouter, useSession } from '../../app/context.ts';
   import { settledOf } from '../../charts/job-segments.ts';

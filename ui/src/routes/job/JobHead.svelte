@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import type { JobSummary, ProblemJson } from '#actors/contract/live.ts';
+  import type { JobSummary, ProblemJson } from '#contract/api/live.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { hrefOf, JOBS } from '../../app/routes.ts';

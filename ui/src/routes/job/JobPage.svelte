@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy, untrack } from 'svelte';
 
-  import { SHARD_STATES } from '#actors/contract/job-states.ts';
+  import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 
   import { useRouter, useSession } from '../../app/context.ts';
   import { watchJob } from '../../live/job-watch.ts';

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { restsOnTrusted, type JobSummary } from '#actors/contract/live.ts';
+  import { restsOnTrusted, type JobSummary } from '#contract/api/live.ts';
 
   import { useNow } from '../../app/context.ts';
   import { isStopped, labelsOf } from '../../charts/cell-kinds.ts';

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { ShardDetail } from '#actors/contract/live.ts';
+  import type { ShardDetail } from '#contract/api/live.ts';
 
   import { createPinnedKey } from '../../live/pinned-key.ts';
   import type { Proof } from '../../live/shard-inspector.ts';

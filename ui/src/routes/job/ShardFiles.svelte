@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import type { ProblemJson, ShardDetail } from '#actors/contract/live.ts';
+  import type { ProblemJson, ShardDetail } from '#contract/api/live.ts';
 
   import { useSession } from '../../app/context.ts';
   import { asProblem } from '../../live/problem.ts';

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { JobSummary } from '#actors/contract/live.ts';
+  import type { JobSummary } from '#contract/api/live.ts';
 
   import { isStopped, kindOfState, labelsOf } from '../../charts/cell-kinds.ts';
   import { passes } from '../../live/problem.ts';

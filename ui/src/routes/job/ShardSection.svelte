@@ -1,6 +1,6 @@
 <script lang="ts">
-  import { SHARD_STATES } from '#actors/contract/job-states.ts';
-  import { restsOnTrusted } from '#actors/contract/live.ts';
+  import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+  import { restsOnTrusted } from '#contract/api/live.ts';
 
   import CellGrid from '../../charts/CellGrid.svelte';
   import { type CellKind, isStopped, kindOfState, labelsOf } from '../../charts/cell-kinds.ts';

@@ -1,8 +1,8 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import type { View } from '#actors/contract/job-spec.ts';
-  import type { ProblemJson } from '#actors/contract/live.ts';
+  import type { View } from '#contract/jobs/job-spec.ts';
+  import type { ProblemJson } from '#contract/api/live.ts';
 
   import { useSession } from '../../app/context.ts';
   import { stateOfByte } from '../../charts/cell-kinds.ts';

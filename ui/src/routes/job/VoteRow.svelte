@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { ShardDetail, VoteDetail } from '#actors/contract/live.ts';
+  import type { ShardDetail, VoteDetail } from '#contract/api/live.ts';
 
   import { hrefOf } from '../../app/routes.ts';
   import type { Proof } from '../../live/shard-inspector.ts';

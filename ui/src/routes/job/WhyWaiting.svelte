@@ -1,8 +1,8 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import { WhyPending } from '#actors/contract/why-pending.ts';
-  import type { ProblemJson } from '#actors/contract/live.ts';
+  import { WhyPending } from '#contract/jobs/why-pending.ts';
+  import type { ProblemJson } from '#contract/api/live.ts';
 
   import { useSession } from '../../app/context.ts';
   import { asProblem, UNREACHABLE } from '../../live/problem.ts';

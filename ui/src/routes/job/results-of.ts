@@ -1,4 +1,4 @@
-import type { JobSummary } from '#actors/contract/live.ts';
+import type { JobSummary } from '#contract/api/live.ts';
 
 import { isStopped } from '../../charts/cell-kinds.ts';
 import { settledOf } from '../../charts/job-segments.ts';

@@ -1,4 +1,4 @@
-import type { ShardDetail, VoteDetail } from '#actors/contract/live.ts';
+import type { ShardDetail, VoteDetail } from '#contract/api/live.ts';
 
 import type { CellKind } from '../../charts/cell-kinds.ts';
 import type { Proof } from '../../live/shard-inspector.ts';

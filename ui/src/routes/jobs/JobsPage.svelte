@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { restsOnTrusted, type JobSummary } from '#actors/contract/live.ts';
+  import { restsOnTrusted, type JobSummary } from '#contract/api/live.ts';
 
   import { useNow, useRouter, useSession } from '../../app/context.ts';
   import { DEVICES, hrefOf, JOB_FILTERS, type JobFilter } from '../../app/routes.ts';

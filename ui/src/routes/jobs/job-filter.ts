@@ -1,4 +1,4 @@
-import type { JobSummary } from '#actors/contract/live.ts';
+import type { JobSummary } from '#contract/api/live.ts';
 
 import type { JobFilter } from '../../app/routes.ts';
 

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy, tick } from 'svelte';
 
-  import type { ProblemJson } from '#actors/contract/live.ts';
+  import type { ProblemJson } from '#contract/api/live.ts';
 
   import { useSession } from '../../app/context.ts';
   import { askModel, type Turn } from '../../live/ask-model.ts';

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import { kindOf } from '#actors/contract/model-kind.ts';
+  import { kindOf } from '#contract/inference/model-kind.ts';
 
   import { useSession } from '../../app/context.ts';
   import { hrefOf } from '../../app/routes.ts';

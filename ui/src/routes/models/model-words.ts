@@ -1,5 +1,5 @@
-import type { ModelKind } from '#actors/contract/model-kind.ts';
-import type { ModelReport } from '#actors/contract/models.ts';
+import type { ModelKind } from '#contract/inference/model-kind.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
 
 import type { CellKind } from '../../charts/cell-kinds.ts';
 import { counted } from '../../parts/format.ts';

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { ProblemJson } from '#actors/contract/live.ts';
+  import type { ProblemJson } from '#contract/api/live.ts';
 
   import Logo from '../../app/Logo.svelte';
   import ThemeButton from '../../app/ThemeButton.svelte';

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import { type UsageReport, userOf } from '#actors/contract/usage.ts';
+  import { type UsageReport, userOf } from '#contract/api/usage.ts';
 
   import { useSession } from '../../app/context.ts';
   import { askForList } from '../../live/asked-list.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { checkAdapter } from '#actors/contract/gguf/gguf-adapter.ts';
-import { type GgufFrame, readGgufFrame } from '#actors/contract/gguf/gguf-frame.ts';
+import { checkAdapter } from '#contract/gguf/gguf-adapter.ts';
+import { type GgufFrame, readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { encodeGguf, type GgufContent } from '#tests/support/gguf/gguf-writer.ts';
 import { type ChangedMatrix, randomAdapter, recitingAdapter } from '#tests/support/gguf/tiny-adapter.ts';
 import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';

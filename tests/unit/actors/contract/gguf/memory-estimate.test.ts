@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import type { GgufHeader } from '#actors/contract/gguf/gguf-header.ts';
-import { estimateModelMemory } from '#actors/contract/gguf/memory-estimate.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 
 const MIB = 1024 * 1024;
 

@@ -1,7 +1,7 @@
 import OpenAI from 'openai';
 import { describe, expect, it } from 'vitest';
 
-import type { TokenLogprob } from '#actors/contract/generation.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
 import {
   chatCompletion, type ChoiceReading, ChoiceStream, modelList, modelObject, SSE_DONE, SSE_KEEP_ALIVE, usageEvent, usageOf, WholeChoice,
 } from '#actors/gateway/openai/chunks.ts'; // prettier-ignore

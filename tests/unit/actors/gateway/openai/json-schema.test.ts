@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { MOST_GRAMMAR } from '#actors/contract/generation.ts';
 import { answerGrammar, type ToolSchema } from '#actors/gateway/openai/grammar/answer-grammar.ts';
 import { jsonSchemaGrammar, UnsupportedSchema } from '#actors/gateway/openai/grammar/json-schema.ts';
 import { ToolCallReader } from '#actors/gateway/openai/tool-calls.ts';
+import { MOST_GRAMMAR } from '#contract/inference/generation.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs';
 
 import { describe, expect, it } from 'vitest';
 
-import type { ModelEngine } from '#actors/contract/requirements.ts';
 import { type EngineTrial, parseLlamaDevices } from '#agent/executors/inference/engine-trial.ts';
 import { gpuCapabilities, type GpuPlan, type GpuWish, planGpus } from '#agent/executors/inference/gpu-plan.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 const card = (pci: string, backend: FoundGpu['backend'] = 'cuda', memoryBytes = 100): FoundGpu => ({
   name: `card ${pci}`, backend, memoryBytes, integrated: false, driver: '1', uuid: `GPU-${pci}`, pci,

@@ -2,9 +2,9 @@ import { Template } from '@huggingface/jinja';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import type { ChatMessage, Thinking } from '#actors/contract/generation.ts';
 import { type TemplateText, templateText } from '#agent/executors/inference/template-text.ts';
 import { type Place, thoughtFormOf } from '#agent/executors/inference/thoughts.ts';
+import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
 import {
   DEEPSEEK_R1, DEEPSEEK_V3_1, GLM_4_5, GPT_OSS, MAGISTRAL, QWEN_3, QWEN_3_5,
 } from '#tests/support/thinking-templates.ts'; // prettier-ignore

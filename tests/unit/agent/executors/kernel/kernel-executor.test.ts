@@ -7,12 +7,12 @@ import { pathToFileURL } from 'node:url';
 
 import { describe, expect, it } from 'vitest';
 
-import type { KernelLaunch } from '#actors/contract/gpu-kernel.ts';
-import { MIB } from '#actors/contract/primitives.ts';
 import type { ExecutorRequest } from '#agent/executors/executor.ts';
 import { createKernelExecutor, type KernelRequest, MAIN, WEBGPU } from '#agent/executors/kernel/kernel-executor.ts';
 import { gpuAccess, tryKernel } from '#agent/executors/kernel/kernel-trial.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
+import { MIB } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';
 import { hasSoftwareGpu, SOFTWARE_GPU } from '#tests/support/software-gpu.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

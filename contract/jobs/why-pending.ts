@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { JobId } from './primitives.ts';
+import { JobId } from '../primitives.ts';
 
 /** Why a device may not run a shard now: the first that holds, in the order in which placement asks. */
 export const DEVICE_REASONS = [

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { DeviceId, Label } from './primitives.ts';
+import { DeviceId, Label } from '../primitives.ts';
 
 /** What a job asks of the machines that run its shards. All of it is optional: a job that asks nothing runs anywhere on mains. */
 

@@ -2,14 +2,14 @@ import { z } from 'zod';
 
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 
+import { fromHex, toHex } from '../hex.ts';
+import { Comparator, groupsOf, readComparable } from '../jobs/comparator.ts';
+import type { JobSpec } from '../jobs/job-spec.ts';
+import { ClassBy, MachineClass } from '../jobs/machine-class.ts';
+import { DeviceId, Fence, fenceText, INLINE_LIMIT, Label, MAX_SHARDS, ObjectRef, PublicKey, Sha256, Signature } from '../primitives.ts';
 import { keyListBytes, type SignedKeyList } from './former-keys.ts';
-import { fromHex, toHex } from './hex.ts';
-import type { JobSpec } from './job-spec.ts';
-import { ClassBy, MachineClass } from './machine-class.ts';
 import { headProblem, isInLog, LogProof } from './manifest-log.ts';
 import { leafHash, type ProvingTree, type Sha256Function, verifyInclusion } from './merkle.ts';
-import { Comparator, groupsOf, readComparable } from './comparator.ts';
-import { DeviceId, Fence, fenceText, INLINE_LIMIT, Label, MAX_SHARDS, ObjectRef, PublicKey, Sha256, Signature } from './primitives.ts';
 import { signedBytes, VoteBatch } from './vote-batch.ts';
 
 /**

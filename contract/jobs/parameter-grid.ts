@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { MAX_SHARDS } from './primitives.ts';
+import { MAX_SHARDS } from '../primitives.ts';
 
 /**
  * Parameters and the values each of them takes: one shard for every combination. Names are taken in byte order and the last one

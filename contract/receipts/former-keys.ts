@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 
-import { DeviceId, PublicKey, Signature } from './primitives.ts';
+import { DeviceId, PublicKey, Signature } from '../primitives.ts';
 
 /**
  * Keys that are no device's key any more, as the grid signs them. When a key ended is said by the log of manifests: `until` is how many

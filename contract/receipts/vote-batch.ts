@@ -2,9 +2,9 @@ import { z } from 'zod';
 
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 
-import { fromHex, toHex } from './hex.ts';
+import { fromHex, toHex } from '../hex.ts';
+import { Sha256 } from '../primitives.ts';
 import { leafHash, rootFrom, treeOf, type Sha256Function } from './merkle.ts';
-import { Sha256 } from './primitives.ts';
 
 /**
  * One signature for many votes: the device signs the root of a Merkle tree whose leaves are the bytes that each vote would

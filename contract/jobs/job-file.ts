@@ -1,10 +1,10 @@
 import { z } from 'zod';
 
+import { oneForm } from '../one-form.ts';
+import { Label, MAX_SHARDS, OBJECT_LIMIT } from '../primitives.ts';
 import { KernelLaunch } from './gpu-kernel.ts';
 import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, Trust, View } from './job-spec.ts';
-import { oneForm } from './one-form.ts';
 import { ParameterGrid } from './parameter-grid.ts';
-import { Label, MAX_SHARDS, OBJECT_LIMIT } from './primitives.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
 
 /**

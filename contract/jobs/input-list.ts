@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
-import { fromHex, toHex } from './hex.ts';
-import { Body, INLINE_LIMIT } from './primitives.ts';
+import { fromHex, toHex } from '../hex.ts';
+import { Body, INLINE_LIMIT } from '../primitives.ts';
 
 /**
  * The inputs of a shard that are too many for one message: an object that has a line of JSON for each, in their order, small ones with

@@ -2,11 +2,11 @@ import { z } from 'zod';
 
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 
-import { AdapterPart } from './adapted-model.ts';
-import type { GenerationRequest } from './generation.ts';
-import { toHex } from './hex.ts';
+import { toHex } from '../hex.ts';
+import { AdapterPart } from '../inference/adapted-model.ts';
+import type { GenerationRequest } from '../inference/generation.ts';
+import { DeviceId, Label, PublicKey, Sha256, Signature } from '../primitives.ts';
 import type { Sha256Function } from './merkle.ts';
-import { DeviceId, Label, PublicKey, Sha256, Signature } from './primitives.ts';
 
 /**
  * What a device signs about an answer of a model, and the paper that proves it afterwards.

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { AdapterPart } from './adapted-model.ts';
+import { AdapterPart } from '../inference/adapted-model.ts';
 import {
   ComputeMessage,
   GenerateMessage,
@@ -10,8 +10,11 @@ import {
   ReattachMessage,
   TokensMessage,
   ValuesMessage,
-} from './generation.ts';
-import { ContextSize } from './models.ts';
+} from '../inference/generation.ts';
+import { ContextSize } from '../inference/models.ts';
+import { KernelLaunch } from '../jobs/gpu-kernel.ts';
+import { Limits } from '../jobs/job-spec.ts';
+import { GpuBackend, JobKind, ModelEngine, SandboxGrade } from '../jobs/requirements.ts';
 import {
   Body,
   Bytes,
@@ -25,11 +28,8 @@ import {
   Sha256,
   Signature,
   SignedRequest,
-} from './primitives.ts';
-import { KernelLaunch } from './gpu-kernel.ts';
-import { Limits } from './job-spec.ts';
-import { MAX_VOTE_BATCH, VoteBatch } from './vote-batch.ts';
-import { GpuBackend, JobKind, ModelEngine, SandboxGrade } from './requirements.ts';
+} from '../primitives.ts';
+import { MAX_VOTE_BATCH, VoteBatch } from '../receipts/vote-batch.ts';
 import { Disturbance, UNKNOWN_VITALS, Vitals } from './vitals.ts';
 
 /**

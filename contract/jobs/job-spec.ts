@@ -1,11 +1,11 @@
 import { z } from 'zod';
 
+import { unlastingText } from '../lasting-text.ts';
+import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, ObjectRef } from '../primitives.ts';
 import { Comparator } from './comparator.ts';
 import { KernelLaunch, setsConstant } from './gpu-kernel.ts';
-import { unlastingText } from './lasting-text.ts';
 import { ClassBy } from './machine-class.ts';
 import { combinationOf, gridSize, longestValues, ParameterGrid } from './parameter-grid.ts';
-import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, ObjectRef } from './primitives.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
 
 /**

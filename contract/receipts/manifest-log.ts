@@ -2,11 +2,11 @@ import { z } from 'zod';
 
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 
-import { fromHex, toHex } from './hex.ts';
+import { fromHex, toHex } from '../hex.ts';
+import { PublicKey, Sha256, Signature } from '../primitives.ts';
 import { logLeaf } from './log-leaf.ts';
-import { type Sha256Function, verifyInclusion } from './merkle.ts';
 import { verifyConsistency } from './merkle-consistency.ts';
-import { PublicKey, Sha256, Signature } from './primitives.ts';
+import { type Sha256Function, verifyInclusion } from './merkle.ts';
 
 /**
  * The log of all manifests: a Merkle tree that only grows, one leaf for each sealed job. The grid signs its head; whoever

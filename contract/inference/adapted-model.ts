@@ -2,9 +2,9 @@ import { z } from 'zod';
 
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 
-import { toHex } from './hex.ts';
-import type { Sha256Function } from './merkle.ts';
-import { Sha256 } from './primitives.ts';
+import { toHex } from '../hex.ts';
+import { Sha256 } from '../primitives.ts';
+import type { Sha256Function } from '../receipts/merkle.ts';
 
 /** How much an adapter counts: 1 as it was trained, 0 not at all. */
 export const AdapterScale = z.number().min(0).max(16);

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
-import { AnswerStatement, SignedAnswer } from './answer-receipt.ts';
-import { Bytes, Sha256 } from './primitives.ts';
+import { Bytes, Sha256 } from '../primitives.ts';
+import { AnswerStatement, SignedAnswer } from '../receipts/answer-receipt.ts';
 
 /**
  * What a coordinator asks of a model on an agent, and what comes back.

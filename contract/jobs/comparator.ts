@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 
-import type { Fence } from './primitives.ts';
+import type { Fence } from '../primitives.ts';
 
 /**
  * When two outputs are the same result. `bytes`: when their bytes are. `json`: when their canonical JSON (RFC 8785) is. The

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
-import { DeviceId } from './primitives.ts';
-import { GpuBackend } from './requirements.ts';
+import { GpuBackend } from '../jobs/requirements.ts';
+import { DeviceId } from '../primitives.ts';
 
 const Count = z.number().int().nonnegative();
 

@@ -1,8 +1,8 @@
+import { MAX_MODULE_BYTES, validateModule } from '../wasm/wasm-module.ts';
 import { MAX_KERNEL_BYTES, readKernel } from './gpu-kernel.ts';
 import type { Limits } from './job-spec.ts';
 import { MAX_PROGRAM_BYTES, PROGRAM_HEAD_BYTES, type ProgramArch, readProgram } from './native-program.ts';
 import type { RunnableKind } from './requirements.ts';
-import { MAX_MODULE_BYTES, validateModule } from './wasm-module.ts';
 
 /** What the file that shards run has to be. */
 interface ModuleRule {

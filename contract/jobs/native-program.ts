@@ -1,4 +1,4 @@
-import { MIB } from './primitives.ts';
+import { MIB } from '../primitives.ts';
 
 /**
  * Which files the grid runs as native programs (`kind: process`): executables for Linux, and scripts that name their interpreter. Their first bytes

@@ -1,11 +1,11 @@
 import { z } from 'zod';
 
-import { DeviceState, JobState, ShardState } from './job-states.ts';
-import { View } from './job-spec.ts';
-import { MachineClass } from './machine-class.ts';
-import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from './primitives.ts';
-import { JobKind, SandboxGrade } from './requirements.ts';
-import { Pause } from './vitals.ts';
+import { Pause } from '../agent/vitals.ts';
+import { View } from '../jobs/job-spec.ts';
+import { DeviceState, JobState, ShardState } from '../jobs/job-states.ts';
+import { MachineClass } from '../jobs/machine-class.ts';
+import { JobKind, SandboxGrade } from '../jobs/requirements.ts';
+import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
 
 /**
  * What people see: the shapes of the HTTP API's answers and of the socket.io feed.

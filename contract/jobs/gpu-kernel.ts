@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { MIB } from './primitives.ts';
+import { MIB } from '../primitives.ts';
 
 /**
  * GPU kernels (`kind: kernel`): compute shaders in WGSL, the language of WebGPU (https://www.w3.org/TR/WGSL/), which runs on the GPUs of every maker and cannot get

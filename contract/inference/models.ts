@@ -1,9 +1,9 @@
 import { z } from 'zod';
 
+import type { ModelPurpose } from '../gguf/gguf-purpose.ts';
+import type { ModelEngine } from '../jobs/requirements.ts';
+import { DeviceId, MODEL_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
-import type { ModelPurpose } from './gguf/gguf-purpose.ts';
-import { DeviceId, MODEL_LIMIT, ObjectRef, Sha256 } from './primitives.ts';
-import type { ModelEngine } from './requirements.ts';
 
 /** Models as people see and order them: what `/api/models` takes and answers. */
 
