@@ -52,8 +52,8 @@ module.exports = {
     {
       name: 'sql-in-the-store-only',
       severity: 'error',
-      comment: 'SQL and its drivers live in actors/store, runtime/database and the store of runtime/cluster.',
-      from: { pathNot: '^(actors/store|runtime/database|runtime/cluster/postgres|tests)/|^mikro-orm\\.config\\.ts$' },
+      comment: 'SQL and its drivers live in store, runtime/database and the store of runtime/cluster.',
+      from: { pathNot: '^(store|runtime/database|runtime/cluster/postgres|tests)/|^mikro-orm\\.config\\.ts$' },
       to: { path: '(^|/)node_modules/(kysely|@mikro-orm|pg)/' },
     },
     {
@@ -61,7 +61,7 @@ module.exports = {
       severity: 'error',
       comment: 'Actors know store.ts; its implementations are wired by the composition root.',
       from: { path: '^actors/', pathNot: '^actors/(store/|coordinator\\.ts$)' },
-      to: { path: '^actors/store/(postgres|memory|entities|migrations)' },
+      to: { path: '^store/(postgres|memory|entities|migrations)' },
     },
     {
       name: 'agent-imports',

@@ -1,9 +1,9 @@
-import { createLog } from '#runtime/observe/log.ts';
 import { runningUrl } from '#runtime/database/embedded/running-url.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { ormConfig } from '#runtime/database/orm.ts';
-import { entities } from '#actors/store/entities.ts';
-import { migrations } from '#actors/store/migrations.ts';
+import { createLog } from '#runtime/observe/log.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
 
 /**
  * For the MikroORM command line (`npx mikro-orm migration:pending`): the database of `DATABASE_URL`, or else the embedded one
@@ -23,4 +23,4 @@ async function databaseUrl(): Promise<string> {
 const config = ormConfig({ url: await databaseUrl(), entities, migrations, log });
 
 // The command line asks for a default export. `migration:create` writes where the list of migrations looks.
-export default { ...config, migrations: { ...config.migrations, path: 'actors/store/migrations' } };
+export default { ...config, migrations: { ...config.migrations, path: 'store/migrations' } };

@@ -23,11 +23,6 @@ import { openNodePresence, openPresence } from '#actors/open-presence.ts';
 import { DATABASE_TRIES, patience } from '#actors/patience.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
-import { entities } from '#actors/store/entities.ts';
-import { migrations } from '#actors/store/migrations.ts';
-import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
-import type { Change, Outcome } from '#actors/store/store.ts';
-import { trackStore } from '#actors/store/tracked-store.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
 import { CLUSTER_ANSWER_MS, connectionName, createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
@@ -42,6 +37,11 @@ import { listenUrl } from '#runtime/listen-url.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { tracingOfProcess } from '#runtime/observe/tracing.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
+import type { Change, Outcome } from '#store/changes.ts';
+import { trackStore } from '#store/tracked-store.ts';
 
 export interface CoordinatorOptions {
   readonly dataFolder: string;

@@ -1,13 +1,13 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import path from 'node:path';
 
-import type { Store } from '#actors/store/store.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
 import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import type { Store } from '#store/store.ts';
 
 export interface ObjectsChoice {
   /** Null: files below the data folder, served by this coordinator. Several coordinators need one S3. */

@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto';
 
 import { IDLE_LEASE_MS } from '#actors/device/device.state.ts';
-import type { Store } from '#actors/store/store.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
@@ -9,6 +8,7 @@ import { type NodePresence, type NodePresenceOptions, watchNodes } from '#runtim
 import type { Presence, PresenceRenewal } from '#runtime/presence/presence.ts';
 import { connectRedis } from '#runtime/presence/redis-connection.ts';
 import { openRedisPresence } from '#runtime/presence/redis-presence.ts';
+import type { Store } from '#store/store.ts';
 
 export interface PresenceChoice {
   /** Undefined: in this process, which is enough for one coordinator. */

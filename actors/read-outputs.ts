@@ -1,7 +1,7 @@
-import type { VoteRow } from '#actors/store/store.ts';
 import { COMPARABLE_BYTES, readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import type { VoteRow } from '#store/rows.ts';
 
 type Output = Pick<VoteRow, 'output' | 'bytes'>;
 

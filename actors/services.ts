@@ -1,9 +1,10 @@
-import type { Objects } from '#runtime/objects/objects.ts';
-import type { KeyPair } from '#runtime/identity/keys.ts';
-import type { Presence } from '#runtime/presence/presence.ts';
 import type { Ledger } from '#runtime/database/ledger.ts';
+import type { KeyPair } from '#runtime/identity/keys.ts';
+import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
-import type { Change, Outcome, Store } from '#actors/store/store.ts';
+import type { Presence } from '#runtime/presence/presence.ts';
+import type { Change, Outcome } from '#store/changes.ts';
+import type { Store } from '#store/store.ts';
 
 /** What the grid's actors are given by the composition root: every way out of the process that they may use. */
 export interface Services {

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 
-import type { Store } from '#actors/store/store.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
+import type { Store } from '#store/store.ts';
 
 interface Places {
   readonly store: Pick<Store, 'recordObjects'>;

@@ -2,12 +2,13 @@ import type { GenerationArgs } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
-import type { AnswerRow } from '#actors/store/answer-verbs.ts';
-import { isOwner } from '#actors/store/principal.ts';
-import type { DeviceRow, Lesson } from '#actors/store/store.ts';
 import type { AuditFinding } from '#contract/receipts/answer-receipt.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
 import { defineActor, type Settled } from '#runtime/kernel/actor.ts';
+import type { AnswerRow } from '#store/answer-verbs.ts';
+import { isOwner } from '#store/principal.ts';
+import type { DeviceRow } from '#store/rows.ts';
+import type { Lesson } from '#store/changes.ts';
 
 import { falsehoodOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';

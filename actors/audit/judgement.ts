@@ -1,6 +1,6 @@
-import type { Lesson } from '#actors/store/store.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { ModelEngine } from '#contract/jobs/requirements.ts';
+import type { Lesson } from '#store/changes.ts';
 
 /**
  * What the gaps of an audit mean, and what follows for those who took part. Figures and how they were measured: docs/inference.md,

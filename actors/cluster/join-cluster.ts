@@ -7,10 +7,9 @@ import { GenerationProtocol } from '#actors/generation/generation.protocol.ts';
 import { JobProtocol } from '#actors/job/job.protocol.ts';
 import { JobsProtocol, type JobsRef } from '#actors/job/jobs.protocol.ts';
 import { ModelPoolProtocol } from '#actors/model-pool/model-pool.protocol.ts';
-import { PARTITIONS } from '#actors/store/store.ts';
 import { askByName, tellByName } from '#runtime/cluster/call.ts';
-import { createCluster, type Cluster } from '#runtime/cluster/cluster.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
+import { createCluster, type Cluster } from '#runtime/cluster/cluster.ts';
 import type { EntityHost } from '#runtime/cluster/entity-host.ts';
 import type { SlicedHost } from '#runtime/cluster/slices.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
@@ -22,6 +21,7 @@ import { largestFrame } from '#runtime/link/limits.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import { PARTITIONS } from '#store/store.ts';
 
 import type { GridCluster } from './grid-cluster.ts';
 

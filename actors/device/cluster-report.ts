@@ -1,5 +1,5 @@
-import type { DeviceRow } from '#actors/store/store.ts';
 import type { ClusterReport, DeviceLedger, GpuTotals } from '#contract/api/cluster-report.ts';
+import type { DeviceRow } from '#store/rows.ts';
 
 /** Sums what the connected devices have. `rows` are all that are enrolled. */
 export function clusterReport(rows: readonly Pick<DeviceRow, 'state'>[], ledgers: readonly DeviceLedger[]): ClusterReport {

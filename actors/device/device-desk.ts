@@ -1,9 +1,10 @@
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
-import type { Store, DeviceRow } from '#actors/store/store.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
+import type { DeviceRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
 
 import { clusterReport } from './cluster-report.ts';
 import { deviceSummary } from './device-view.ts';

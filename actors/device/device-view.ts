@@ -1,8 +1,8 @@
-import type { DeviceRow } from '#actors/store/store.ts';
 import type { Gpu } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 import { fingerprint } from '#runtime/identity/digest.ts';
+import type { DeviceRow } from '#store/rows.ts';
 
 /** What only a live session knows. */
 export interface SessionView {

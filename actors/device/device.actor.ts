@@ -4,7 +4,6 @@ import type { AttemptEvent, JobsRef } from '#actors/job/jobs.protocol.ts';
 import type { ModelsRef, ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { AttemptRow, Session } from '#actors/store/store.ts';
 import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
 import { isGridFault, LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
@@ -13,6 +12,7 @@ import { fenceText, type Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
+import type { AttemptRow, Session } from '#store/rows.ts';
 
 import { AwaitedCommands } from './awaited-commands.ts';
 import { Condition } from './condition.ts';

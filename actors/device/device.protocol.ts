@@ -1,13 +1,13 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
-import type { LeasedAttempt } from '#actors/store/open-work.ts';
 import type { FromAgent, ModelDelivery, RunCommand } from '#contract/agent/agent-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import type { Fence, SignedRequest } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
+import type { LeasedAttempt } from '#store/open-work.ts';
 
 export interface LoadOrder {
   readonly model: string;

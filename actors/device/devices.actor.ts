@@ -4,14 +4,14 @@ import type { JobsRef } from '#actors/job/jobs.protocol.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { DeviceRow } from '#actors/store/store.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
+import type { DeviceRow } from '#store/rows.ts';
 
+import { deviceSummary } from './device-view.ts';
 import type { DeviceArgs } from './device.actor.ts';
 import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
 import { IDLE_LEASE_MS } from './device.state.ts';
-import { deviceSummary } from './device-view.ts';
 import { DevicesProtocol } from './devices.protocol.ts';
 import { DrainOrders } from './draining.ts';
 import { StrayLeases, takeBack } from './stray-leases.ts';

@@ -1,7 +1,7 @@
 import type { Services } from '#actors/services.ts';
-import type { LeasedAttempt } from '#actors/store/open-work.ts';
-import { partitionOf } from '#actors/store/partition.ts';
 import { fenceText } from '#contract/primitives.ts';
+import type { LeasedAttempt } from '#store/open-work.ts';
+import { partitionOf } from '#store/partition.ts';
 
 /**
  * A lease that is on record and that no device holds: the word of it, its command or its end was lost between coordinators, or its

@@ -1,6 +1,6 @@
-import { PARTITIONS } from '#actors/store/store.ts';
 import { DeviceState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import type { ActorReport } from '#runtime/kernel/inspect.ts';
+import { PARTITIONS } from '#store/store.ts';
 
 import type { GatewayArgs } from './gateway.ts';
 import type { Metric } from './prometheus-text.ts';

@@ -1,4 +1,4 @@
-import type { UsageRow } from '#actors/store/store.ts';
+import type { UsageRow } from '#store/usage-verbs.ts';
 
 /** What one answer used. */
 export interface UsedByAnswer extends Omit<UsageRow, 'requests'> {

@@ -4,7 +4,6 @@ import path from 'node:path';
 import { deleteAll } from '#actors/keeper/sweep.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
 import { keepBytes, wantObject } from '#actors/want-object.ts';
 import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
@@ -13,6 +12,7 @@ import { defineActor } from '#runtime/kernel/actor.ts';
 import { Refusal } from '#runtime/kernel/errors.ts';
 import type { Host } from '#runtime/kernel/host.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
+import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
 import { missingRoom } from './disk-room.ts';

@@ -1,7 +1,7 @@
-import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
 import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import { ask, protocol } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
+import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 /** The grid's own model files: fetched from outside once, checked, kept in the object store, known by name. */
 export const HubProtocol = protocol('hub', {

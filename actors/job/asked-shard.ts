@@ -1,8 +1,9 @@
-import { barredFrom, boundClass } from '#actors/store/claim-rules.ts';
-import type { DeviceRow, JobRow, ShardRow, Store } from '#actors/store/store.ts';
 import { maxErrorOf } from '#contract/jobs/job-spec.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+import { barredFrom, boundClass } from '#store/claim-rules.ts';
+import type { DeviceRow, JobRow, ShardRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
 
 /** Shards that are read to find one that waits. */
 const WINDOW = 2_000;

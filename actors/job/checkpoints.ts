@@ -1,9 +1,11 @@
-import type { CheckpointRow } from '#actors/store/keeping.ts';
-import type { JobRow, Lease, Store } from '#actors/store/store.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import type { CheckpointRow } from '#store/keeping.ts';
+import type { JobRow } from '#store/rows.ts';
+import type { Lease } from '#store/claims.ts';
+import type { Store } from '#store/store.ts';
 
 const URL_TTL_SECONDS = 3_600;
 

@@ -1,4 +1,4 @@
-import type { Decided, ShardRow } from '#actors/store/store.ts';
+import type { Decided, ShardRow } from '#store/rows.ts';
 
 /** Digits of a belief that are kept: what is written down must not change on its way through a database. */
 const DIGITS = 1e9;

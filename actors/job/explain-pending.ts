@@ -1,8 +1,8 @@
 import type { Blocks } from '#actors/placement/placement.protocol.ts';
-import type { DeviceRow, JobRow } from '#actors/store/store.ts';
 import { mapShardCount, needsOf } from '#contract/jobs/job-spec.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import { REASON_TEXT, type DeviceReason, type JobHold, type WhyPending } from '#contract/jobs/why-pending.ts';
+import type { DeviceRow, JobRow } from '#store/rows.ts';
 
 export interface PendingFacts {
   readonly job: JobRow;

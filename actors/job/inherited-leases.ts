@@ -1,5 +1,6 @@
-import type { AttemptRow, Lease } from '#actors/store/store.ts';
 import type { Fence } from '#contract/primitives.ts';
+import type { AttemptRow } from '#store/rows.ts';
+import type { Lease } from '#store/claims.ts';
 
 /**
  * The leases that may still vote when a life of a job begins. Of each, either its device still computes, or it has lost the work, or it has

@@ -1,14 +1,14 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { emptyTally } from '#actors/store/job-tally.ts';
-import { partitionOf } from '#actors/store/partition.ts';
-import type { JobRow } from '#actors/store/store.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import { mapShardCount, needsOf, type JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
 import { MAX_INLINE_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
+import { emptyTally } from '#store/job-tally.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { JobRow } from '#store/rows.ts';
 
 import { barsOf, wantingShard } from './asked-shard.ts';
 import { checkModules, SUBMIT_AGAIN } from './check-module.ts';

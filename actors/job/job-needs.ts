@@ -1,8 +1,9 @@
-import type { JobRow, Store } from '#actors/store/store.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import type { JobRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
 
 import { smallOutputs } from './small-outputs.ts';
 

@@ -1,7 +1,7 @@
-import { type ListedJob, outlineOf } from '#actors/store/job-list.ts';
-import type { JobTally } from '#actors/store/job-tally.ts';
-import type { JobRow } from '#actors/store/store.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { type ListedJob, outlineOf } from '#store/job-list.ts';
+import type { JobTally } from '#store/job-tally.ts';
+import type { JobRow } from '#store/rows.ts';
 
 /** What people see of a job, made from its row and the tally of its shards. */
 export function jobSummary(job: JobRow, tally: JobTally): JobSummary {

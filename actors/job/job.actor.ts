@@ -7,8 +7,6 @@ import type { TrustBook } from '#actors/quorum/trust-book.ts';
 import type { Services } from '#actors/services.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';
 import type { ShardProtocol } from '#actors/shard/shard.protocol.ts';
-import { isStaleEpoch } from '#actors/store/stale-epoch.ts';
-import type { JobRow, Lease, ShardRange } from '#actors/store/store.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { objectOfOtherBytes } from '#contract/agent/grid-fault.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -16,6 +14,9 @@ import { mapShardCount, needsOf } from '#contract/jobs/job-spec.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
+import { isStaleEpoch } from '#store/stale-epoch.ts';
+import type { JobRow, ShardRange } from '#store/rows.ts';
+import type { Lease } from '#store/claims.ts';
 
 import { withCheckpoint } from './checkpoints.ts';
 import { deleteDamaged } from './damaged-object.ts';

@@ -1,16 +1,16 @@
+import type { createTrustBook } from '#actors/quorum/trust-book.ts';
 import { RefusalQuota } from '#actors/refusal-quota.ts';
-import type { OpenJob } from '#actors/store/open-work.ts';
-import type { JobRow, VoteRow } from '#actors/store/store.ts';
-import { isHandedOver } from '#actors/store/stale-epoch.ts';
 import { isRetryable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
+import type { OpenJob } from '#store/open-work.ts';
+import { partitionOf } from '#store/partition.ts';
+import { isHandedOver } from '#store/stale-epoch.ts';
+import type { JobRow, VoteRow } from '#store/rows.ts';
 
 import type { JobArgs } from './job.actor.ts';
 import type { JobProtocol, JobRef } from './job.protocol.ts';
 import { isFinal } from './job.state.ts';
-import type { createTrustBook } from '#actors/quorum/trust-book.ts';
-import { partitionOf } from '#actors/store/partition.ts';
 import { JobsProtocol, type IncomingVote, type IncomingVotes } from './jobs.protocol.ts';
 
 export interface JobsArgs extends Omit<JobArgs, 'job' | 'epoch' | 'book' | 'auditSecret'> {
@@ -24,7 +24,7 @@ export interface JobsArgs extends Omit<JobArgs, 'job' | 'epoch' | 'book' | 'audi
 const LOOK_MS = 5_000;
 
 /**
- * One JobActor for each open job of this coordinator's partitions. The record says which those are (actors/store/open-work.ts): it is
+ * One JobActor for each open job of this coordinator's partitions. The record says which those are (store/open-work.ts): it is
  * read when partitions are gained, when the database is back, and every few seconds. What others say only makes it quicker.
  */
 export const jobsActor = defineActor({

@@ -1,7 +1,5 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import type { HistoryQuery } from '#actors/store/history.ts';
-import type { AttemptRow, Lease } from '#actors/store/store.ts';
 import type { CheckpointMessage, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
 import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
@@ -11,6 +9,9 @@ import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
+import type { HistoryQuery } from '#store/history.ts';
+import type { AttemptRow } from '#store/rows.ts';
+import type { Lease } from '#store/claims.ts';
 
 /** A lease that is durable, and the session that shall run it. */
 export interface PlacedLease {

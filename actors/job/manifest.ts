@@ -1,4 +1,3 @@
-import type { JobRow, ManifestRow, ShardRow, VoteRow } from '#actors/store/store.ts';
 import { toHex } from '#contract/hex.ts';
 import { classByOf, comparatorOf, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
@@ -8,6 +7,7 @@ import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';
+import type { JobRow, ManifestRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 import { inputDigest, isMergeShard, moduleOf } from './run-command.ts';
 

@@ -1,9 +1,10 @@
 import { readOutputs } from '#actors/read-outputs.ts';
 import type { Services } from '#actors/services.ts';
-import type { JobRow, ShardRange, ShardRow, Store, VoteRow } from '#actors/store/store.ts';
 import { groupsOf } from '#contract/jobs/comparator.ts';
 import { comparatorOf, shardCount } from '#contract/jobs/job-spec.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
+import type { JobRow, ShardRange, ShardRow, VoteRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
 
 import type { Evidence } from './manifest.ts';
 import { isMergeShard } from './run-command.ts';

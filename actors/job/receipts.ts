@@ -1,10 +1,10 @@
 import type { Services } from '#actors/services.ts';
-import type { JobRow, ManifestRow } from '#actors/store/store.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import type { LogProof } from '#contract/receipts/manifest-log.ts';
 import { ProvingTree } from '#contract/receipts/merkle.ts';
 import { leafHashOf, makeReceipt, Manifest, type Receipt } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+import type { JobRow, ManifestRow } from '#store/rows.ts';
 
 import { comparedOutputs, leavesOf } from './manifest.ts';
 import { readEvidence } from './read-evidence.ts';

@@ -1,10 +1,11 @@
 import type { KnownLeaves, QuorumRef, ReviewAnswer } from '#actors/quorum/quorum.protocol.ts';
-import type { Decided, JobRow, Store } from '#actors/store/store.ts';
 import { isPlainCount, mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
 import { GrowingTree } from '#contract/receipts/merkle.ts';
 import { leafHashOf } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import type { Decided, JobRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
 
 import { notedOf, withDecided } from './decided.ts';
 import { isMergeStale, leavesOf, type Evidence, type Sealed } from './manifest.ts';

@@ -1,4 +1,3 @@
-import type { JobRow, Lease } from '#actors/store/store.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import type { Disturbance } from '#contract/agent/vitals.ts';
 import { inputLine } from '#contract/jobs/input-list.ts';
@@ -7,6 +6,8 @@ import { INLINE_LIMIT, type Body, type ObjectRef } from '#contract/primitives.ts
 import { inputDigestOf } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import type { JobRow } from '#store/rows.ts';
+import type { Lease } from '#store/claims.ts';
 
 /** Long enough for an agent that was offline over a weekend; the object's hash is checked by the agent anyway. */
 const URL_TTL_SECONDS = 72 * 3600;

@@ -1,11 +1,12 @@
 import type { Services } from '#actors/services.ts';
-import type { ManifestRow, Store } from '#actors/store/store.ts';
 import { toHex } from '#contract/hex.ts';
 import { type LogGrowth, type LogProof, signHead, type SignedHead } from '#contract/receipts/manifest-log.ts';
 import { consistencyProof } from '#contract/receipts/merkle-consistency.ts';
 import { inclusionProof, merkleRoot } from '#contract/receipts/merkle.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+import type { ManifestRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
 
 /** Windows that are read at once: hashing them holds the thread for a few milliseconds. */
 const WINDOWS_AT_ONCE = 4;

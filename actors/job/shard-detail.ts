@@ -1,7 +1,7 @@
-import type { JobRow } from '#actors/store/store.ts';
 import type { ShardDetail } from '#contract/api/live.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { JobRow } from '#store/rows.ts';
 
 import { resultOf } from './manifest.ts';
 import { groupsByComparator, type EvidenceSource } from './read-evidence.ts';

@@ -1,4 +1,5 @@
-import type { ShardRange, Store } from '#actors/store/store.ts';
+import type { ShardRange } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
 
 /** Small outputs live in the votes that brought them: their bytes, by digest. */
 export async function smallOutputs(

@@ -1,5 +1,5 @@
-import type { Served } from '#actors/store/retention.ts';
-import type { Store } from '#actors/store/store.ts';
+import type { Served } from '#store/retention.ts';
+import type { Store } from '#store/store.ts';
 
 const DAY_MS = 86_400_000;
 /** Jobs that go with one transaction, and shards of deleted jobs with another. */

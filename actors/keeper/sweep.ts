@@ -1,6 +1,6 @@
-import type { Store } from '#actors/store/store.ts';
 import type { SweepReport } from '#contract/api/sweep-report.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
+import type { Store } from '#store/store.ts';
 
 import { forget, foreseeForgotten, type Forgetting } from './forget.ts';
 

@@ -1,6 +1,6 @@
-import type { ModelRow } from '#actors/store/store.ts';
-import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
+import type { ModelRow } from '#store/rows.ts';
+import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 /** Generations at once that the memory estimate reckons with; agents load models for so many unless they are told otherwise. */
 const USUAL_SEQUENCES = 4;

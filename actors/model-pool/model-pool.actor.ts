@@ -1,15 +1,15 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { ModelRow } from '#actors/store/store.ts';
-import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
+import type { ModelRow } from '#store/rows.ts';
+import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import { Autoscale, type PoolLoad } from './autoscale.ts';
 import { FairQueue } from './fair-queue.ts';
-import { acquireAny, avoidedOf, canServe, hasRoom, mostAble, reportsOf, type ReportedPool } from './pool-choice.ts';
 import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type ServingDevice } from './model-pool.protocol.ts';
 import { bestFor, runningByKey, victimOf, type Active } from './model-pool.state.ts';
+import { acquireAny, avoidedOf, canServe, hasRoom, mostAble, reportsOf, type ReportedPool } from './pool-choice.ts';
 import { type Entry, IDLE_IN_QUIET_MS, isComing, Replicas } from './replicas.ts';
 
 /** Acquirers that wait at most in each queue. Of more the key that has most of them is told to come back. */

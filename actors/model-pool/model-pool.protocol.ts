@@ -1,11 +1,11 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
-import type { ModelRow } from '#actors/store/store.ts';
-import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
+import type { ModelRow } from '#store/rows.ts';
+import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import type { ModelNeed } from './model-need.ts';
 

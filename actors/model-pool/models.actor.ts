@@ -1,9 +1,9 @@
 import type { Services } from '#actors/services.ts';
-import type { ModelRow } from '#actors/store/store.ts';
-import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
+import type { ModelRow } from '#store/rows.ts';
+import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import { childId } from './child-id.ts';
 import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';

@@ -1,10 +1,10 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
-import type { ModelRow } from '#actors/store/store.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
+import type { ModelRow } from '#store/rows.ts';
 
-import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type PoolReport } from './model-pool.protocol.ts';
 import { answerWhenDone } from './answer-when-done.ts';
+import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type PoolReport } from './model-pool.protocol.ts';
 import { acquireAny, mergedReport, mostAble, type ReportedPool, reportsOf } from './pool-choice.ts';
 
 export interface PoolRouterArgs {

@@ -1,9 +1,9 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { ModelRow } from '#actors/store/store.ts';
-import type { StoredModelRow } from '#actors/store/stored-model-verbs.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Context } from '#runtime/kernel/actor.ts';
+import type { ModelRow } from '#store/rows.ts';
+import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import { Arrival } from './arrival.ts';
 import { deliveryOf } from './model-delivery.ts';

@@ -1,7 +1,7 @@
-import type { DeviceRow } from '#actors/store/store.ts';
 import { takesShards } from '#contract/agent/agent-link.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
+import type { DeviceRow } from '#store/rows.ts';
 
 import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';

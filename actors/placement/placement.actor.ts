@@ -1,12 +1,12 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobsRef, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { QuotaRoom } from '#actors/store/quota.ts';
-import type { Candidate, Lease } from '#actors/store/store.ts';
 import type { MachineClasses } from '#contract/jobs/machine-class.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { defineActor, type Settled } from '#runtime/kernel/actor.ts';
+import type { QuotaRoom } from '#store/quota.ts';
+import type { Candidate, Lease } from '#store/claims.ts';
 
 import { demandOf } from './demand.ts';
 import { fleetNode, promisedSince, readLoad, readTaken, readVitals, type FleetNode, type MemoryShare } from './fleet-node.ts';
@@ -43,7 +43,7 @@ export interface PlacementArgs {
 /**
  * Drives rounds of the book (placement.state.ts): one claim at a time, and another while there may be more to place.
  *
- * Which jobs run the record says (actors/store/open-work.ts), at the start and every few seconds; what their owners say in between, here or
+ * Which jobs run the record says (store/open-work.ts), at the start and every few seconds; what their owners say in between, here or
  * on other coordinators, only makes it quicker.
  */
 export const placementActor = defineActor({

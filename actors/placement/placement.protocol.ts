@@ -1,5 +1,4 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { JobRow } from '#actors/store/store.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
@@ -7,6 +6,7 @@ import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
+import type { JobRow } from '#store/rows.ts';
 
 import type { MemoryShare } from './fleet-node.ts';
 import type { Attempt } from './held-room.ts';

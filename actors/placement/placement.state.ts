@@ -1,7 +1,7 @@
-import type { QuotaRoom } from '#actors/store/quota.ts';
-import type { Assignment, Candidate, Draw, Lease } from '#actors/store/store.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
+import type { QuotaRoom } from '#store/quota.ts';
+import type { Assignment, Candidate, Draw, Lease } from '#store/claims.ts';
 
 import { AppStandings } from './app-standings.ts';
 import { anyMachine, bestMachine } from './choose-machine.ts';

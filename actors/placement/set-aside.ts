@@ -1,4 +1,4 @@
-import type { Candidate, Draw, Lease } from '#actors/store/store.ts';
+import type { Candidate, Draw, Lease } from '#store/claims.ts';
 
 /**
  * Jobs that yield nothing now and stay out of the rounds: `exhausted` until somebody says that one of its shards wants an attempt, `stuck`

@@ -1,4 +1,4 @@
-import type { Candidate } from '#actors/store/store.ts';
+import type { Candidate } from '#store/claims.ts';
 
 import type { ShardBars } from './hard-filters.ts';
 import type { OpenJob } from './job-order.ts';

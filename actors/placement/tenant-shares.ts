@@ -1,11 +1,11 @@
-import { hasRoomFor, lessOne, type QuotaRoom } from '#actors/store/quota.ts';
+import { hasRoomFor, lessOne, type QuotaRoom } from '#store/quota.ts';
 
 import { addUsage, dominantShare, noUsage, type Usage } from './fair-share.ts';
 import type { OpenJob } from './job-order.ts';
 
 /**
  * What each tenant has of the fleet here, and its part of it. Quotas hold for all coordinators together, so the store counts them
- * (actors/store/quota.ts): known here is what the last claim was told, less what was placed since.
+ * (store/quota.ts): known here is what the last claim was told, less what was placed since.
  */
 export class TenantShares {
   readonly #usage = new Map<string, Usage>();

@@ -1,6 +1,6 @@
-import type { AttemptRow, ShardRow, VoteRow } from '#actors/store/store.ts';
 import { groupsOf, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
+import type { AttemptRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 import { OpenShards, type OpenShard } from './open-shards.ts';
 import { classOf, type BallotVote, type ShardBallot } from './quorum.state.ts';

@@ -1,4 +1,4 @@
-import type { Lesson } from '#actors/store/store.ts';
+import type { Lesson } from '#store/changes.ts';
 
 import type { BallotVote, Leading, ShardBallot, Verdict } from './quorum.state.ts';
 

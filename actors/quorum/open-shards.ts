@@ -1,5 +1,5 @@
-import type { ShardRow } from '#actors/store/store.ts';
 import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
+import type { ShardRow } from '#store/rows.ts';
 
 /** An open shard that was leased: only of those more has to be known than that they are open. */
 export type OpenShard = Pick<ShardRow, 'id' | 'index' | 'coreOnly'>;

@@ -2,13 +2,14 @@ import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { IncomingVote, IncomingVotes, OutputOffer } from '#actors/job/jobs.protocol.ts';
 import { RefusalQuota } from '#actors/refusal-quota.ts';
 import type { Services } from '#actors/services.ts';
-import { isHandedOver } from '#actors/store/stale-epoch.ts';
-import type { Change, JobRow, Lesson, Outcome, VoteRow } from '#actors/store/store.ts';
 import type { Comparable } from '#contract/jobs/comparator.ts';
 import { comparatorOf, maxErrorOf, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { fenceText, MIB, type Fence, type ObjectRef } from '#contract/primitives.ts';
 import type { BatchPlace } from '#contract/receipts/vote-batch.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
+import { isHandedOver } from '#store/stale-epoch.ts';
+import type { JobRow, VoteRow } from '#store/rows.ts';
+import type { Change, Lesson, Outcome } from '#store/changes.ts';
 
 import { AUDIT_SHARE, auditCoin } from './audit-coin.ts';
 import { Ballots, type Rows } from './ballots.ts';

@@ -1,8 +1,8 @@
 import type { IncomingVote, IncomingVotes, OutputOffer } from '#actors/job/jobs.protocol.ts';
-import type { AttemptRow, ShardRow, VoteRow } from '#actors/store/store.ts';
 import type { GrowingTree } from '#contract/receipts/merkle.ts';
 import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
+import type { AttemptRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 /** The evidence of some of a job's provisional shards, or of all. */
 export interface ReviewRequest {

@@ -1,4 +1,4 @@
-import type { ShardRow, VoteRow } from '#actors/store/store.ts';
+import type { ShardRow, VoteRow } from '#store/rows.ts';
 
 import type { Standing } from './quorum.protocol.ts';
 import { judge, type Decision, type Fleet, type Rule, type ShardBallot } from './quorum.state.ts';

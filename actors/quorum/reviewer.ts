@@ -1,6 +1,6 @@
 import type { Services } from '#actors/services.ts';
-import type { JobRow, VoteRow } from '#actors/store/store.ts';
 import { comparatorOf, mapShardCount, maxErrorOf } from '#contract/jobs/job-spec.ts';
+import type { JobRow, VoteRow } from '#store/rows.ts';
 
 import type { Ballots } from './ballots.ts';
 import type { OpenShard } from './open-shards.ts';

@@ -1,9 +1,9 @@
-import type { VoteRow } from '#actors/store/store.ts';
 import { isPlainCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { type GrowingTree, merkleRoot } from '#contract/receipts/merkle.ts';
 import { leafHashOf, leafOf } from '#contract/receipts/receipt.ts';
 import { pathOf } from '#contract/receipts/vote-batch.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+import type { VoteRow } from '#store/rows.ts';
 
 import type { KnownLeaves } from './quorum.protocol.ts';
 import type { Verdict } from './quorum.state.ts';

@@ -1,8 +1,8 @@
 import type { CheckpointEvent } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { JobRow } from '#actors/store/store.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import type { JobRow } from '#store/rows.ts';
 
 /** Addresses for checkpoints live as long as their attempts usefully wait for them. */
 const UPLOAD_TTL_SECONDS = 900;

@@ -2,13 +2,14 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { NOT_NEEDED } from '#actors/store/history.ts';
-import { OPEN_SHARD_STATES } from '#actors/store/shard-rules.ts';
-import { isHandedOver, isStaleEpoch } from '#actors/store/stale-epoch.ts';
-import type { JobRow, Lease } from '#actors/store/store.ts';
 import { resultPatienceMs, type RunCommand } from '#contract/agent/agent-link.ts';
 import { type Fence, fenceText } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
+import { NOT_NEEDED } from '#store/history.ts';
+import { OPEN_SHARD_STATES } from '#store/shard-rules.ts';
+import { isHandedOver, isStaleEpoch } from '#store/stale-epoch.ts';
+import type { JobRow } from '#store/rows.ts';
+import type { Lease } from '#store/claims.ts';
 
 import { createCheckpointBook, MOST_REFUSALS, type CheckpointBook } from './checkpoint-book.ts';
 import { LiveAttempts } from './live-attempts.ts';

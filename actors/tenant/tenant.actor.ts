@@ -1,10 +1,10 @@
 import type { Services } from '#actors/services.ts';
-import type { ApiKeyRow } from '#actors/store/store.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { defineActor, type Reply } from '#runtime/kernel/actor.ts';
 import { Refusal } from '#runtime/kernel/errors.ts';
+import type { ApiKeyRow } from '#store/rows.ts';
 
 import { makeApiKey, makeEnrolmentToken, parseApiKey, RECOVERED, tokenIdOf } from './key.ts';
 import type { KnownKeys } from './known-keys.ts';

@@ -1,6 +1,6 @@
-import type { ApiKeyRow, EnrolmentTokenRow } from '#actors/store/store.ts';
 import { ask, protocol } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
+import type { ApiKeyRow, EnrolmentTokenRow } from '#store/rows.ts';
 
 /** Who asks: the answer of every door's first question. */
 export interface Principal {

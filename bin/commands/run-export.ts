@@ -2,9 +2,6 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { exportGrid } from '#actors/store/dump/export-grid.ts';
-import { entities } from '#actors/store/entities.ts';
-import { migrations } from '#actors/store/migrations.ts';
 import { createProgress, say, sayJson } from '#bin/client/print.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -15,6 +12,9 @@ import type { Objects } from '#runtime/objects/objects.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
+import { exportGrid } from '#store/dump/export-grid.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
 
 import type { DbOptions } from './db-commands.ts';
 import { findDatabase } from './find-database.ts';

@@ -3,11 +3,6 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { openObjects } from '#actors/open-objects.ts';
-import { checkDump } from '#actors/store/dump/dump-file.ts';
-import { importGrid, type ImportReport } from '#actors/store/dump/import-grid.ts';
-import { entities } from '#actors/store/entities.ts';
-import { migrations } from '#actors/store/migrations.ts';
-import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
 import { createProgress, say, sayJson } from '#bin/client/print.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
@@ -17,6 +12,11 @@ import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
+import { checkDump } from '#store/dump/dump-file.ts';
+import { importGrid, type ImportReport } from '#store/dump/import-grid.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 
 import type { DbOptions } from './db-commands.ts';
 import { beginIn } from './start-folder.ts';

@@ -2,15 +2,15 @@ import { randomBytes } from 'node:crypto';
 import { hostname, userInfo } from 'node:os';
 import path from 'node:path';
 
-import { entities } from '#actors/store/entities.ts';
-import { migrations } from '#actors/store/migrations.ts';
-import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
 import { makeApiKey, RECOVERED } from '#actors/tenant/key.ts';
 import { say, sayJson } from '#bin/client/print.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { createLog } from '#runtime/observe/log.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 
 import { findDatabase } from './find-database.ts';
 

@@ -1,10 +1,10 @@
 import type { Command } from 'commander';
 
-import type { KeyLimits } from '#actors/store/store.ts';
 import { findKey } from '#bin/client/find-one.ts';
 import { say, sayJson, sayTable } from '#bin/client/print.ts';
 import { type UsageReport, userOf } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { KeyLimits } from '#store/rows.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';

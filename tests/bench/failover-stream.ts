@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { UsageSum } from '#actors/store/usage-verbs.ts';
 import { AnswerReceipt, type AnswerStatement, textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+import type { UsageSum } from '#store/usage-verbs.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';

@@ -4,16 +4,16 @@ import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { entities } from '#actors/store/entities.ts';
-import { migrations } from '#actors/store/migrations.ts';
 import { partitionOfEntity } from '#runtime/cluster/assignment.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { connectSql, type SqlClient } from '#runtime/database/sql-client.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
 import { readCounter } from '#tests/support/counter-entity.ts';
 
-import { type Benchmark, rounded, type Target } from './benchmark.ts';
 import { BENCH_PARTITIONS } from './bench-partitions.ts';
+import { type Benchmark, rounded, type Target } from './benchmark.ts';
 import type { Order, Report } from './cluster-process.ts';
 
 const ENTITIES = Array.from({ length: 200 }, (_, n) => `entity-${n}`);

@@ -1,13 +1,14 @@
 import { type DatabaseConnection, type Kysely, type QueryResult, sql } from 'kysely';
 
-import { partitionOf } from '#actors/store/partition.ts';
-import { claim } from '#actors/store/postgres/claim.ts';
-import { commit } from '#actors/store/postgres/commit.ts';
-import { createJob } from '#actors/store/postgres/create-job.ts';
-import { moveJob } from '#actors/store/postgres/move-job.ts';
-import { takePartitions } from '#actors/store/postgres/take-partitions.ts';
-import type { Change, Lease } from '#actors/store/store.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { partitionOf } from '#store/partition.ts';
+import { claim } from '#store/postgres/claim.ts';
+import { commit } from '#store/postgres/commit.ts';
+import { createJob } from '#store/postgres/create-job.ts';
+import { moveJob } from '#store/postgres/move-job.ts';
+import { takePartitions } from '#store/postgres/take-partitions.ts';
+import type { Change } from '#store/changes.ts';
+import type { Lease } from '#store/claims.ts';
 
 import { median } from './benchmark.ts';
 

@@ -4,9 +4,6 @@ import path from 'node:path';
 
 import { DummyDriver, Kysely, PostgresAdapter, PostgresIntrospector, PostgresQueryCompiler } from 'kysely';
 
-import { entities } from '#actors/store/entities.ts';
-import { migrations } from '#actors/store/migrations.ts';
-import { holdEpochs } from '#actors/store/postgres/hold-epochs.ts';
 import { createCluster } from '#runtime/cluster/cluster.ts';
 import { createMemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
 import { createPostgresEntityStore } from '#runtime/cluster/postgres/entity-store.ts';
@@ -18,6 +15,9 @@ import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
+import { holdEpochs } from '#store/postgres/hold-epochs.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
 import { type Compared, compareVerbs } from './fenced-verbs.ts';

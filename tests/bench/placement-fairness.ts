@@ -1,7 +1,7 @@
 import { jainIndex } from '#actors/placement/fair-share.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
 import { PlacementBook } from '#actors/placement/placement.state.ts';
-import type { Candidate, Draw, Lease } from '#actors/store/store.ts';
+import type { Candidate, Draw, Lease } from '#store/claims.ts';
 
 import { fleetOf, jobOf } from './placement-replay.ts';
 

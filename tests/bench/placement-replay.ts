@@ -3,10 +3,10 @@ import { fleetNode, freeCores, freeMemoryMiB, freeVramMiB, charge, type FleetNod
 import { roomBlock } from '#actors/placement/hard-filters.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
 import { PlacementBook } from '#actors/placement/placement.state.ts';
-import type { Candidate } from '#actors/store/store.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
+import type { Candidate } from '#store/claims.ts';
 
 /** A machine and a task of a trace. A GPU counts as 1000 MiB of memory: the trace gives shares in thousandths. */
 export interface TraceNode {

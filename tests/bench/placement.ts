@@ -2,8 +2,8 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { PlacementBook } from '#actors/placement/placement.state.ts';
-import type { Candidate } from '#actors/store/store.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+import type { Candidate } from '#store/claims.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
 import { simulateFairness } from './placement-fairness.ts';

@@ -4,9 +4,6 @@ import { quorumActor } from '#actors/quorum/quorum.actor.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import { createTrustBook, type AppTrust, type TrustBook } from '#actors/quorum/trust-book.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
-import { partitionOf } from '#actors/store/partition.ts';
-import type { Assignment, Candidate, Change, Lease, Outcome, Store } from '#actors/store/store.ts';
 import { JobSpec, type Trust } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
@@ -18,6 +15,11 @@ import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { Change, Outcome } from '#store/changes.ts';
+import type { Assignment, Candidate, Lease } from '#store/claims.ts';
+import type { Store } from '#store/store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
 /**

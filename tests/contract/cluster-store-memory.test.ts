@@ -1,8 +1,9 @@
 import { describe } from 'vitest';
 
-import { createMemoryDatabase } from '#actors/store/memory/memory-store.ts';
 import { createMemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+
 import { clusterStoreContract, entityStoreContract, type OpenedCluster, type OpenedNodes } from './cluster-store.contract.ts';
 
 describe('the cluster in memory', () => {

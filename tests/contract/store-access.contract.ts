@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { PARTITIONS, StaleEpoch, type ApiKeyRow } from '#actors/store/store.ts';
+import type { ApiKeyRow } from '#store/rows.ts';
+import { PARTITIONS, StaleEpoch } from '#store/store.ts';
+
 import { CAPABILITIES, type OpenStore, Scene } from './store-scene.ts';
 
 const KEY: ApiKeyRow = { id: 'key-1', tenant: 'acme', name: 'Ann', role: 'submitter', createdAt: 5, revokedAt: null };

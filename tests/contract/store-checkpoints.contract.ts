@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { StaleEpoch } from '#actors/store/store.ts';
+import { StaleEpoch } from '#store/store.ts';
+
 import { object, type OpenStore, Scene } from './store-scene.ts';
 
 const JOB = '00000000-0000-4000-8000-00000000c0de';

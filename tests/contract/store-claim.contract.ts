@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { partitionOf } from '#actors/store/partition.ts';
-import type { Candidate } from '#actors/store/store.ts';
 import { fenceText } from '#contract/primitives.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { Candidate } from '#store/claims.ts';
 
 import { greedy, JOB, jobId, object, type OpenStore, Scene } from './store-scene.ts';
 

@@ -1,6 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { PARTITIONS, type Change, type Lease } from '#actors/store/store.ts';
+import type { Change } from '#store/changes.ts';
+import type { Lease } from '#store/claims.ts';
+import { PARTITIONS } from '#store/store.ts';
+
 import { greedy, JOB, object, type OpenStore, Scene } from './store-scene.ts';
 
 async function leased(scene: Scene, devices: readonly string[]): Promise<readonly [Lease, Lease, Lease]> {

@@ -1,16 +1,16 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { expect } from 'vitest';
 
+import { expect } from 'vitest';
 import type { MikroORM } from '@mikro-orm/postgresql';
 
-import { entities } from '#actors/store/entities.ts';
-import { migrations } from '#actors/store/migrations.ts';
 import type { DatabaseLog } from '#runtime/database/database-log.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { openOrm, migrate } from '#runtime/database/orm.ts';
 import { connectSql, type SqlClient } from '#runtime/database/sql-client.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
 
 /** Databases on one server: the one of DATABASE_URL, or an embedded one that lives as long as the tests of a file. */
 export interface Databases {

@@ -1,14 +1,15 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { createMemoryDatabase, type MemoryDatabase } from '#actors/store/memory/memory-store.ts';
-import type { Pace } from '#actors/store/memory/transaction.ts';
-import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
 import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
 import { realHost } from '#runtime/host.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
+import type { Pace } from '#store/memory/transaction.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
+
 import { type Databases, openDatabases } from './store-databases.ts';
-import { historyOf, ordersOf } from './store-histories.ts';
 import { type Seen, type Step, Teller } from './store-histories-teller.ts';
+import { historyOf, ordersOf } from './store-histories.ts';
 
 /** Seeds that are always the same, and as many that are new in each run; DIFFERENTIAL_FROM=seed begins there. */
 const SLICE = Number(process.env['DIFFERENTIAL_COUNT'] ?? 5);

@@ -8,20 +8,20 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { checkDump } from '#actors/store/dump/dump-file.ts';
-import { exportGrid } from '#actors/store/dump/export-grid.ts';
-import { importGrid } from '#actors/store/dump/import-grid.ts';
-import { entities } from '#actors/store/entities.ts';
-import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
 import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
 import { migrate } from '#runtime/database/orm.ts';
 import { shareKey } from '#runtime/identity/keys.ts';
+import { checkDump } from '#store/dump/dump-file.ts';
+import { exportGrid } from '#store/dump/export-grid.ts';
+import { importGrid } from '#store/dump/import-grid.ts';
+import { entities } from '#store/entities.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 import { type Databases, openDatabases } from './store-databases.ts';
-import { historyOf } from './store-histories.ts';
 import { Teller } from './store-histories-teller.ts';
+import { historyOf } from './store-histories.ts';
 
 let databases: Databases;
 beforeAll(async () => {

@@ -1,5 +1,7 @@
-import type { Lease, Store } from '#actors/store/store.ts';
 import type { ClusterStore, NodeLife } from '#runtime/cluster/cluster-store.ts';
+import type { Lease } from '#store/claims.ts';
+import type { Store } from '#store/store.ts';
+
 import { jobId, object } from './store-scene.ts';
 
 export const JOBS = [jobId(1), jobId(2), jobId(3)];

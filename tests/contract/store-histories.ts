@@ -1,8 +1,10 @@
-import { partitionOf } from '#actors/store/partition.ts';
-import type { Candidate, Change, Decided, Lease } from '#actors/store/store.ts';
 import { needsOf } from '#contract/jobs/job-spec.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { Decided } from '#store/rows.ts';
+import type { Change } from '#store/changes.ts';
+import type { Candidate, Lease } from '#store/claims.ts';
 
 import { DEVICES, JOBS, NODES, type Step, type Teller } from './store-histories-teller.ts';
 import { CAPABILITIES, greedy, object, spec } from './store-scene.ts';

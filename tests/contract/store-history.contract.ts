@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { NOT_NEEDED } from '#actors/store/history.ts';
+import { NOT_NEEDED } from '#store/history.ts';
+
 import { JOB, jobId, type OpenStore, Scene } from './store-scene.ts';
 
 export function storeHistoryContract(open: OpenStore): void {

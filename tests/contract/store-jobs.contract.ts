@@ -1,9 +1,10 @@
 import { describe, expect, it } from 'vitest';
 
-import { type ListedJob, SETTLED_MS } from '#actors/store/job-list.ts';
-import { partitionOf } from '#actors/store/partition.ts';
-import { StaleEpoch, type ManifestRow } from '#actors/store/store.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+import { type ListedJob, SETTLED_MS } from '#store/job-list.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { ManifestRow } from '#store/rows.ts';
+import { StaleEpoch } from '#store/store.ts';
 
 import { JOB, jobId, object, type OpenStore, Scene, spec } from './store-scene.ts';
 

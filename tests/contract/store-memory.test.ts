@@ -1,6 +1,7 @@
 import { describe } from 'vitest';
 
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
+
 import { storeContract } from './store.contract.ts';
 
 describe('the memory store', () => {

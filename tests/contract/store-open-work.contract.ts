@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { partitionOf } from '#actors/store/partition.ts';
+import { partitionOf } from '#store/partition.ts';
+
 import { CAPABILITIES, jobId, type OpenStore, Scene } from './store-scene.ts';
 
 export function storeOpenWorkContract(open: OpenStore): void {

@@ -1,9 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { startPostgres15, type Postgres15 } from '#tests/support/postgres-15.ts';
-import { storeContract } from './store.contract.ts';
+
 import { type Databases, openDatabases } from './store-databases.ts';
+import { storeContract } from './store.contract.ts';
 
 let server: Postgres15;
 let databases: Databases;

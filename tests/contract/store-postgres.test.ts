@@ -1,15 +1,18 @@
 import { sql, type Kysely } from 'kysely';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { SETTLED_MS } from '#actors/store/job-list.ts';
-import { migrations } from '#actors/store/migrations.ts';
-import { partitionOf } from '#actors/store/partition.ts';
-import { createPostgresStore } from '#actors/store/postgres/postgres-store.ts';
-import { type Change, type Lease, StaleEpoch } from '#actors/store/store.ts';
 import { migrate } from '#runtime/database/orm.ts';
-import { storeContract } from './store.contract.ts';
+import { SETTLED_MS } from '#store/job-list.ts';
+import { migrations } from '#store/migrations.ts';
+import { partitionOf } from '#store/partition.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
+import type { Change } from '#store/changes.ts';
+import type { Lease } from '#store/claims.ts';
+import { StaleEpoch } from '#store/store.ts';
+
 import { type Databases, openDatabases } from './store-databases.ts';
 import { JOB, jobId, object, Scene, spec } from './store-scene.ts';
+import { storeContract } from './store.contract.ts';
 
 let databases: Databases;
 beforeAll(async () => {

@@ -1,9 +1,12 @@
 import { expect, onTestFinished } from 'vitest';
 
-import { partitionOf } from '#actors/store/partition.ts';
-import type { Assignment, Candidate, Change, ClaimRequest, JobRow, Lease, Outcome, ShardRow, Store, VoteRow } from '#actors/store/store.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { JobRow, ShardRow, VoteRow } from '#store/rows.ts';
+import type { Change, Outcome } from '#store/changes.ts';
+import type { Assignment, Candidate, ClaimRequest, Lease } from '#store/claims.ts';
+import type { Store } from '#store/store.ts';
 
 /** An answer that somebody had, without its id and time. */
 export const USED = {

@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import type { Change, Lease, Lesson } from '#actors/store/store.ts';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+import type { Change, Lesson } from '#store/changes.ts';
+import type { Lease } from '#store/claims.ts';
 
 import { JOB, object, type OpenStore, Scene } from './store-scene.ts';
 

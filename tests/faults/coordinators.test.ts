@@ -2,12 +2,13 @@ import { randomUUID } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
+
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { partitionOf } from '#actors/store/partition.ts';
 import { createGridClient } from '#bin/client/grid-client.ts';
 import { openDatabase, type Database } from '#runtime/database/open-database.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
+import { partitionOf } from '#store/partition.ts';
 import { paintAlone, submitPicture, untilMidJob, type Painted, type Picture } from '#tests/support/fault-job.ts';
 import type { Grid } from '#tests/support/grid.ts';
 import { hasRedis, startRedis } from '#tests/support/redis-server.ts';

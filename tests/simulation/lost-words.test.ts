@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 
-import { partitionOf } from '#actors/store/partition.ts';
-import type { Candidate } from '#actors/store/store.ts';
 import { fenceText } from '#contract/primitives.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { Candidate } from '#store/claims.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import type { Answer } from '#tests/support/simulated-device.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';

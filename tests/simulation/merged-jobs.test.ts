@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 
-import type { ShardRange } from '#actors/store/store.ts';
 import { INLINE_LIMIT } from '#contract/primitives.ts';
 import { pause } from '#runtime/database/backoff.ts';
+import type { ShardRange } from '#store/rows.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';
 

@@ -8,14 +8,15 @@ import { generationActor } from '#actors/generation/generation.actor.ts';
 import { spawnGrid } from '#actors/grid.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
-import type { Change, Outcome, Store } from '#actors/store/store.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { CrashReport } from '#runtime/kernel/crash-report.ts';
 import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
+import type { Change, Outcome } from '#store/changes.ts';
+import type { Store } from '#store/store.ts';
 
 import { expectBalance } from './actors.ts';
 import { type HastyHost, hastyHost } from './hasty-host.ts';

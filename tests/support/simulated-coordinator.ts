@@ -5,9 +5,6 @@ import { spawnGrid, type GridRefs } from '#actors/grid.ts';
 import { createJobDesk } from '#actors/job/job-desk.ts';
 import type { JobDesk } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { MemoryConnection, MemoryDatabase } from '#actors/store/memory/memory-store.ts';
-import type { Pace } from '#actors/store/memory/transaction.ts';
-import type { Change, Outcome } from '#actors/store/store.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
@@ -27,6 +24,9 @@ import { createInProcessPresence } from '#runtime/presence/in-process-presence.t
 import type { PresenceRenewal } from '#runtime/presence/presence.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
+import type { MemoryConnection, MemoryDatabase } from '#store/memory/memory-store.ts';
+import type { Pace } from '#store/memory/transaction.ts';
+import type { Change, Outcome } from '#store/changes.ts';
 
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { simulatedPresence, type SimulatedPresence } from './simulated-presence.ts';

@@ -7,14 +7,15 @@ import { createJobDesk } from '#actors/job/job-desk.ts';
 import type { JobDesk } from '#actors/job/jobs.protocol.ts';
 import { patience } from '#actors/patience.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
-import type { Change, Outcome, Store } from '#actors/store/store.ts';
 import type { Submission, Trust } from '#contract/jobs/job-spec.ts';
 import { pause } from '#runtime/database/backoff.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
+import type { Change, Outcome } from '#store/changes.ts';
+import type { Store } from '#store/store.ts';
 
 import type { Stage } from './actors.ts';
 import { memoryObjects } from './memory-objects.ts';

@@ -1,10 +1,10 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import type { AnswerRow } from '#actors/store/answer-verbs.ts';
 import { answerManifestBytes, AnswerStatement, AuditFinding, type AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
+import type { AnswerRow } from '#store/answer-verbs.ts';
 
 import { authenticate, bearerOf, parse, tenantScope } from '../door.ts';
 import type { GatewayArgs } from '../gateway.ts';

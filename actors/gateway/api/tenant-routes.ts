@@ -1,8 +1,8 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { DEFAULT_POLICY } from '#actors/store/tenant-policy.ts';
 import { PolicyChange, TenantName, type TenantSummary } from '#contract/api/tenant-policy.ts';
+import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
 
 import { authenticate, bearerOf, parse, requireAdmin } from '../door.ts';
 import type { GatewayArgs } from '../gateway.ts';

@@ -1,7 +1,7 @@
-import type { Store } from '#actors/store/store.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Clock } from '#runtime/kernel/host.ts';
+import type { Store } from '#store/store.ts';
 
 import { KeyMeter, untilNextMonth, type Admission } from './key-limits.ts';
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import type { BatchRow } from '#actors/store/store.ts';
+import type { BatchRow } from '#store/rows.ts';
 
 import type { BatchUsage } from './batch-object.ts';
 import type { OpenAiContext } from './endpoint.ts';

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
-import { storableText } from '#actors/store/storable-text.ts';
-import type { BatchRow } from '#actors/store/store.ts';
+import { storableText } from '#store/storable-text.ts';
+import type { BatchRow } from '#store/rows.ts';
 
 /** So long a batch may take. */
 export const WINDOW_SECONDS = 86_400;

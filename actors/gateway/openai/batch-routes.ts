@@ -1,9 +1,9 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import type { BatchRow } from '#actors/store/store.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { BatchRow } from '#store/rows.ts';
 
 import { authenticate, bearerOf, parse } from '../door.ts';
 import { type BatchObject, batchText, parseBatch, WINDOW_SECONDS } from './batch-object.ts';

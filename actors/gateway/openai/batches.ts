@@ -1,8 +1,8 @@
 import { text } from 'node:stream/consumers';
 
-import type { BatchResultRow, BatchRow } from '#actors/store/store.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { BatchResultRow, BatchRow } from '#store/rows.ts';
 
 import { RateLimited } from './admission.ts';
 import { saveAnswers } from './batch-answers.ts';

@@ -3,9 +3,9 @@ import type { Readable } from 'node:stream';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 
-import type { FileRow } from '#actors/store/store.ts';
 import { keepBytes, keepStream } from '#actors/want-object.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { FileRow } from '#store/rows.ts';
 
 import { authenticate, bearerOf, parse } from '../door.ts';
 import type { OpenAiContext } from './endpoint.ts';

@@ -1,4 +1,4 @@
-import type { KeyLimits } from '#actors/store/store.ts';
+import type { KeyLimits } from '#store/rows.ts';
 
 /**
  * How much of its limits a key has used: token buckets that fill again within a minute, and a budget for a month (UTC). Each coordinator

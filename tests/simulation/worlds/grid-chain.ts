@@ -1,7 +1,7 @@
-import { partitionOf } from '#actors/store/partition.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+import { partitionOf } from '#store/partition.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 
 import type { PlannedJob } from './grid-plan.ts';

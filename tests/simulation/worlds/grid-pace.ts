@@ -1,6 +1,6 @@
-import { ConnectionLost, type Pace } from '#actors/store/memory/transaction.ts';
 import { CLUSTER_TIMES } from '#runtime/cluster/cluster.ts';
 import { pause } from '#runtime/database/backoff.ts';
+import { ConnectionLost, type Pace } from '#store/memory/transaction.ts';
 import type { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 
 import type { Grid } from './grid-world.ts';

@@ -1,10 +1,10 @@
-import type { MemoryDatabase } from '#actors/store/memory/memory-store.ts';
-import type { MemoryJob } from '#actors/store/memory/tables.ts';
-import type { UnderWay } from '#actors/store/memory/transaction.ts';
-import { OPEN_SHARD_STATES } from '#actors/store/shard-rules.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import type { System } from '#runtime/kernel/system.ts';
+import type { MemoryDatabase } from '#store/memory/memory-store.ts';
+import type { MemoryJob } from '#store/memory/tables.ts';
+import type { UnderWay } from '#store/memory/transaction.ts';
+import { OPEN_SHARD_STATES } from '#store/shard-rules.ts';
 
 import type { Violations } from './world.ts';
 

@@ -1,5 +1,3 @@
-import type { MemoryDatabase } from '#actors/store/memory/memory-store.ts';
-import type { MemoryJob } from '#actors/store/memory/tables.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { maxErrorOf, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
@@ -7,6 +5,8 @@ import { fenceText } from '#contract/primitives.ts';
 import { verifyReceipt, type Receipt } from '#contract/receipts/receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
+import type { MemoryDatabase } from '#store/memory/memory-store.ts';
+import type { MemoryJob } from '#store/memory/tables.ts';
 import { checkpointOf } from '#tests/support/simulated-attempt.ts';
 
 import { outputsOf } from './grid-chain.ts';

@@ -1,4 +1,3 @@
-import { createMemoryDatabase, type MemoryDatabase } from '#actors/store/memory/memory-store.ts';
 import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
 import { maxErrorOf } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
@@ -11,6 +10,7 @@ import { seededRandom } from '#runtime/simulation/random.ts';
 import { createTrace, type Trace } from '#runtime/simulation/trace.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
+import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { receiptsOf as allReceipts } from '#tests/support/receipts-of.ts';

@@ -1,4 +1,3 @@
-import { createMemoryDatabase } from '#actors/store/memory/memory-store.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
@@ -6,6 +5,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createTrace } from '#runtime/simulation/trace.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { createMemoryDatabase } from '#store/memory/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { SimulatedAgent } from '#tests/support/simulated-agent.ts';

@@ -4,9 +4,9 @@ import { answersActor, type AnswersArgs } from '#actors/audit/answers.actor.ts';
 import type { AnswersRef, FinishedAnswer } from '#actors/audit/answers.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { AnswerRow, FindingRow } from '#actors/store/answer-verbs.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
+import type { AnswerRow, FindingRow } from '#store/answer-verbs.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

@@ -5,11 +5,11 @@ import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import { poolRouterActor } from '#actors/model-pool/pool-router.actor.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

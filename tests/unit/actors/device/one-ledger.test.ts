@@ -2,9 +2,9 @@ import { describe, expect, it } from 'vitest';
 
 import { placementActor } from '#actors/placement/placement.actor.ts';
 import type { Services } from '#actors/services.ts';
-import type { Store } from '#actors/store/store.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { Store } from '#store/store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { candidate } from '#tests/unit/actors/placement/scene.ts';

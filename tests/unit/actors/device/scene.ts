@@ -3,10 +3,10 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { AttemptEvent } from '#actors/job/jobs.protocol.ts';
 import type { ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
-import type { AttemptRow } from '#actors/store/store.ts';
 import type { AgentHello, Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
+import type { AttemptRow } from '#store/rows.ts';
 import type { Stage } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

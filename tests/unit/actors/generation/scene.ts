@@ -6,10 +6,10 @@ import { usageActor } from '#actors/generation/usage.actor.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { Stage } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

@@ -2,11 +2,11 @@ import { describe, expect, it } from 'vitest';
 
 import { type Evidence, isMergeStale as isLeafStale, leavesOf } from '#actors/job/manifest.ts';
 import { inputDigest, moduleOf } from '#actors/job/run-command.ts';
-import type { JobRow, ShardRow, VoteRow } from '#actors/store/store.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
+import type { JobRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 const key = generateKeyPair();
 const DEVICE = 'dev-0000000001';

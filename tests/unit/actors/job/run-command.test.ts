@@ -3,12 +3,12 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { rememberSigned, runCommand } from '#actors/job/run-command.ts';
-import type { JobRow } from '#actors/store/store.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
+import type { JobRow } from '#store/rows.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
 import { foresee, sweep } from '#actors/keeper/sweep.ts';
-import { createMemoryDatabase } from '#actors/store/memory/memory-store.ts';
-import { partitionOf } from '#actors/store/partition.ts';
-import type { Store } from '#actors/store/store.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { memoryObjects } from '#tests/support/memory-objects.ts';
+import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { Store } from '#store/store.ts';
 import { jobId, spec, USED } from '#tests/contract/store-scene.ts';
+import { memoryObjects } from '#tests/support/memory-objects.ts';
 
 const DAY = 86_400_000;
 /** The 17th of a month. */

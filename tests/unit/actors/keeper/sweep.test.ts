@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 
 import { sweep, UNWANTED_MS } from '#actors/keeper/sweep.ts';
-import { createMemoryDatabase } from '#actors/store/memory/memory-store.ts';
-import type { Store } from '#actors/store/store.ts';
 import { keepBytes, wantObject } from '#actors/want-object.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import type { Store } from '#store/store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
 const BYTES = new Uint8Array([1, 2, 3]);

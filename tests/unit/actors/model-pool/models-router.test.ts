@@ -7,8 +7,8 @@ import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { modelsRouterActor } from '#actors/model-pool/models-router.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

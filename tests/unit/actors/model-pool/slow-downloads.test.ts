@@ -6,9 +6,9 @@ import type { ModelPoolRef, ServingDevice } from '#actors/model-pool/model-pool.
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import { poolRouterActor } from '#actors/model-pool/pool-router.actor.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

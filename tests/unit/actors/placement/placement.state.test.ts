@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { jainIndex } from '#actors/placement/fair-share.ts';
 import { PlacementBook } from '#actors/placement/placement.state.ts';
-import type { Candidate } from '#actors/store/store.ts';
+import type { Candidate } from '#store/claims.ts';
 
 import { bookOf, candidate, job, leasesOf, node } from './scene.ts';
 

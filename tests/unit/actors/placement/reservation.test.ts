@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { PlacementBook } from '#actors/placement/placement.state.ts';
-import type { Lease } from '#actors/store/store.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+import type { Lease } from '#store/claims.ts';
 
 import { candidate, job, node } from './scene.ts';
 

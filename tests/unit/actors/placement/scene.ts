@@ -2,10 +2,10 @@ import { demandOf } from '#actors/placement/demand.ts';
 import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
 import { PlacementBook } from '#actors/placement/placement.state.ts';
-import type { Assignment, Candidate, Lease } from '#actors/store/store.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { Assignment, Candidate, Lease } from '#store/claims.ts';
 
 export const FINE: Vitals = { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] };
 

@@ -4,11 +4,11 @@ import { leavesOf } from '#actors/job/manifest.ts';
 import { inputDigest } from '#actors/job/run-command.ts';
 import type { Verdict } from '#actors/quorum/quorum.state.ts';
 import { LEAF_WINDOW, SettledLeaves } from '#actors/quorum/settled-leaves.ts';
-import type { JobRow, ShardRow, VoteRow } from '#actors/store/store.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { GrowingTree } from '#contract/receipts/merkle.ts';
 import { leafHashOf } from '#contract/receipts/receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
+import type { JobRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 const object = (text: string) => ({ sha256: sha256Hex(new TextEncoder().encode(text)), size: text.length });
 const SHARDS = LEAF_WINDOW + 3;

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { createTrustBook } from '#actors/quorum/trust-book.ts';
-import type { DeviceRow } from '#actors/store/store.ts';
+import type { DeviceRow } from '#store/rows.ts';
 
 const machine = (id: string, trusted: boolean): DeviceRow => ({
   id,

@@ -1,8 +1,8 @@
 import { array, assert, constantFrom, integer, nat, property, record, uniqueArray } from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { admissible, anyMayRun } from '#actors/store/claim-rules.ts';
-import { NO_QUOTAS } from '#actors/store/quota.ts';
+import { admissible, anyMayRun } from '#store/claim-rules.ts';
+import { NO_QUOTAS } from '#store/quota.ts';
 
 const DEVICES = ['a', 'b', 'c', 'd'];
 

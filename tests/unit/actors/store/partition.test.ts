@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { partitionOf } from '#actors/store/partition.ts';
-import { PARTITIONS } from '#actors/store/store.ts';
+import { partitionOf } from '#store/partition.ts';
+import { PARTITIONS } from '#store/store.ts';
 
 describe('partitionOf', () => {
   it('never changes: databases remember it', () => {

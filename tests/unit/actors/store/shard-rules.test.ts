@@ -1,10 +1,11 @@
 import { array, assert, constant, constantFrom, integer, oneof, property, record } from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { partitionOf } from '#actors/store/partition.ts';
-import { applyChange, type AttemptUnderChange, type Scene, type ShardUnderChange } from '#actors/store/shard-rules.ts';
-import { newStanding } from '#actors/store/standing-rules.ts';
-import type { Change, VoteRow } from '#actors/store/store.ts';
+import { partitionOf } from '#store/partition.ts';
+import { applyChange, type AttemptUnderChange, type Scene, type ShardUnderChange } from '#store/shard-rules.ts';
+import { newStanding } from '#store/standing-rules.ts';
+import type { VoteRow } from '#store/rows.ts';
+import type { Change } from '#store/changes.ts';
 
 const JOB = 'c0ffee00-0000-4000-8000-000000000001';
 const QUORUM = 3;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { learn, newStanding } from '#actors/store/standing-rules.ts';
-import type { Lesson } from '#actors/store/store.ts';
+import { learn, newStanding } from '#store/standing-rules.ts';
+import type { Lesson } from '#store/changes.ts';
 
 function after(...kinds: readonly Lesson['kind'][]) {
   const standing = newStanding('d', 'app', 1);

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
-import { trackStore } from '#actors/store/tracked-store.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { trackStore } from '#store/tracked-store.ts';
 
 it('is idle only when every verb has settled, failed ones included', async () => {
   const gates = [Promise.withResolvers<[]>(), Promise.withResolvers<[]>()];

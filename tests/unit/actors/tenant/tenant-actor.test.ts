@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
-import type { Store } from '#actors/store/store.ts';
 import { KnownKeys } from '#actors/tenant/known-keys.ts';
 import { tenantActor } from '#actors/tenant/tenant.actor.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
+import type { Store } from '#store/store.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 const ASK = { timeoutMs: 1_000 };

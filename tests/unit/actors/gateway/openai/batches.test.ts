@@ -9,10 +9,11 @@ import { Batches } from '#actors/gateway/openai/batches.ts';
 import type { OpenAiContext } from '#actors/gateway/openai/endpoint.ts';
 import { modelNotFound, openAiError } from '#actors/gateway/openai/errors.ts';
 import { saveFile } from '#actors/gateway/openai/files.ts';
-import { createMemoryStore } from '#actors/store/memory/memory-store.ts';
-import type { BatchRow, Store } from '#actors/store/store.ts';
 import { GridError } from '#runtime/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
+import type { BatchRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { createMemoryDatabase } from '#actors/store/memory/memory-store.ts';
-import type { Pace } from '#actors/store/memory/transaction.ts';
+import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import type { Pace } from '#store/memory/transaction.ts';
 import { JOB, Scene, spec } from '#tests/contract/store-scene.ts';
 
 it('refusals of one commit are kept by one view of the jobs: one that is made anew meanwhile gets none of them', async () => {

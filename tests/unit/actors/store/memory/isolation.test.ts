@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { RolledBack, RowLocks } from '#actors/store/memory/row-locks.ts';
-import { Connection, ConnectionLost, Engine, type Pace, type Transaction } from '#actors/store/memory/transaction.ts';
+import { RolledBack, RowLocks } from '#store/memory/row-locks.ts';
+import { Connection, ConnectionLost, Engine, type Pace, type Transaction } from '#store/memory/transaction.ts';
 
 interface Account {
   balance: number;

@@ -1,0 +1,45 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import { type JobSpec, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+
+import type { JobTally } from './job-tally.ts';
+import type { JobRow } from './rows.ts';
+
+/** What people see of a spec, which itself may be megabytes. The spec that a queued job's needs come to has the same. */
+export type JobOutline = Pick<JobSummary, 'name' | 'shards' | 'quorum' | 'maxError' | 'verified' | 'module' | 'view' | 'hasMerge'>;
+
+/** A job as lists show it. */
+export interface ListedJob extends Omit<JobRow, 'partition' | 'spec'> {
+  readonly outline: JobOutline;
+  readonly tally: JobTally;
+}
+
+export interface JobListQuery {
+  /** Null: all tenants. */
+  readonly tenant: string | null;
+  readonly limit: number;
+  /** Only jobs that come after it in the list. */
+  readonly before?: Pick<JobRow, 'submittedAt' | 'id'> | undefined;
+}
+
+export interface JobListVerbs {
+  /** Newest first. `at`: the wall clock, ms. */
+  listJobs(query: JobListQuery, at: number): Promise<readonly ListedJob[]>;
+}
+
+/** A job that ended so long ago keeps its tally: what was being committed when it ended is written by now, or never will be. */
+export const SETTLED_MS = 5 * 60_000;
+
+export function outlineOf(spec: JobSpec): JobOutline {
+  const maxError = maxErrorOf(spec);
+  const quorum = quorumOf(spec);
+  return {
+    name: spec.name,
+    shards: shardCount(spec),
+    quorum,
+    ...(maxError === null ? {} : { maxError }),
+    verified: maxError !== null || quorum > 1,
+    module: spec.module.sha256,
+    view: spec.view ?? null,
+    hasMerge: spec.merge !== undefined,
+  };
+}

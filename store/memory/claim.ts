@@ -1,0 +1,239 @@
+import { classByOf, mapShardCount, maxErrorOf } from '#contract/jobs/job-spec.ts';
+import type { ClassBy } from '#contract/jobs/machine-class.ts';
+
+import { admissible, anyMayRun, barredFrom, boundClass, type KnownDevices, takesAnyMachine } from '../claim-rules.ts';
+import { NO_QUOTAS, Quotas } from '../quota.ts';
+import { OPEN_SHARD_STATES, type ShardUnderChange } from '../shard-rules.ts';
+import type { JobRow } from '../rows.ts';
+import type { Candidate, ClaimRequest, Draw, Lease } from '../claims.ts';
+import { DEFAULT_POLICY, type TenantPolicy } from '../tenant-policy.ts';
+import { bySubmission } from './jobs.ts';
+import { addAttempt, attemptsOfShard, checkEpoch, hasRow, type MemoryJob, type Tables } from './tables.ts';
+import type { Connection, Transaction } from './transaction.ts';
+
+/** Statement for statement what `postgres/claim.ts` does: hold partitions, lock candidates (skip locked), read them anew, write. */
+export async function claim(connection: Connection, tables: Tables, request: ClaimRequest): Promise<readonly Lease[]> {
+  // A claim names the epochs that its coordinator knows now, whatever it learns while the claim waits.
+  // As two lists: a copy of the map would cost more than the rest of a claim that finds nothing.
+  const known = { partitions: [...request.epochs.keys()], epochs: [...request.epochs.values()] };
+  const devices = [...new Set(request.devices)];
+  if (devices.length === 0 || request.epochs.size === 0 || request.limit <= 0) return [];
+  return connection.transaction('claim', async (tx) => {
+    const partitions = await holdPartitionsWithWork(tx, tables, known);
+    if (partitions.size === 0) return [];
+    const { limit, draws, classes, at } = request;
+    const locked = draws
+      ? await lockDrawn(tx, tables, draws, { partitions, devices, classes, limit, at })
+      : await lockCandidates(tx, tables, { partitions, devices, classes, limit, at });
+    if (locked.length === 0) return [];
+    const candidates = (await readCandidates(tx, tables, locked, request)).filter(({ barred }) => anyMayRun(devices, barred));
+    const takeAny = new Set(candidates.flatMap(({ job }) => (takesAny(tables, job) ? job : [])));
+    const quotas = await holdQuotas(tx, tables, new Set(locked.map(({ job }) => job)));
+    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.rooms));
+    return leases.length === 0 ? [] : write(tx, tables, leases, { epochs: partitions, at });
+  });
+}
+
+/** What tenants of these jobs may have is held first, and counted in a view that is newer. */
+async function holdQuotas(tx: Transaction, tables: Tables, ids: ReadonlySet<string>): Promise<Quotas> {
+  const held = [...ids].flatMap((id) => tables.jobs.get(id)?.row ?? []).filter(({ state }) => state === 'running');
+  const limited = new Set(held.map(({ tenant }) => tenant).filter((tenant) => hasQuota(tables, tenant)));
+  if (limited.size === 0) return NO_QUOTAS;
+  await tx.statement();
+  await tx.lock('tenant', [...limited].sort(), 'no key update');
+  const quotas = new Map<string, TenantPolicy>([...limited].map((tenant) => [tenant, tables.tenantPolicies.get(tenant) ?? DEFAULT_POLICY]));
+  await tx.statement();
+  const jobs = [...tables.jobs.values()].flatMap(({ row: { id, tenant, state, spec }, shards }) => {
+    const quota = quotas.get(tenant);
+    if (quota === undefined || (state !== 'running' && state !== 'paused')) return [];
+    const leased = shards.flatMap((shard) => attemptsOfShard(tables, shard)).filter((attempt) => attempt.state === 'leased').length;
+    return [{ id, tenant, leased, gpus: quota.maxGpus === null ? 0 : (spec.resources?.gpu?.count ?? 0) }];
+  });
+  return new Quotas(quotas, jobs);
+}
+
+function hasQuota({ tenantPolicies }: Tables, tenant: string): boolean {
+  const { maxRunning, maxGpus } = tenantPolicies.get(tenant) ?? DEFAULT_POLICY;
+  return maxRunning !== null || maxGpus !== null;
+}
+
+function takesAny(tables: Tables, job: string): boolean {
+  const row = tables.jobs.get(job)?.row;
+  return row !== undefined && takesAnyMachine(row.spec);
+}
+
+type Leases = ReturnType<typeof admissible>;
+
+/** `epochs[n]` is the epoch of `partitions[n]`. */
+interface KnownEpochs {
+  readonly partitions: readonly number[];
+  readonly epochs: readonly number[];
+}
+
+/** Locks the partitions that have running jobs, and answers the epoch of each. */
+async function holdPartitionsWithWork(tx: Transaction, tables: Tables, known: KnownEpochs): Promise<ReadonlyMap<number, number>> {
+  await tx.statement();
+  const withWork = new Map<number, number>();
+  for (const { row } of tables.jobs.values()) {
+    const epoch = row.state === 'running' ? known.epochs[known.partitions.indexOf(row.partition)] : undefined;
+    if (epoch !== undefined) withWork.set(row.partition, epoch);
+  }
+  for (const [partition, epoch] of [...withWork].sort(([a], [b]) => a - b)) {
+    tx.epochs.set(partition, epoch);
+    await tx.lock('partition', [partition], 'share');
+    checkEpoch(tables, partition, epoch);
+  }
+  return withWork;
+}
+
+interface Wanted {
+  readonly partitions: ReadonlyMap<number, number>;
+  readonly devices: readonly string[];
+  readonly classes: ClaimRequest['classes'];
+  readonly limit: number;
+  readonly at: number;
+}
+
+async function lockCandidates(tx: Transaction, tables: Tables, wanted: Wanted): Promise<readonly ShardUnderChange[]> {
+  await tx.statement();
+  const jobs = [...tables.jobs.values()].sort((a, b) => b.row.spec.priority - a.row.spec.priority || bySubmission(a, b));
+  return lockShardsOf(tx, tables, jobs, wanted);
+}
+
+/** A statement for each draw. */
+async function lockDrawn(tx: Transaction, tables: Tables, draws: readonly Draw[], wanted: Wanted): Promise<readonly ShardUnderChange[]> {
+  const locked: ShardUnderChange[] = [];
+  for (const draw of draws) {
+    const limit = Math.min(draw.limit, wanted.limit - locked.length);
+    if (limit <= 0) break;
+    await tx.statement();
+    const jobs = draw.jobs.flatMap((id) => tables.jobs.get(id) ?? []);
+    locked.push(...lockShardsOf(tx, tables, jobs, { ...wanted, limit }));
+  }
+  return locked;
+}
+
+/** One step without a wait: past the shards that somebody else holds. */
+function lockShardsOf(
+  tx: Transaction,
+  tables: Tables,
+  jobs: readonly MemoryJob[],
+  { partitions, devices, classes, limit, at }: Wanted,
+): ShardUnderChange[] {
+  const locked: ShardUnderChange[] = [];
+  for (const job of jobs) {
+    const { row } = job;
+    if (row.state !== 'running' || !partitions.has(row.partition)) continue;
+    const bars = barsOf(tables, row, { devices, classes });
+    for (const shard of inOrderOfLocks(job)) {
+      if (locked.length >= limit) return locked;
+      if (shard.wanted === 0 || !OPEN_SHARD_STATES.includes(shard.state) || (shard.retryAt ?? 0) > at) continue;
+      if (!anyMayRun(devices, barredOf(tables, shard, bars))) continue;
+      const isFree = hasRow(job, shard) ? tx.tryLock('shard', shard.id, 'no key update') : tx.tryLock('unbegun', row.id, 'no key update');
+      if (isFree) locked.push(shard);
+    }
+  }
+  return locked;
+}
+
+/** Those that have rows, the merge shard among them, come before the others. */
+function inOrderOfLocks({ shards, begun, row }: MemoryJob): readonly ShardUnderChange[] {
+  const merge = mapShardCount(row.spec);
+  return [...shards.slice(0, begun), ...shards.slice(merge), ...shards.slice(begun, merge)];
+}
+
+/** A new statement: what is barred may have changed before the lock came. Holds the jobs' rows, so that none is stopped meanwhile. */
+async function readCandidates(
+  tx: Transaction,
+  tables: Tables,
+  locked: readonly ShardUnderChange[],
+  asking: Asking,
+): Promise<readonly Candidate[]> {
+  await tx.statement();
+  const barsOfJob = new Map(
+    Array.from(new Set(locked.map(({ job }) => job)), (id) => [id, barsOf(tables, tables.jobs.get(id)?.row, asking)]),
+  );
+  const barred = new Map(locked.map((shard) => [shard.id, barredOf(tables, shard, barsOfJob.get(shard.job) ?? NO_BARS)]));
+  for (const id of new Set(locked.map(({ job }) => job))) await tx.lock('job', [id], 'share');
+  return locked.flatMap(({ id: shardId, job: id, index, wanted, state }) => {
+    const row = tables.jobs.get(id)?.row;
+    if (row?.state !== 'running') return [];
+    const candidate = {
+      shardId,
+      job: id,
+      partition: row.partition,
+      index,
+      wanted,
+      priority: row.spec.priority,
+      barred: barred.get(shardId) ?? [],
+    };
+    const { trust, alike } = barsOfJob.get(id) ?? NO_BARS;
+    const again = state === 'voting' && trust !== null;
+    return [{ ...candidate, ...(again ? { again } : {}), ...(alike === null ? {} : { classBy: alike.by }) }];
+  });
+}
+
+type Asking = Pick<ClaimRequest, 'devices' | 'classes'>;
+
+/** What a job asks of the devices that ask for its shards, beyond that each computes a shard once. */
+interface Bars {
+  readonly trust: KnownDevices | null;
+  readonly alike: { readonly by: ClassBy; readonly classOf: ReadonlyMap<string, string | null> } | null;
+}
+
+const NO_BARS: Bars = { trust: null, alike: null };
+
+function barsOf(tables: Tables, job: JobRow | undefined, { devices, classes }: Asking): Bars {
+  const by = job === undefined ? null : classByOf(job.spec);
+  const alike = by === null ? null : { by, classOf: new Map(devices.map((id) => [id, classes?.get(id)?.[by] ?? null])) };
+  return { trust: knownDevices(tables, job, devices), alike };
+}
+
+function knownDevices(tables: Tables, job: JobRow | undefined, devices: readonly string[]): KnownDevices | null {
+  if (job === undefined || maxErrorOf(job.spec) === null) return null;
+  const app = job.spec.module.sha256;
+  return {
+    asking: devices.flatMap((id) => tables.devices.get(id)?.row ?? []),
+    principalOf: (id) => tables.devices.get(id)?.row.principal,
+    quarantined: devices.filter((id) => (tables.standings.get(`${app} ${id}`)?.quarantine ?? null) !== null),
+  };
+}
+
+/** Those whose answer would be worth nothing, and where shards keep to one class of machines those of another one. */
+function barredOf(tables: Tables, shard: ShardUnderChange, { trust, alike }: Bars): string[] {
+  const barred = barredFrom(attemptsOfShard(tables, shard), shard.coreOnly, trust);
+  if (alike !== null && !shard.coreOnly) {
+    const bound = boundClass(attemptsOfShard(tables, shard));
+    for (const [id, own] of alike.classOf) if (own === null || own !== (bound ?? own)) barred.add(id);
+  }
+  return [...barred];
+}
+
+async function write(
+  tx: Transaction,
+  tables: Tables,
+  leases: Leases,
+  { epochs, at }: Pick<ClaimRequest, 'epochs' | 'at'>,
+): Promise<readonly Lease[]> {
+  await tx.statement();
+  const taken = new Map<number, number>();
+  const made = leases.map(({ candidate: { shardId, job, partition, index }, device, ...alike }): Lease => {
+    const epoch = epochs.get(partition);
+    if (epoch === undefined) throw new Error(`Partition ${partition} was held a moment ago.`);
+    const fence = { epoch, seq: (tables.fences += 1) };
+    addAttempt(tx, tables, { fence, job, shardId, index, device, state: 'leased', leasedAt: at, endedAt: null, reason: null, ...alike });
+    taken.set(shardId, (taken.get(shardId) ?? 0) + 1);
+    return { fence, job, partition, shardId, index, device, ...alike };
+  });
+  const begun = new Map<MemoryJob, number>();
+  for (const [id, count] of taken) {
+    const shard = tables.shards.get(id);
+    const job = shard && tables.jobs.get(shard.job);
+    if (!shard || !job) continue;
+    if (hasRow(job, shard)) await tx.lock('shard', [id], 'no key update');
+    else begun.set(job, Math.max(begun.get(job) ?? 0, shard.index + 1));
+    tx.set(shard, { wanted: shard.wanted - count, state: shard.state === 'pending' ? 'leased' : shard.state });
+  }
+  for (const [job, index] of begun) tx.set<MemoryJob>(job, { begun: index });
+  return made;
+}

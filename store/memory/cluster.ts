@@ -1,0 +1,130 @@
+import type { ClusterStore, NodeLife, NodeRow, PartitionRow } from '#runtime/cluster/cluster-store.ts';
+import type { Clock } from '#runtime/kernel/host.ts';
+
+import type { MemoryNode, Tables } from './tables.ts';
+import type { Connection, Transaction } from './transaction.ts';
+
+/**
+ * Membership and ownership beside the grid's other tables, with the same isolation: who takes a partition waits for the writes
+ * that hold it at its old epoch, and a server that loses its last commits loses these, too. `clock` is the database's.
+ */
+export function memoryClusterStore(connection: Connection, tables: Tables, clock: Clock): ClusterStore {
+  const { nodes, owners, epochs } = tables;
+  /** As they were told last: every node asks each second, and next to nothing changes. */
+  const rows = new Map<number, PartitionRow>();
+
+  /** Whether this life was not declared over. Its lease may have run out. */
+  function isStanding(life: NodeLife): boolean {
+    const node = nodes.get(life.id);
+    return node?.incarnation === life.incarnation && node.status !== 'gone';
+  }
+
+  function isAlive(life: NodeLife): boolean {
+    return isStanding(life) && (nodes.get(life.id)?.leaseUntil ?? 0) > clock.wall();
+  }
+
+  const isLapsed = (life: NodeLife): boolean => isStanding(life) && !isAlive(life);
+
+  /** Changes the row of this life, if the life stands and `how` wants to; answers whether it did. */
+  function change(verb: string, life: NodeLife, how: (node: MemoryNode) => MemoryNode | null): Promise<boolean> {
+    return connection.transaction(verb, async (tx) => {
+      await tx.statement();
+      await tx.lock('node', [life.id], 'no key update');
+      const node = nodes.get(life.id);
+      if (node?.incarnation !== life.incarnation || node.status === 'gone') return false;
+      const changed = how(node);
+      if (changed !== null) tx.put(nodes, life.id, changed);
+      return changed !== null;
+    });
+  }
+
+  async function lockPartitions(tx: Transaction, partitions: Iterable<number>): Promise<readonly number[]> {
+    const sorted = [...partitions].sort((a, b) => a - b);
+    await tx.statement();
+    await tx.lock('partition', sorted, 'update');
+    await tx.statement();
+    return sorted;
+  }
+
+  /** Ends the lives of owners whose leases have run out, and answers who they were. Who renewed it while this waited goes on. */
+  async function endLapsed(tx: Transaction, partitions: readonly number[]): Promise<ReadonlySet<string>> {
+    const lapsed = new Map(
+      partitions.flatMap((id) => owners.get(id) ?? []).flatMap((owner) => (isLapsed(owner) ? [[owner.id, owner]] : [])),
+    );
+    if (lapsed.size === 0) return new Set();
+    await tx.lock('node', [...lapsed.keys()].sort(), 'no key update');
+    const ended = new Set<string>();
+    for (const [id, owner] of lapsed) {
+      const node = nodes.get(id);
+      if (node === undefined || !isLapsed(owner)) continue;
+      tx.put(nodes, id, { ...node, status: 'gone' });
+      ended.add(id);
+    }
+    await tx.statement();
+    return ended;
+  }
+
+  return {
+    join: (node, ttlMs) =>
+      connection.transaction('join', async (tx) => {
+        await tx.statement();
+        for (const { id, address, host } of nodes.values()) {
+          if (id !== node.id && address === node.address && host === node.host) tx.remove(nodes, id);
+        }
+        await tx.statement();
+        await tx.lock('node', [node.id], 'no key update');
+        const incarnation = (nodes.get(node.id)?.incarnation ?? 0) + 1;
+        tx.put(nodes, node.id, { ...node, incarnation, status: 'up', leaseUntil: clock.wall() + ttlMs });
+        return { id: node.id, incarnation, othersLapsed: [...owners.values()].some(isLapsed) };
+      }),
+    renew: (life, ttlMs) => change('renew', life, (node) => ({ ...node, leaseUntil: clock.wall() + ttlMs })),
+    drain: async (life) => void (await change('drain', life, (node) => ({ ...node, status: 'draining' }))),
+    leave: async (life) => void (await change('leave', life, (node) => ({ ...node, status: 'gone' }))),
+    expire: (life, renewal) =>
+      change('expire', life, (node) => (renewal === undefined || renewal === String(node.leaseUntil) ? { ...node, status: 'gone' } : null)),
+    nodes: () =>
+      connection.read('nodes', () =>
+        [...nodes.values()]
+          .flatMap(({ leaseUntil, status, ...node }): NodeRow[] =>
+            status !== 'gone' && isAlive(node) ? [{ ...node, status, renewal: String(leaseUntil) }] : [],
+          )
+          .sort((a, b) => (a.id < b.id ? -1 : 1)),
+      ),
+    partitions: () =>
+      connection.read('partitions', () => {
+        for (const [id, epoch] of epochs) {
+          const owner = owners.get(id) ?? null;
+          const known = rows.get(id);
+          if (known?.epoch !== epoch || known.owner !== owner) rows.set(id, { id, epoch, owner });
+        }
+        return [...rows.values()];
+      }),
+    async takeOver(life, partitions, seen) {
+      if (partitions.length === 0) return new Map();
+      return connection.transaction('takeOver', async (tx) => {
+        const taken = new Map<number, number>();
+        const locked = await lockPartitions(tx, partitions);
+        if (!isAlive(life)) return taken;
+        const ended = await endLapsed(tx, locked);
+        for (const id of locked) {
+          const [before, owner] = [epochs.get(id), owners.get(id)];
+          if (before === undefined || !isAlive(life) || (owner && isStanding(owner) && !ended.has(owner.id))) continue;
+          const epoch = Math.max(before + 1, clock.wall(), (seen?.get(id) ?? 0) + 1);
+          tx.put(epochs, id, epoch);
+          tx.put(owners, id, { id: life.id, incarnation: life.incarnation });
+          taken.set(id, epoch);
+        }
+        return taken;
+      });
+    },
+    async release(life, held) {
+      if (held.size === 0) return;
+      await connection.transaction('release', async (tx) => {
+        for (const id of await lockPartitions(tx, held.keys())) {
+          const owner = owners.get(id);
+          if (owner?.id === life.id && owner.incarnation === life.incarnation && epochs.get(id) === held.get(id)) tx.remove(owners, id);
+        }
+      });
+    },
+  };
+}

@@ -1,0 +1,123 @@
+import { sql } from 'kysely';
+
+import type { ObjectRef } from '#contract/primitives.ts';
+
+import { fencesOf } from '../fences-of.ts';
+import type { AttemptUnderChange, ShardUnderChange } from '../shard-rules.ts';
+import type { Change } from '../changes.ts';
+import { numbers } from './arrays.ts';
+import { MOST_IN_CHUNK } from './chunks.ts';
+import type { Tx } from './transaction.ts';
+
+/** A chunk while changes are applied to its shards: they and their attempts stand here as if they had rows of their own. */
+export interface ChunkUnderChange {
+  readonly id: number;
+  readonly shards: readonly ShardUnderChange[];
+  readonly devices: readonly ChunkDevice[];
+}
+
+/** What one device has of a chunk; lists have one element for each shard. */
+export interface ChunkDevice {
+  readonly nth: number;
+  readonly device: string;
+  readonly attempts: readonly AttemptUnderChange[];
+  /** What it voted for before these changes; null: it had not. */
+  readonly voted: readonly ObjectRef[] | null;
+}
+
+/** Locks the chunks with the shards of these changes, in their order, and reads them. */
+export async function lockChunks(tx: Tx, changes: readonly Change[]): Promise<readonly ChunkUnderChange[]> {
+  const chunks = await lockRecords(tx, changes);
+  if (chunks.length === 0) return [];
+  // A new statement: the view of the one before is older than its locks.
+  const { rows } = await sql<DeviceRecord>`
+    select chunk, nth, device, state, ended_at, encode(sha256s, 'hex') as sha256s, sizes::text as sizes from chunk_attempts
+    where chunk = any(${numbers(chunks.map(({ first_id: id }) => id))}::bigint[]) order by chunk, nth
+  `.execute(tx);
+  const devices = Map.groupBy(rows, ({ chunk }) => chunk);
+  return chunks.map((chunk) => chunkOf(chunk, devices.get(chunk.first_id) ?? []));
+}
+
+interface ChunkRecord {
+  first_id: number;
+  job_id: string;
+  first_index: number;
+  shards: number;
+  state: 'leased' | 'voting' | 'provisional';
+  accepted: number | null;
+  epoch: number;
+  seq: number;
+  attempts: number;
+}
+
+interface DeviceRecord {
+  chunk: number;
+  nth: number;
+  device: string;
+  state: 'leased' | 'voted';
+  ended_at: number | null;
+  sha256s: string | null;
+  sizes: string | null;
+}
+
+async function lockRecords(tx: Tx, changes: readonly Change[]): Promise<readonly ChunkRecord[]> {
+  const spans = spansOf(
+    changes.flatMap((change) => (change.type === 'vote' ? change.vote.shardId : 'shardId' in change ? change.shardId : [])),
+  );
+  const fences = fencesOf(changes.filter(({ type }) => type !== 'vote'));
+  // Of the blocks of fences only the last one that begins before a fence can hold it.
+  const byFence = sql`|| array(
+    select c.first_id from unnest(${numbers(fences.map(({ seq }) => seq))}::bigint[]) fence (seq) cross join lateral (
+      select first_id, seq, attempts * shards as fences from shard_chunks where seq <= fence.seq order by seq desc limit 1
+    ) c where fence.seq < c.seq + c.fences)`;
+  const { rows } = await sql<ChunkRecord>`
+    select first_id, job_id, first_index, shards, state, accepted, epoch, seq, attempts from shard_chunks
+    where first_id = any(array(
+      select c.first_id from unnest(${numbers(spans.map(([first]) => first))}::bigint[], ${numbers(spans.map(([, last]) => last))}::bigint[])
+        span (first, last) cross join lateral (
+        select first_id from shard_chunks
+        where first_id > span.first - ${MOST_IN_CHUNK}::int and first_id <= span.last and first_id + shards > span.first offset 0
+      ) c) ${fences.length === 0 ? sql`` : byFence})
+    order by first_id for no key update
+  `.execute(tx);
+  return rows;
+}
+
+/** Ids that follow each other, as first and last. */
+function spansOf(ids: readonly number[]): readonly (readonly [first: number, last: number])[] {
+  const spans: [number, number][] = [];
+  for (const id of Float64Array.from(ids).sort()) {
+    const span = spans.at(-1);
+    if (span !== undefined && id <= span[1] + 1) span[1] = id;
+    else spans.push([id, id]);
+  }
+  return spans;
+}
+
+function chunkOf(record: ChunkRecord, records: readonly DeviceRecord[]): ChunkUnderChange {
+  const { first_id: id, job_id: job, first_index: firstIndex, state, accepted } = record;
+  const places = Array.from({ length: record.shards }, (_, i) => i);
+  const devices = records.map(({ nth, device, state: attemptState, ended_at: endedAt, ...votes }) => ({
+    nth,
+    device,
+    voted: outputsOf(votes),
+    attempts: places.map((i): AttemptUnderChange => {
+      const fence = { epoch: record.epoch, seq: record.seq + i * record.attempts + nth };
+      return { fence, shardId: id + i, device, state: attemptState, endedAt, reason: null };
+    }),
+  }));
+  const outputs = devices.find(({ nth }) => nth === accepted)?.voted;
+  const shards = places.map((i): ShardUnderChange => {
+    return { id: id + i, job, index: firstIndex + i, state, wanted: 0, failures: 0, output: outputs?.[i] ?? null, coreOnly: false };
+  });
+  return { id, shards, devices };
+}
+
+function outputsOf({ sha256s, sizes }: Pick<DeviceRecord, 'sha256s' | 'sizes'>): readonly ObjectRef[] | null {
+  if (sha256s === null || sizes === null) return null;
+  const digits = 64;
+  return Array.from(sizes.slice(1, -1).split(','), (size, i) => ({
+    sha256: sha256s.slice(i * digits, (i + 1) * digits),
+    size: Number(size),
+  }));
+}

@@ -1,0 +1,128 @@
+import { sql } from 'kysely';
+
+import type { ClassBy } from '#contract/jobs/machine-class.ts';
+
+import { admissible, anyMayRun } from '../claim-rules.ts';
+import type { Candidate, ClaimRequest, Lease } from '../claims.ts';
+import { numbers, words } from './arrays.ts';
+import { type AskingDevices, askingDevices, barredOfAnyMachine, barredOfChosen } from './barred.ts';
+import { staleEpoch } from './hold-epochs.ts';
+import { holdQuotas } from './hold-quotas.ts';
+import { lockWanting, type RunningJob, type Wanting } from './lock-wanting.ts';
+import { isJobId } from './rows.ts';
+import { type Database, inTransaction, type Tx } from './transaction.ts';
+import { nextFences, writeLeases } from './write-leases.ts';
+
+/**
+ * Leases shards of running jobs, highest priority first, then the job that was submitted first, then by shard.
+ *
+ * 1. The partitions that have running jobs are held at their epochs, and those jobs are read.
+ * 2. Candidates are locked, past those that somebody else holds (skip locked). The walk goes job by job over a partial
+ *    index of shards that want attempts, so paused and finished jobs cost nothing. Those without rows yet come last.
+ * 3. New statements hold the jobs' rows and read who is barred: the view of statement 2 is older than its locks. Nobody is barred from a
+ *    pending shard of a job that counts votes of any machine, for nobody was ever given it; so most claims have nothing to read here.
+ * 4. What tenants with a quota may still have is held and counted (`hold-quotas.ts`); most claims meet none.
+ * 5. `place` decides, and one statement writes what was leased (`write-leases.ts`).
+ *
+ * A shard that every given device is barred from is walked past, not locked. That walk is the cost of a fleet in which
+ * one machine is far ahead of all others: it passes the shards that wait for the others.
+ *
+ * @throws StaleEpoch when a partition with running jobs was taken
+ */
+export async function claim(db: Database, asked: ClaimRequest): Promise<readonly Lease[]> {
+  // A claim names the epochs that its coordinator knows now, whatever it learns while the claim waits.
+  const request = { ...asked, epochs: new Map(asked.epochs) };
+  const devices = [...new Set(request.devices)];
+  if (devices.length === 0 || request.epochs.size === 0 || request.limit <= 0) return [];
+  return inTransaction(db, async (tx) => {
+    const running = await holdWork(tx, request);
+    if (running.size === 0) return [];
+    const { at, classes } = request;
+    const asking = askingDevices(devices, classes);
+    const wanting = await lockWanting(tx, request, { running, devices, asking, at });
+    if (wanting.length === 0) return [];
+    // As many as can be needed, so that nobody waits for them later; there are always more.
+    const fences = nextFences(
+      tx,
+      wanting.reduce((sum, { wanted }) => sum + wanted, 0),
+    );
+    fences.catch(() => {});
+    const jobs = await holdJobs(tx, [...new Set(wanting.map(({ job }) => job))]);
+    const candidates = (await readCandidates(tx, wanting, { jobs, asking })).filter(({ barred }) => anyMayRun(devices, barred));
+    const takeAny = new Set([...jobs.values()].filter(takesAny).map(({ id }) => id));
+    const limited = [...jobs.values()].flatMap(({ tenant, has_quota: hasQuota }) => (hasQuota ? tenant : []));
+    const quotas = await holdQuotas(tx, [...new Set(limited)]);
+    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.rooms));
+    return leases.length === 0 ? [] : writeLeases(tx, wanting, leases, { ...request, fences: await fences });
+  });
+}
+
+/** Jobs to be looked at, in the order of claims: highest priority first, then the one that was submitted first. Their partitions stay as they are. */
+async function holdWork(tx: Tx, { epochs, draws }: Pick<ClaimRequest, 'epochs' | 'draws'>): Promise<ReadonlyMap<string, RunningJob>> {
+  const drawn = draws === undefined ? sql`` : sql`and j.id = any(${words(draws.flatMap(({ jobs }) => jobs.filter(isJobId)))}::uuid[])`;
+  const { rows } = await sql<{ partition: number; epoch: number; id: string | null; any_machine: boolean }>`
+    select p.id as partition, p.epoch, j.id, j.app is null and j.class_by is null as any_machine from (
+      select id, epoch from partitions
+      where id in (select partition from jobs where state = 'running' and partition = any(${numbers([...epochs.keys()])}::int[]))
+      order by id for share
+    ) p left join jobs j on j.partition = p.id and j.state = 'running' ${drawn}
+    order by j.priority desc, j.submitted_at, j.id
+  `.execute(tx);
+  for (const { partition, epoch } of rows) {
+    if (epochs.get(partition) !== epoch) throw staleEpoch(partition, epochs.get(partition), epoch);
+  }
+  return new Map(rows.flatMap(({ id, any_machine: anyMachine }) => (id === null ? [] : [[id, { id, anyMachine }]])));
+}
+
+interface HeldJob {
+  id: string;
+  partition: number;
+  priority: number;
+  app: string | null;
+  class_by: ClassBy | null;
+  tenant: string;
+  has_quota: boolean;
+}
+
+/** As `takesAnyMachine` has it. */
+function takesAny({ app, class_by: classBy }: HeldJob): boolean {
+  return app === null && classBy === null;
+}
+
+interface Asked {
+  readonly jobs: ReadonlyMap<string, HeldJob>;
+  readonly asking: AskingDevices;
+}
+
+async function readCandidates(tx: Tx, wanting: readonly Wanting[], { jobs, asking }: Asked): Promise<readonly Candidate[]> {
+  const ofAny: number[] = [];
+  const ofChosen: number[] = [];
+  for (const { id, job, state } of wanting) {
+    const held = jobs.get(job);
+    if (held === undefined) continue;
+    if (!takesAny(held)) ofChosen.push(id);
+    else if (state !== 'pending') ofAny.push(id);
+  }
+  const barred = new Map([...(await barredOfAnyMachine(tx, ofAny)), ...(await barredOfChosen(tx, ofChosen, asking))]);
+  return wanting.flatMap(({ id: shardId, job, index, wanted, state }) => {
+    const held = jobs.get(job);
+    if (held === undefined) return [];
+    const { partition, priority, app, class_by: classBy } = held;
+    const candidate = { shardId, job, partition, index, wanted, priority, barred: barred.get(shardId) ?? NOBODY };
+    if (takesAny(held)) return candidate;
+    const again = app !== null && state === 'voting' ? { again: true } : {};
+    return { ...candidate, ...again, ...(classBy === null ? {} : { classBy }) };
+  });
+}
+
+const NOBODY: readonly string[] = [];
+
+/** Those that still run; they do so until the leases are written. */
+async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlyMap<string, HeldJob>> {
+  const { rows } = await sql<HeldJob>`
+    select id, partition, priority, app, class_by, tenant,
+      exists (select from tenants t where t.name = tenant and (t.max_running is not null or t.max_gpus is not null)) as has_quota
+    from jobs where id = any(${words(ids)}::uuid[]) and state = 'running' order by id for share
+  `.execute(tx);
+  return new Map(rows.map((job) => [job.id, job]));
+}

@@ -1,0 +1,69 @@
+import { sql } from 'kysely';
+
+import { classByOf, mapShardCount, maxErrorOf, needsOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+
+import { takesAnyMachine } from '../claim-rules.ts';
+import { refuseWithout } from '../needed-jobs.ts';
+import { partitionOf } from '../partition.ts';
+import { idOfDeleted } from '../retention.ts';
+import type { JobRow, NewJob } from '../rows.ts';
+import { holdEpochs } from './hold-epochs.ts';
+import { JOB_COLUMNS, type JobRecord, jobRow } from './rows.ts';
+import { type Database, inTransaction, type Tx } from './transaction.ts';
+
+/** The job and all its shards, both or neither. */
+export async function createJob(db: Database, job: NewJob, epoch: number): Promise<{ created: boolean; job: JobRow }> {
+  const partition = partitionOf(job.id);
+  return inTransaction(db, async (tx) => {
+    await holdEpochs(tx, [[partition, epoch]]);
+    const { rows } = await sql<JobRecord>`
+      insert into jobs as j (id, partition, tenant, submitted_by, spec, priority, app, class_by, state, epoch, submitted_at)
+      values (${job.id}, ${partition}, ${job.tenant}, ${job.submittedBy}, ${JSON.stringify(job.spec)}::json, ${job.spec.priority},
+        ${maxErrorOf(job.spec) === null ? null : job.spec.module.sha256}, ${classByOf(job.spec)}, 'queued', ${epoch}, ${job.at})
+      on conflict (id) do nothing
+      returning ${JOB_COLUMNS}
+    `.execute(tx);
+    const [record] = rows;
+    if (!record) return { created: false, job: await existing(tx, job.id) };
+    const needs = needsOf(job.spec);
+    if (needs.length > 0) {
+      // Locked: whoever is about to delete one of them sees this job, or this one sees that it is gone. Its own row is there already.
+      const found = await sql<{ id: string }>`
+        select id from jobs where id = any(${needs}::uuid[]) and id <> ${job.id} order by id for key share
+      `.execute(tx);
+      refuseWithout(needs, new Set(found.rows.map(({ id }) => id)));
+    }
+    await insertShards(tx, job);
+    return { created: true, job: jobRow(record) };
+  });
+}
+
+/**
+ * The merge shard, when there is one, comes last and waits `blocked` for the map. Other shards get their rows when somebody is given them,
+ * but for jobs that look at who that is. There are none when a job of this id was deleted: only a statement after the job's own row was
+ * written sees that for sure.
+ */
+async function insertShards(tx: Tx, { id, spec }: NewJob): Promise<void> {
+  const unbegun = takesAnyMachine(spec) ? mapShardCount(spec) : 0;
+  const { rows } = await sql`
+    with ids as materialized (
+      select nextval('shard_ids') as first
+      where not exists (select from deleted_jobs where job_id = ${id}) and not exists (select from manifest_log where job_id = ${id})
+    ), unbegun as (
+      insert into unbegun_shards (job_id, first_id, begun, total, wanted)
+      select ${id}::uuid, first, 0, ${unbegun}::int, ${quorumOf(spec)}::int from ids where ${unbegun}::int > 0
+    ), shards as (
+      insert into job_shards (id, job_id, shard_index, state, wanted, failures)
+      select first + i, ${id}::uuid, i, case when i < ${mapShardCount(spec)}::int then 'pending' else 'blocked' end, ${quorumOf(spec)}::int, 0
+      from ids cross join generate_series(${unbegun}::int, ${shardCount(spec) - 1}::int) i
+    )
+    select first from ids
+  `.execute(tx);
+  if (rows.length === 0) throw idOfDeleted(id);
+}
+
+async function existing(tx: Tx, id: string): Promise<JobRow> {
+  const { rows } = await sql<JobRecord>`select ${JOB_COLUMNS} from jobs j where j.id = ${id}`.execute(tx);
+  if (!rows[0]) throw new Error(`Job ${id} conflicts with one that cannot be read.`);
+  return jobRow(rows[0]);
+}

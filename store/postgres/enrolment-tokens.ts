@@ -1,0 +1,38 @@
+import type { MikroORM } from '@mikro-orm/postgresql';
+
+import { EnrolmentToken } from '../entities/access.ts';
+import { principalOf } from '../principal.ts';
+import { storableText } from '../storable-text.ts';
+import type { EnrolmentTokenRow } from '../rows.ts';
+
+export interface NewEnrolmentToken {
+  readonly hash: string;
+  readonly name: string;
+  readonly uses: number;
+  readonly expiresAt: number;
+  readonly createdAt: number;
+  readonly owner?: string;
+  readonly trusted?: boolean;
+}
+
+export async function createEnrolmentToken(orm: MikroORM, token: NewEnrolmentToken): Promise<void> {
+  const { hash, name, uses, expiresAt, createdAt, owner, trusted = false } = token;
+  const principal = principalOf(hash, owner);
+  await orm.em.fork().insert(EnrolmentToken, { hash, name: storableText(name), usesLeft: uses, expiresAt, createdAt, principal, trusted });
+}
+
+export async function listEnrolmentTokens(orm: MikroORM, at: number): Promise<readonly EnrolmentTokenRow[]> {
+  const tokens = await orm.em.fork().find(EnrolmentToken, isGood(at), { orderBy: { createdAt: 'asc', hash: 'asc' } });
+  return tokens.map(({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted }) => {
+    return { hash, name, usesLeft, createdAt, expiresAt, principal, trusted };
+  });
+}
+
+/** A machine that it let in already may still ask which device it is. */
+export async function revokeEnrolmentToken(orm: MikroORM, hash: string, at: number): Promise<boolean> {
+  return (await orm.em.fork().nativeUpdate(EnrolmentToken, { hash, ...isGood(at) }, { usesLeft: 0 })) === 1;
+}
+
+function isGood(at: number) {
+  return { usesLeft: { $gt: 0 }, expiresAt: { $gt: at } };
+}

@@ -1,0 +1,10 @@
+import { sql } from 'kysely';
+
+import type { ShardRange } from '../rows.ts';
+
+/** The condition that the column is in the range, to follow another one. */
+export function inRange(column: ReturnType<typeof sql.ref>, range: ShardRange) {
+  if (range === null) return sql``;
+  if (typeof range === 'number') return sql`and ${column} = ${range}::bigint`;
+  return sql`and ${column} >= ${range.from}::bigint and ${column} < ${range.to}::bigint`;
+}

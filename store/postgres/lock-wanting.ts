@@ -1,0 +1,126 @@
+import { sql } from 'kysely';
+
+import type { ShardState } from '#contract/jobs/job-states.ts';
+
+import { BARRING_ATTEMPT_STATES, OPEN_SHARD_STATES } from '../shard-rules.ts';
+import type { ClaimRequest } from '../claims.ts';
+import { words } from './arrays.ts';
+import { type AskingDevices, isBarred } from './barred.ts';
+import { stateList } from './rows.ts';
+import type { Tx } from './transaction.ts';
+
+/** A shard that wants attempts, as it is now that it is locked. */
+export interface Wanting {
+  readonly id: number;
+  readonly job: string;
+  readonly index: number;
+  readonly wanted: number;
+  readonly state: ShardState;
+  /** It has no row yet. */
+  readonly isUnbegun: boolean;
+}
+
+export interface LockScope {
+  /** In the order of claims. */
+  readonly running: ReadonlyMap<string, RunningJob>;
+  readonly devices: readonly string[];
+  /** The same devices as rows. */
+  readonly asking: AskingDevices;
+  readonly at: number;
+}
+
+export interface RunningJob {
+  readonly id: string;
+  /** It counts votes of any machine: see `takesAnyMachine`. */
+  readonly anyMachine: boolean;
+}
+
+/**
+ * Locks shards that want attempts and that at least one of the devices may run: draw by draw, each up to its limit, without draws those of
+ * all running jobs. Past those that somebody else holds. Jobs that do not run any more yield nothing.
+ */
+export async function lockWanting(tx: Tx, { draws, limit }: Pick<ClaimRequest, 'draws' | 'limit'>, scope: LockScope): Promise<Wanting[]> {
+  const { running } = scope;
+  const found: Wanting[] = [];
+  for (const draw of draws ?? [{ jobs: [...running.keys()], limit }]) {
+    const until = Math.min(found.length + draw.limit, limit);
+    for (const jobs of alike(draw.jobs.flatMap((id) => running.get(id) ?? []))) {
+      const room = until - found.length;
+      if (room <= 0) break;
+      const ids = words(jobs.map(({ id }) => id));
+      const locked = jobs[0]?.anyMachine === true ? await lockOfAnyMachine(tx, ids, room, scope) : await lockOfChosen(tx, ids, room, scope);
+      for (const shard of locked) found.push(shard);
+    }
+  }
+  return found;
+}
+
+/** Jobs of one kind that stand together are looked at by one statement. */
+function alike(jobs: readonly RunningJob[]): RunningJob[][] {
+  const runs: RunningJob[][] = [];
+  for (const job of jobs) {
+    const last = runs.at(-1);
+    if (last?.[0]?.anyMachine === job.anyMachine) last.push(job);
+    else runs.push([job]);
+  }
+  return runs;
+}
+
+interface Row {
+  id: number;
+  job_id: string;
+  shard_index: number;
+  wanted: number;
+  state: ShardState;
+  /** 0: the row of a shard. Otherwise so many shards without rows, this one first. */
+  unbegun: number;
+}
+
+/**
+ * Of jobs that count votes of any machine. A job's shards without rows come after those with rows, and are locked together. The order of the
+ * rows is that of the jobs: a lateral join is a nested loop.
+ */
+async function lockOfAnyMachine(tx: Tx, jobs: string, limit: number, { devices, at }: LockScope): Promise<Wanting[]> {
+  const { rows } = await sql<Row>`
+    select wanting.* from unnest(${jobs}::uuid[]) job (id) cross join lateral (
+      select * from (
+        select s.id, s.job_id, s.shard_index, s.wanted, s.state, 0 as unbegun from job_shards s
+        where s.job_id = job.id and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
+          and (s.retry_at is null or s.retry_at <= ${at}::bigint)
+          and (s.state = 'pending' or (
+            select count(distinct a.device) from shard_attempts a
+            where a.shard_id = s.id and a.device = any(${devices}::text[]) and a.state in (${stateList(BARRING_ATTEMPT_STATES)})
+          ) < ${devices.length}::int)
+        order by s.id limit ${limit}::int for no key update of s skip locked
+      ) begun
+      union all
+      select * from (
+        select first_id + begun, job_id, begun, wanted, 'pending', total - begun from unbegun_shards
+        where job_id = job.id and begun < total for no key update skip locked
+      ) unbegun
+    ) wanting limit ${limit}::int
+  `.execute(tx);
+  const shards: Wanting[] = [];
+  for (const { id, job_id: job, shard_index: index, wanted, state, unbegun } of rows) {
+    const several = Math.min(Math.max(unbegun, 1), limit - shards.length);
+    for (let n = 0; n < several; n++) shards.push({ id: id + n, job, index: index + n, wanted, state, isUnbegun: unbegun > 0 });
+  }
+  return shards;
+}
+
+/** Of jobs that look at who answers. */
+async function lockOfChosen(tx: Tx, jobs: string, limit: number, { asking, at }: LockScope): Promise<Wanting[]> {
+  const { rows } = await sql<Row>`
+    with asking as materialized (${asking})
+    select wanting.* from (
+      select j.id, j.app, j.class_by from unnest(${jobs}::uuid[]) with ordinality d (id, n) join jobs j on j.id = d.id order by d.n
+    ) job cross join lateral (
+      select s.id, s.job_id, s.shard_index, s.wanted, s.state from job_shards s
+      where s.job_id = job.id and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
+        and (s.retry_at is null or s.retry_at <= ${at}::bigint)
+        and exists (select 1 from asking d where not ${isBarred('job')})
+      order by s.id limit ${limit}::int for no key update of s skip locked
+    ) wanting limit ${limit}::int
+  `.execute(tx);
+  return rows.map(({ id, job_id: job, shard_index: index, wanted, state }) => ({ id, job, index, wanted, state, isUnbegun: false }));
+}

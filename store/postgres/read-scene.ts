@@ -1,0 +1,168 @@
+import { sql } from 'kysely';
+
+import type { AttemptState, JobState } from '#contract/jobs/job-states.ts';
+
+import { fencesOf } from '../fences-of.ts';
+import type { AttemptUnderChange, Scene, ShardUnderChange } from '../shard-rules.ts';
+import type { StandingUnderChange } from '../standing-rules.ts';
+import type { VoteRow } from '../rows.ts';
+import type { Change } from '../changes.ts';
+import { numbers, words } from './arrays.ts';
+import { type ChunkUnderChange, lockChunks } from './chunk-scene.ts';
+import { shardColumns, type ShardRecord, shardRow } from './rows.ts';
+import { type AuditChange, lockStandings } from './standings.ts';
+import type { Tx } from './transaction.ts';
+
+/** A scene that remembers what must be written back. */
+export interface PostgresScene extends Scene {
+  /** The chunk in which the shard stands, if it has no row of its own. */
+  chunkOf(shardId: number): ChunkUnderChange | undefined;
+  touchedChunks(): readonly ChunkUnderChange[];
+  readonly touchedShards: ReadonlySet<ShardUnderChange>;
+  readonly touchedAttempts: ReadonlySet<AttemptUnderChange>;
+  readonly recorded: readonly VoteRow[];
+  readonly taught: ReadonlySet<StandingUnderChange>;
+  readonly audits: readonly AuditChange[];
+}
+
+/** Locks the shards of these changes, chunks first, then reads all that a change to them may depend on. */
+export async function readScene(tx: Tx, changes: readonly Change[]): Promise<PostgresScene> {
+  const chunks = new Map<number, ChunkUnderChange>();
+  const shards = new Map<number, ShardUnderChange>();
+  const attempts = new Map<number, AttemptUnderChange>();
+  for (const chunk of await lockChunks(tx, changes)) {
+    for (const shard of chunk.shards) {
+      chunks.set(shard.id, chunk);
+      shards.set(shard.id, shard);
+    }
+    for (const device of chunk.devices) for (const attempt of device.attempts) attempts.set(attempt.fence.seq, attempt);
+  }
+  const withRows = await lockShards(
+    tx,
+    changes.filter((change) => !isAbout(change, shards, attempts)),
+  );
+  for (const shard of withRows) shards.set(shard.id, shard);
+  await judgeAccepted(tx, shards);
+  const voters = await readAttempts(
+    tx,
+    withRows.map(({ id }) => id),
+    attempts,
+  );
+  const standings = await lockStandings(tx, changes);
+  const touchedShards = new Set<ShardUnderChange>();
+  const taught = new Set<StandingUnderChange>();
+  const audits: AuditChange[] = [];
+  const touchedAttempts = new Set<AttemptUnderChange>();
+  const recorded: VoteRow[] = [];
+
+  function votersOf(shardId: number): Set<string> {
+    let known = voters.get(shardId);
+    if (known === undefined) {
+      known = new Set(chunks.get(shardId)?.devices.flatMap(({ device, voted }) => (voted === null ? [] : device)));
+      voters.set(shardId, known);
+    }
+    return known;
+  }
+
+  return {
+    shard: (id) => shards.get(id),
+    attempt(fence) {
+      const attempt = attempts.get(fence.seq);
+      return attempt?.fence.epoch === fence.epoch ? attempt : undefined;
+    },
+    voters: votersOf,
+    chunkOf: (shardId) => chunks.get(shardId),
+    touchedChunks: () => [...new Set(Array.from(touchedShards, ({ id }) => chunks.get(id) ?? []).flat())],
+    touch: (shard, attempt) => {
+      touchedShards.add(shard);
+      if (attempt !== null) touchedAttempts.add(attempt);
+    },
+    record: (vote) => {
+      recorded.push(vote);
+      if (vote.refusal === null) votersOf(vote.shardId).add(vote.device);
+    },
+    standing: (device, app) => {
+      const standing = standings.get(`${app} ${device}`);
+      if (standing === undefined) throw new Error(`The standing of ${device} was not locked.`);
+      taught.add(standing);
+      return standing;
+    },
+    audit: ({ id: shardId, job, index }, change) => void audits.push({ shardId, job, index, change }),
+    touchedShards,
+    touchedAttempts,
+    recorded,
+    taught,
+    audits,
+  };
+}
+
+/** Whether the change is about a shard that is here already. */
+function isAbout(change: Change, shards: ReadonlyMap<number, unknown>, attempts: ReadonlyMap<number, unknown>): boolean {
+  if (change.type === 'vote') return shards.has(change.vote.shardId);
+  if ('shardId' in change) return shards.has(change.shardId);
+  return attempts.has(change.type === 'end' ? change.fence.seq : change.vote.fence.seq);
+}
+
+/** A vote knows its shard; where that is another one than its attempt's, the attempt is not found and nothing is changed. */
+async function lockShards(tx: Tx, changes: readonly Change[]): Promise<readonly ShardUnderChange[]> {
+  if (changes.length === 0) return [];
+  const known = changes.flatMap((change) => (change.type === 'vote' ? change.vote.shardId : 'shardId' in change ? change.shardId : []));
+  const fences = fencesOf(changes.filter((change) => change.type !== 'vote'));
+  const others = sql`|| array(select a.shard_id from shard_attempts a where (a.epoch, a.seq) in (
+    select * from unnest(${numbers(fences.map((f) => f.epoch))}::bigint[], ${numbers(fences.map((f) => f.seq))}::bigint[])))`;
+  const { rows } = await sql<ShardRecord & { job_id: string }>`
+    select ${shardColumns()}, s.job_id from job_shards s
+    where s.id = any(${numbers(known)}::bigint[] ${fences.length === 0 ? sql`` : others})
+    order by s.id for no key update
+  `.execute(tx);
+  return rows.map((row) => ({ ...shardRow(row), job: row.job_id }));
+}
+
+/**
+ * Accepted shards are sealed when their job says so. Whoever sealed it had locked them: a statement after our own lock sees it. Those of a job that was deleted are
+ * still there for a while, and as good as gone.
+ */
+async function judgeAccepted(tx: Tx, shards: Map<number, ShardUnderChange>): Promise<void> {
+  const accepted = [...shards.values()].filter(({ state }) => state === 'provisional');
+  if (accepted.length === 0) return;
+  const { rows } = await sql<{ id: string; state: JobState }>`
+    select id, state from jobs where id = any(${words([...new Set(accepted.map(({ job }) => job))])}::uuid[])
+  `.execute(tx);
+  const states = new Map(rows.map(({ id, state }) => [id, state]));
+  for (const shard of accepted) {
+    const state = states.get(shard.job);
+    if (state === undefined) shards.delete(shard.id);
+    else if (state === 'done') shard.state = 'sealed';
+  }
+}
+
+interface AttemptRecord {
+  epoch: number;
+  seq: number;
+  shard_id: number;
+  device: string;
+  state: AttemptState;
+  ended_at: number | null;
+  reason: string | null;
+}
+
+/** Adds the attempts of these shards to the others; answers who has a vote that counts, by shard. */
+async function readAttempts(
+  tx: Tx,
+  shardIds: readonly number[],
+  attempts: Map<number, AttemptUnderChange>,
+): Promise<Map<number, Set<string>>> {
+  const voters = new Map(shardIds.map((id) => [id, new Set<string>()]));
+  if (shardIds.length === 0) return voters;
+  // Shard by shard: of a table that grew since it was last analysed the planner would read all.
+  const { rows } = await sql<AttemptRecord>`
+    select a.* from unnest(${numbers(shardIds)}::bigint[]) shard (id) cross join lateral (
+      select epoch, seq, shard_id, device, state, ended_at, reason from shard_attempts where shard_id = shard.id offset 0
+    ) a
+  `.execute(tx);
+  for (const { epoch, seq, shard_id: shardId, device, state, ended_at: endedAt, reason } of rows) {
+    attempts.set(seq, { fence: { epoch, seq }, shardId, device, state, endedAt, reason });
+    if (state === 'voted') voters.get(shardId)?.add(device);
+  }
+  return voters;
+}

@@ -1,0 +1,152 @@
+import { sql, type RawBuilder } from 'kysely';
+
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
+
+import type { AttemptRow, Decided, DeviceRow, JobRow, ShardRow } from '../rows.ts';
+
+/**
+ * Columns as they are selected, and rows as the store answers them: the one place where the two meet.
+ * `bigint` comes as a number because runtime/database parses it so (and rejects what a number cannot hold).
+ */
+
+export const JOB_COLUMNS = sql`j.id, j.partition, j.tenant, j.submitted_by, j.spec, j.state, j.reason, j.submitted_at, j.finished_at`;
+
+export interface JobRecord {
+  id: string;
+  partition: number;
+  tenant: string;
+  submitted_by: string;
+  spec: JobSpec;
+  state: JobState;
+  reason: string | null;
+  submitted_at: number;
+  finished_at: number | null;
+}
+
+export function jobRow(r: JobRecord): JobRow {
+  return {
+    id: r.id,
+    partition: r.partition,
+    tenant: r.tenant,
+    submittedBy: r.submitted_by,
+    spec: r.spec,
+    state: r.state,
+    reason: r.reason,
+    submittedAt: r.submitted_at,
+    finishedAt: r.finished_at,
+  };
+}
+
+/** `state`: what is said instead of the row's own. */
+export const shardColumns = (state: RawBuilder<unknown> = sql`s.state`) =>
+  sql`s.id, s.shard_index, ${state} as state, s.wanted, s.failures, s.output_sha256, s.output_size, s.core_only, s.belief, s.decided_by, s.retry_at`;
+
+/** The state of a shard whose own row says `state`: what is accepted is sealed when its job is done. */
+export function sealedState(state: RawBuilder<unknown>, jobState: RawBuilder<unknown>) {
+  return sql`case when ${state} = 'provisional' and ${jobState} = 'done' then 'sealed' else ${state} end`;
+}
+
+export interface ShardRecord {
+  id: number;
+  shard_index: number;
+  state: ShardState;
+  wanted: number;
+  failures: number;
+  output_sha256: string | null;
+  output_size: number | null;
+  core_only: boolean;
+  belief: number | null;
+  decided_by: Decided['by'] | null;
+  retry_at: number | null;
+}
+
+export function shardRow(r: ShardRecord): ShardRow {
+  const output = r.output_sha256 === null || r.output_size === null ? null : { sha256: r.output_sha256, size: r.output_size };
+  const decided = r.decided_by === null ? {} : { decided: { by: r.decided_by, belief: r.belief } };
+  return {
+    id: r.id,
+    index: r.shard_index,
+    state: r.state,
+    wanted: r.wanted,
+    failures: r.failures,
+    output,
+    coreOnly: r.core_only,
+    ...decided,
+    ...(r.retry_at === null ? {} : { retryAt: r.retry_at }),
+  };
+}
+
+export const ATTEMPT_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.device, a.state, a.leased_at, a.ended_at, a.reason, a.machine_class`;
+
+export interface AttemptRecord {
+  epoch: number;
+  seq: number;
+  job_id: string;
+  shard_id: number;
+  shard_index: number;
+  device: string;
+  state: AttemptState;
+  leased_at: number;
+  ended_at: number | null;
+  reason: string | null;
+  machine_class: string | null;
+}
+
+export function attemptRow(r: AttemptRecord): AttemptRow {
+  return {
+    fence: { epoch: r.epoch, seq: r.seq },
+    job: r.job_id,
+    shardId: r.shard_id,
+    index: r.shard_index,
+    device: r.device,
+    state: r.state,
+    leasedAt: r.leased_at,
+    endedAt: r.ended_at,
+    reason: r.reason,
+    ...(r.machine_class === null ? {} : { machineClass: r.machine_class }),
+  };
+}
+
+export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted`;
+
+export interface DeviceRecord {
+  id: string;
+  name: string;
+  public_key: string;
+  state: DeviceState;
+  session_epoch: number;
+  capabilities: Capabilities | null;
+  last_seen_at: number | null;
+  enrolled_at: number;
+  principal: string;
+  trusted: boolean;
+}
+
+export function deviceRow(r: DeviceRecord): DeviceRow {
+  return {
+    id: r.id,
+    name: r.name,
+    publicKey: r.public_key,
+    state: r.state,
+    sessionEpoch: r.session_epoch,
+    capabilities: r.capabilities,
+    lastSeenAt: r.last_seen_at,
+    enrolledAt: r.enrolled_at,
+    principal: r.principal,
+    trusted: r.trusted,
+  };
+}
+
+/** A list of states as SQL text, so that it matches the predicate of a partial index (a parameter would not). */
+export function stateList(states: readonly string[]) {
+  return sql.join(states.map((state) => sql.lit(state)));
+}
+
+const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/;
+
+/** Job ids are uuid columns: whatever else people ask for does not exist, and must not become a failed statement. */
+export function isJobId(text: string): boolean {
+  return UUID.test(text);
+}

@@ -1,0 +1,86 @@
+import { type MikroORM, raw } from '@mikro-orm/postgresql';
+
+import { ApiFile, ApiKeyLimits, Batch, BatchResult } from '../entities/serving.ts';
+import { storableText } from '../storable-text.ts';
+import type { BatchRow, FileRow } from '../rows.ts';
+import type { Store } from '../store.ts';
+
+type Serving = Pick<
+  Store,
+  | 'setKeyLimits' | 'keyLimits' | 'saveFile' | 'findFile' | 'listFiles' | 'deleteFile'
+  | 'saveBatch' | 'updateBatch' | 'findBatch' | 'listBatches' | 'holdBatches' | 'cancelBatch' | 'recordBatchResults' | 'answeredLines' | 'batchResults'
+>; // prettier-ignore
+
+function fileRow({ id, tenant, purpose, filename, sha256, size, createdAt }: FileRow): FileRow {
+  return { id, tenant, purpose, filename, sha256, size, createdAt };
+}
+
+type Stored = Omit<BatchRow, 'cancelAt'> & { readonly cancelAt?: number | null | undefined };
+
+function batchRow({ id, tenant, apiKey, open, body, createdAt, cancelAt = null }: Stored): BatchRow {
+  return { id, tenant, apiKey, open, body, createdAt, cancelAt };
+}
+
+/** Files, batches and limits are administration: MikroORM's entities, one short unit of work for each verb. */
+export function servingVerbs(orm: MikroORM): Serving {
+  return {
+    async setKeyLimits(key, limits) {
+      await orm.em.fork().upsert(ApiKeyLimits, { key, ...limits });
+    },
+    async keyLimits(key) {
+      const row = await orm.em.fork().findOne(ApiKeyLimits, { key });
+      const { requestsPerMinute = null, tokensPerMinute = null, monthlyTokens = null } = row ?? {};
+      return { requestsPerMinute, tokensPerMinute, monthlyTokens };
+    },
+    async saveFile(file) {
+      await orm.em.fork().insert(ApiFile, { ...file, filename: storableText(file.filename) });
+    },
+    async findFile(id) {
+      const row = await orm.em.fork().findOne(ApiFile, { id: storableText(id) });
+      return row && fileRow(row);
+    },
+    async listFiles(tenant) {
+      return (await orm.em.fork().find(ApiFile, { tenant }, { orderBy: { createdAt: 'desc', id: 'desc' } })).map(fileRow);
+    },
+    async deleteFile(id) {
+      return (await orm.em.fork().nativeDelete(ApiFile, { id })) === 1;
+    },
+    async saveBatch({ id, tenant, apiKey, open, body, createdAt }) {
+      await orm.em.fork().upsert(Batch, { id, tenant, apiKey, open, body: storableText(body), createdAt });
+    },
+    async updateBatch(id, holder, { open, body }) {
+      return (await orm.em.fork().nativeUpdate(Batch, { id, holder }, { open, body: storableText(body) })) === 1;
+    },
+    async findBatch(id) {
+      const row = await orm.em.fork().findOne(Batch, { id });
+      return row && batchRow(row);
+    },
+    async listBatches(tenant, limit) {
+      return (await orm.em.fork().find(Batch, { tenant }, { orderBy: { createdAt: 'desc', id: 'desc' }, limit })).map(batchRow);
+    },
+    async holdBatches(holder, at, until) {
+      const em = orm.em.fork();
+      // Also one that was submitted while its key was being revoked.
+      const cancelAt = raw('coalesce(cancel_at, (select k.revoked_at from api_keys k where k.id = batches.api_key))');
+      const free = { open: true, $or: [{ holder }, { heldUntil: { $lte: at } }] };
+      await em.nativeUpdate(Batch, free, { holder, heldUntil: until, cancelAt });
+      return (await em.find(Batch, { open: true, holder }, { orderBy: { createdAt: 'asc', id: 'asc' } })).map(batchRow);
+    },
+    async cancelBatch(id, at) {
+      await orm.em.fork().nativeUpdate(Batch, { id, open: true, cancelAt: null }, { cancelAt: at });
+    },
+    async recordBatchResults(batch, results) {
+      if (results.length === 0) return;
+      const rows = results.map((result) => ({ batch, ...result, body: storableText(result.body) }));
+      await orm.em.fork().upsertMany(BatchResult, rows, { onConflictAction: 'ignore' });
+    },
+    async answeredLines(batch) {
+      const rows = await orm.em.fork().find(BatchResult, { batch }, { orderBy: { line: 'asc' }, fields: ['line', 'failed'] });
+      return rows.map(({ line, failed }) => ({ line, failed }));
+    },
+    async batchResults(batch, after, limit) {
+      const rows = await orm.em.fork().find(BatchResult, { batch, line: { $gt: after } }, { orderBy: { line: 'asc' }, limit });
+      return rows.map(({ line, failed, body }) => ({ line, failed, body }));
+    },
+  };
+}

@@ -1,0 +1,60 @@
+import { sql } from 'kysely';
+
+import { storableText } from '../storable-text.ts';
+import type { ModelRow } from '../rows.ts';
+import type { UsageQuery, UsageRow, UsageSum } from '../usage-verbs.ts';
+import type { Database } from './transaction.ts';
+
+/**
+ * Two coordinators may tell of one answer, when its device came from one to the other: what it cost is the larger entry. In order, so that two
+ * writers of the same rows wait for each other instead of locking each other out.
+ */
+export async function recordUsage(db: Database, usage: readonly UsageRow[]): Promise<void> {
+  // One text for all of them: an array for each column takes the coordinator three times as long to write.
+  const told = JSON.stringify(usage.map((row) => ({ ...row, model: storableText(row.model), outcome: storableText(row.outcome) })));
+  await sql`
+    insert into usage (id, tenant, api_key, model, device, requests, prompt_tokens, completion_tokens, outcome, at)
+    select distinct on (id) id, tenant, "apiKey", model, device, requests, "promptTokens", "completionTokens", outcome, at
+    from json_to_recordset(${told}::json) as told (
+      id text, tenant text, "apiKey" text, model text, device text,
+      requests int, "promptTokens" int, "completionTokens" int, outcome text, at bigint
+    )
+    order by id, "promptTokens"::bigint + "completionTokens" desc
+    on conflict (id) do update set
+      device = excluded.device, requests = excluded.requests, prompt_tokens = excluded.prompt_tokens,
+      completion_tokens = excluded.completion_tokens, outcome = excluded.outcome
+    where excluded.prompt_tokens::bigint + excluded.completion_tokens > usage.prompt_tokens::bigint + usage.completion_tokens
+  `.execute(db);
+}
+
+export async function usageSums(db: Database, { tenant, apiKey, from, to }: UsageQuery): Promise<readonly UsageSum[]> {
+  const ofTenant = tenant === null ? sql`` : sql`and tenant = ${tenant}`;
+  const ofKey = apiKey === null ? sql`` : sql`and api_key = ${apiKey}`;
+  const { rows } = await sql<{ tenant: string; key: string; model: string; requests: string; prompt: string; completion: string }>`
+    select tenant, api_key as key, model, sum(requests) as requests,
+      sum(prompt_tokens) as prompt, sum(completion_tokens) as completion
+    from usage
+    where at >= ${from} and at < ${to} ${ofTenant} ${ofKey}
+    group by tenant, api_key, model
+    order by tenant collate "C", api_key collate "C", model collate "C"
+  `.execute(db);
+  return rows.map(({ tenant, key, model, requests, prompt, completion }) => ({
+    tenant,
+    apiKey: key,
+    model,
+    requests: Number(requests),
+    promptTokens: Number(prompt),
+    completionTokens: Number(completion),
+  }));
+}
+
+export async function modelsFirstSeen(db: Database, models: readonly Pick<ModelRow, 'name' | 'sha256'>[]): Promise<readonly number[]> {
+  const { rows } = await sql<{ at: string | null }>`
+    select m.first_seen_at as at
+    from unnest(${models.map((m) => storableText(m.name))}::text[], ${models.map((m) => m.sha256)}::text[])
+      with ordinality as asked (name, sha256, n)
+    left join models m on m.name = asked.name and m.sha256 = asked.sha256
+    order by asked.n
+  `.execute(db);
+  return rows.map(({ at }) => Number(at ?? 0));
+}
