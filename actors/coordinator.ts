@@ -8,7 +8,6 @@ import { notShared } from '#actors/cluster/not-shared.ts';
 import { checkSharedObjects } from '#actors/cluster/shared-objects.ts';
 import { createDeviceDesk } from '#actors/device/device-desk.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
-import { createGateway } from '#actors/gateway/gateway.ts';
 import { generationActor, type GenerationArgs } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Revive } from '#actors/generation/revive.ts';
@@ -25,6 +24,7 @@ import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
+import { createGateway } from '#gateway/gateway.ts';
 import { CLUSTER_ANSWER_MS, connectionName, createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
 import { sliceHost } from '#runtime/cluster/slices.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
@@ -37,10 +37,10 @@ import { listenUrl } from '#runtime/listen-url.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { tracingOfProcess } from '#runtime/observe/tracing.ts';
+import type { Change, Outcome } from '#store/changes.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
-import type { Change, Outcome } from '#store/changes.ts';
 import { trackStore } from '#store/tracked-store.ts';
 
 export interface CoordinatorOptions {

@@ -9,7 +9,7 @@ const FILE = path.join(path.dirname(import.meta.dirname), 'docs', 'errors.md');
 
 function errorsTable(): string {
   const rows = Object.entries(ERRORS).map(([code, { status, meaning }]) => `| \`${code}\` | ${status} | ${meaning} |`);
-  return `# Errors\n\nEvery failure has one of these codes, in the CLI, the HTTP API and socket.io. The message says what happened, \`path\` which field is at fault, \`fix\` what to do.\n\n| code | HTTP | meaning |\n|---|---|---|\n${rows.join('\n')}\n\nThe OpenAI door answers in OpenAI's shape instead; see actors/gateway/openai/errors.ts.\n`;
+  return `# Errors\n\nEvery failure has one of these codes, in the CLI, the HTTP API and socket.io. The message says what happened, \`path\` which field is at fault, \`fix\` what to do.\n\n| code | HTTP | meaning |\n|---|---|---|\n${rows.join('\n')}\n\nThe OpenAI door answers in OpenAI's shape instead; see gateway/dialects/openai/errors.ts.\n`;
 }
 
 /** What is wrong with the committed table, or null. */

@@ -3,19 +3,20 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { expect } from 'vitest';
 
 import { answersActor } from '#actors/audit/answers.actor.ts';
-import { createGateway, type GatewayArgs } from '#actors/gateway/gateway.ts';
 import { generationActor } from '#actors/generation/generation.actor.ts';
 import { spawnGrid } from '#actors/grid.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
+import type { GatewayArgs } from '#gateway/context.ts';
+import { createGateway } from '#gateway/gateway.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { CrashReport } from '#runtime/kernel/crash-report.ts';
 import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { Change, Outcome } from '#store/changes.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { Store } from '#store/store.ts';
 
 import { expectBalance } from './actors.ts';

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 
 import { expect, it } from 'vitest';
 
-import { whenClosed } from '#actors/gateway/door.ts';
+import { whenClosed } from '#gateway/http/requests.ts';
 
 it('a client that had left before anybody listened was never heard of again, and its work and its room were kept for ever', async () => {
   const heard = Promise.withResolvers<string>();

@@ -1,7 +1,7 @@
 import { fastify } from 'fastify';
 import { expect, it } from 'vitest';
 
-import { holdLargeBodies } from '#actors/gateway/hold-large-bodies.ts';
+import { holdLargeBodies } from '#gateway/http/hold-large-bodies.ts';
 
 const MOST = 100_000;
 

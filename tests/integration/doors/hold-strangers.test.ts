@@ -6,7 +6,7 @@ import { Server } from 'socket.io';
 import { io } from 'socket.io-client';
 import { expect, it } from 'vitest';
 
-import { holdStrangers } from '#actors/gateway/hold-strangers.ts';
+import { holdStrangers } from '#gateway/sockets/hold-strangers.ts';
 
 const LARGE = 'x'.repeat(100_000);
 

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { AnswerReader } from '#actors/gateway/openai/answer-reader.ts';
 import { type ThoughtPart, ThoughtSplitter } from '#contract/inference/thought-text.ts';
+import { AnswerReader } from '#gateway/inference/answer-reader.ts';
 
 /** What a model may write to confuse a reader: marks, halves of them, space, and what marks are made of. */
 const hostile = fc

@@ -5,8 +5,8 @@ import type { AddressInfo } from 'node:net';
 import { io } from 'socket.io-client';
 import { expect, it, onTestFinished } from 'vitest';
 
-import type { GatewayArgs } from '#actors/gateway/gateway.ts';
-import { openJobSocket } from '#actors/gateway/job-socket.ts';
+import type { GatewayArgs } from '#gateway/context.ts';
+import { openJobSocket } from '#gateway/sockets/job-socket.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 it('the key of an open socket is looked at every 5 s: with those for which it may be known, a revoked one has 10 s', async () => {

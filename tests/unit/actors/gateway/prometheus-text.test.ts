@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { prometheusText } from '#actors/gateway/prometheus-text.ts';
+import { prometheusText } from '#gateway/rest/prometheus-text.ts';
 
 it('figures are written as Prometheus reads them', () => {
   const text = prometheusText([

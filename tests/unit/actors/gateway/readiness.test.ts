@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { createReadiness } from '#actors/gateway/readiness.ts';
 import type { Services } from '#actors/services.ts';
+import { createReadiness } from '#gateway/rest/readiness.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 interface Parts {

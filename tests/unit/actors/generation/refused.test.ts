@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { openReply } from '#actors/gateway/openai/answers.ts';
-import { openAiError } from '#actors/gateway/openai/errors.ts';
+import { openAiError } from '#gateway/dialects/openai/errors.ts';
+import { openReply } from '#gateway/inference/answers.ts';
 import { GridError } from '#runtime/errors.ts';
 import { withSystem } from '#tests/support/actors.ts';
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { Door } from '#actors/gateway/openai/admission.ts';
+import { Door } from '#gateway/inference/admission.ts';
 
 const BY = { keyId: 'key', tenant: 't', name: 'k', role: 'submitter' } as const;
 const MINUTE = 60_000;

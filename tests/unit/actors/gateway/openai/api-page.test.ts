@@ -3,20 +3,23 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { Body as Batch } from '#actors/gateway/openai/batch-routes.ts';
-import { Body as Chat } from '#actors/gateway/openai/schema.ts';
-import { CompletionBody, EmbeddingBody, RerankBody } from '#actors/gateway/openai/schema-others.ts';
-import { Body as Response } from '#actors/gateway/openai/schema-responses.ts';
+import { Body as Batch } from '#gateway/dialects/openai/batches/batch-routes.ts';
+import { Body as Response } from '#gateway/dialects/openai/responses/schema-responses.ts';
+import { CompletionBody, EmbeddingBody, RerankBody } from '#gateway/dialects/openai/schema-others.ts';
+import { Body as Chat } from '#gateway/dialects/openai/schema.ts';
 import { ERRORS } from '#runtime/errors.ts';
 
 /** docs/openai-api.md and the door say the same: whoever changes one of them finds here what the other lacks. */
 
 const ROOT = path.join(import.meta.dirname, '../../../../..');
-const DOOR = path.join(ROOT, 'actors/gateway/openai');
+const GATEWAY = path.join(ROOT, 'gateway');
 const page = readFileSync(path.join(ROOT, 'docs/openai-api.md'), 'utf8');
-const sources = readdirSync(DOOR)
+const sources = ['dialects/openai', 'inference']
+  .flatMap((folder) =>
+    readdirSync(path.join(GATEWAY, folder), { recursive: true, encoding: 'utf8' }).map((name) => path.join(folder, name)),
+  )
   .filter((name) => name.endsWith('.ts'))
-  .map((name) => readFileSync(path.join(DOOR, name), 'utf8'))
+  .map((name) => readFileSync(path.join(GATEWAY, name), 'utf8'))
   .join('\n');
 
 /** What stands in code style in the first column of the table under a heading. */

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { type BatchObject, batchText, readLines } from '#actors/gateway/openai/batch-object.ts';
+import { type BatchObject, batchText, readLines } from '#gateway/dialects/openai/batches/batch-object.ts';
 
 const ENDPOINT = '/v1/embeddings';
 

@@ -3,12 +3,12 @@ import { text as textOf } from 'node:stream/consumers';
 
 import { describe, expect, it } from 'vitest';
 
-import { Door } from '#actors/gateway/openai/admission.ts';
-import { type BatchObject, parseBatch } from '#actors/gateway/openai/batch-object.ts';
-import { Batches } from '#actors/gateway/openai/batches.ts';
-import type { OpenAiContext } from '#actors/gateway/openai/endpoint.ts';
-import { modelNotFound, openAiError } from '#actors/gateway/openai/errors.ts';
-import { saveFile } from '#actors/gateway/openai/files.ts';
+import { type BatchObject, parseBatch } from '#gateway/dialects/openai/batches/batch-object.ts';
+import { Batches } from '#gateway/dialects/openai/batches/batches.ts';
+import type { OpenAiContext } from '#gateway/dialects/openai/endpoint.ts';
+import { modelNotFound, openAiError } from '#gateway/dialects/openai/errors.ts';
+import { saveFile } from '#gateway/dialects/openai/files.ts';
+import { Door } from '#gateway/inference/admission.ts';
 import { GridError } from '#runtime/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { createMemoryStore } from '#store/memory/memory-store.ts';

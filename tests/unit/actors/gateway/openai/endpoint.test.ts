@@ -2,8 +2,8 @@ import { randomUUID } from 'node:crypto';
 
 import { expect, it } from 'vitest';
 
-import { Door } from '#actors/gateway/openai/admission.ts';
-import { answerNames, enter, type OpenAiContext, read } from '#actors/gateway/openai/endpoint.ts';
+import { answerNames, enter, type OpenAiContext, read } from '#gateway/dialects/openai/endpoint.ts';
+import { Door } from '#gateway/inference/admission.ts';
 
 it('a reply with hundreds of choices had a header that clients refuse', () => {
   const context = { args: { randomId: randomUUID } } as unknown as OpenAiContext;

@@ -3,9 +3,9 @@ import OpenAI, {
 } from 'openai'; // prettier-ignore
 import { describe, expect, it } from 'vitest';
 
-import { sseEvent } from '#actors/gateway/openai/chunks.ts';
-import { BadChatRequest, generationRefused, modelNotFound, type OpenAiErrorReply, openAiError } from '#actors/gateway/openai/errors.ts';
 import type { GenerationFailure } from '#contract/inference/generation.ts';
+import { sseEvent } from '#gateway/dialects/openai/chunks.ts';
+import { BadChatRequest, generationRefused, modelNotFound, type OpenAiErrorReply, openAiError } from '#gateway/dialects/openai/errors.ts';
 import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
 import { Refusal } from '#runtime/kernel/errors.ts';
 

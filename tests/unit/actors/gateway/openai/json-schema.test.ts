@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { answerGrammar, type ToolSchema } from '#actors/gateway/openai/grammar/answer-grammar.ts';
-import { jsonSchemaGrammar, UnsupportedSchema } from '#actors/gateway/openai/grammar/json-schema.ts';
-import { ToolCallReader } from '#actors/gateway/openai/tool-calls.ts';
 import { MOST_GRAMMAR } from '#contract/inference/generation.ts';
+import { answerGrammar, type ToolSchema } from '#gateway/inference/grammar/answer-grammar.ts';
+import { jsonSchemaGrammar, UnsupportedSchema } from '#gateway/inference/grammar/json-schema.ts';
+import { ToolCallReader } from '#gateway/inference/tool-calls.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { KeptResponses } from '#actors/gateway/openai/kept-responses.ts';
-import { parseResponsesRequest, type ResponsesRequest } from '#actors/gateway/openai/schema-responses.ts';
+import { KeptResponses } from '#gateway/dialects/openai/responses/kept-responses.ts';
+import { parseResponsesRequest, type ResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const MINUTE = 60_000;

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { KeptStream, KeptStreams } from '#actors/gateway/openai/kept-streams.ts';
+import { KeptStream, KeptStreams } from '#gateway/inference/kept-streams.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const MIB = 1024 ** 2;

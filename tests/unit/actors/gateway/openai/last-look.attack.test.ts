@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
 import { inItsWords } from '#actors/device/spoken-version.ts';
-import { openAiError } from '#actors/gateway/openai/errors.ts';
-import { parseCompletionRequest, parseEmbeddingRequest, parseRerankRequest } from '#actors/gateway/openai/schema-others.ts';
-import { parseResponsesRequest } from '#actors/gateway/openai/schema-responses.ts';
-import { parseChatRequest } from '#actors/gateway/openai/schema.ts';
 import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { requestDigestOf } from '#contract/receipts/answer-receipt.ts';
+import { openAiError } from '#gateway/dialects/openai/errors.ts';
+import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
+import { parseCompletionRequest, parseEmbeddingRequest, parseRerankRequest } from '#gateway/dialects/openai/schema-others.ts';
+import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 /** What does not fit the contract ends the session of every agent that gets it: the door has to see it first. */

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
-import { automatonOf } from '#actors/gateway/openai/grammar/automaton.ts';
-import { Effort, TooComplex } from '#actors/gateway/openai/grammar/effort.ts';
-import { Gbnf } from '#actors/gateway/openai/grammar/gbnf.ts';
-import { jsonSchemaGrammar, UnsupportedSchema } from '#actors/gateway/openai/grammar/json-schema.ts';
-import { KeptAutomata } from '#actors/gateway/openai/grammar/kept-automata.ts';
-import { limitedText } from '#actors/gateway/openai/grammar/text-schema.ts';
-import { parseChatRequest } from '#actors/gateway/openai/schema.ts';
+import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
+import { automatonOf } from '#gateway/inference/grammar/automaton.ts';
+import { Effort, TooComplex } from '#gateway/inference/grammar/effort.ts';
+import { Gbnf } from '#gateway/inference/grammar/gbnf.ts';
+import { jsonSchemaGrammar, UnsupportedSchema } from '#gateway/inference/grammar/json-schema.ts';
+import { KeptAutomata } from '#gateway/inference/grammar/kept-automata.ts';
+import { limitedText } from '#gateway/inference/grammar/text-schema.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

@@ -1,10 +1,10 @@
 import OpenAI, { APIError } from 'openai';
 import { expect, it } from 'vitest';
 
-import { encodeThoughts } from '#actors/gateway/openai/encoded-thoughts.ts';
-import { openAiError } from '#actors/gateway/openai/errors.ts';
-import { ResponseWriter } from '#actors/gateway/openai/response-objects.ts';
-import { eventsOf, ONLY_CHOICE, parseShown, type Shown } from '#actors/gateway/openai/shown-answers.ts';
+import { openAiError } from '#gateway/dialects/openai/errors.ts';
+import { encodeThoughts } from '#gateway/dialects/openai/responses/encoded-thoughts.ts';
+import { ResponseWriter } from '#gateway/dialects/openai/responses/response-objects.ts';
+import { eventsOf, ONLY_CHOICE, parseShown, type Shown } from '#gateway/dialects/openai/shown-answers.ts';
 import { GridError } from '#runtime/errors.ts';
 
 const HEAD = {

@@ -3,12 +3,12 @@ import { randomUUID } from 'node:crypto';
 import fastify from 'fastify';
 import { expect, it } from 'vitest';
 
-import type { GatewayArgs } from '#actors/gateway/gateway.ts';
-import { Door } from '#actors/gateway/openai/admission.ts';
-import { KeptResponses } from '#actors/gateway/openai/kept-responses.ts';
-import { KeptStreams } from '#actors/gateway/openai/kept-streams.ts';
-import { serveResponses } from '#actors/gateway/openai/responses.ts';
 import type { GenerationSink } from '#actors/generation/generation-sink.ts';
+import { KeptResponses } from '#gateway/dialects/openai/responses/kept-responses.ts';
+import { serveResponses } from '#gateway/dialects/openai/responses/responses.ts';
+import type { GatewayArgs } from '#gateway/context.ts';
+import { Door } from '#gateway/inference/admission.ts';
+import { KeptStreams } from '#gateway/inference/kept-streams.ts';
 import { realHost } from '#runtime/host.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 

@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest';
 
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { GatewayArgs } from '#actors/gateway/gateway.ts';
-import { KeptStreams } from '#actors/gateway/openai/kept-streams.ts';
-import { reviver } from '#actors/gateway/openai/revived-streams.ts';
 import { sealNote } from '#actors/generation/generation-note.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { reviver } from '#gateway/dialects/openai/revived-streams.ts';
+import type { GatewayArgs } from '#gateway/context.ts';
+import { KeptStreams } from '#gateway/inference/kept-streams.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { logRecord } from '#tests/support/log-record.ts';

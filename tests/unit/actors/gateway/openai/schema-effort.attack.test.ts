@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 
-import { answerGrammar, UnsupportedAnswer } from '#actors/gateway/openai/grammar/answer-grammar.ts';
-import { combined, jsonOf } from '#actors/gateway/openai/grammar/combined-schema.ts';
-import { Effort, TooComplex } from '#actors/gateway/openai/grammar/effort.ts';
-import { Gbnf } from '#actors/gateway/openai/grammar/gbnf.ts';
-import { jsonSchemaGrammar, SchemaWriter, UnsupportedSchema } from '#actors/gateway/openai/grammar/json-schema.ts';
-import { parseChatRequest } from '#actors/gateway/openai/schema.ts';
+import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
+import { answerGrammar, UnsupportedAnswer } from '#gateway/inference/grammar/answer-grammar.ts';
+import { combined, jsonOf } from '#gateway/inference/grammar/combined-schema.ts';
+import { Effort, TooComplex } from '#gateway/inference/grammar/effort.ts';
+import { Gbnf } from '#gateway/inference/grammar/gbnf.ts';
+import { jsonSchemaGrammar, SchemaWriter, UnsupportedSchema } from '#gateway/inference/grammar/json-schema.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { parseCompletionRequest } from '#actors/gateway/openai/schema-others.ts';
+import { parseCompletionRequest } from '#gateway/dialects/openai/schema-others.ts';
 
 describe('a completion request', () => {
   it('with many prompts has a bound for all of its answers: one filled the queue of its model four times over', () => {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { encodeThoughts } from '#actors/gateway/openai/encoded-thoughts.ts';
-import { parseResponsesRequest } from '#actors/gateway/openai/schema-responses.ts';
+import { encodeThoughts } from '#gateway/dialects/openai/responses/encoded-thoughts.ts';
+import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
 
 it('thoughts of earlier turns belong to what was said or called behind them', () => {
   const thought = (text: string): object => ({ type: 'reasoning', id: 'rs_1', summary: [], content: [{ type: 'reasoning_text', text }], status: 'completed', encrypted_content: null }); // prettier-ignore

@@ -3,7 +3,7 @@ import addFormats from 'ajv-formats';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
-import { jsonSchemaGrammar, UnsupportedSchema } from '#actors/gateway/openai/grammar/json-schema.ts';
+import { jsonSchemaGrammar, UnsupportedSchema } from '#gateway/inference/grammar/json-schema.ts';
 
 import { wordOf } from './gbnf-matcher.ts';
 

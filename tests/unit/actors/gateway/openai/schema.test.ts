@@ -1,10 +1,10 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { BadChatRequest, openAiError } from '#actors/gateway/openai/errors.ts';
-import { parseEmbeddingRequest } from '#actors/gateway/openai/schema-others.ts';
-import { type ChatRequest, parseChatRequest } from '#actors/gateway/openai/schema.ts';
 import { GenerationRequest } from '#contract/inference/generation.ts';
+import { BadChatRequest, openAiError } from '#gateway/dialects/openai/errors.ts';
+import { parseEmbeddingRequest } from '#gateway/dialects/openai/schema-others.ts';
+import { type ChatRequest, parseChatRequest } from '#gateway/dialects/openai/schema.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { patient } from '#actors/gateway/openai/slow-reader.ts';
+import { patient } from '#gateway/inference/slow-reader.ts';
 
 function scene(): { crowd: (on: boolean) => void; told: string[]; sink: ReturnType<typeof patient> } {
   const told: string[] = [];

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { ThoughtTokens } from '#actors/gateway/openai/thought-tokens.ts';
+import { ThoughtTokens } from '#gateway/inference/thought-tokens.ts';
 
 function counted(pieces: readonly (readonly [text: string, tokens: number])[], all: number): number {
   const thoughts = new ThoughtTokens();

@@ -2,11 +2,11 @@ import type { ServerResponse } from 'node:http';
 
 import { expect, it } from 'vitest';
 
-import { SSE_KEEP_ALIVE } from '#actors/gateway/openai/chunks.ts';
 import { createTokenBatcher } from '#agent/executors/inference/token-batcher.ts';
 import { createHttpClient } from '#agent/executors/served/http-client.ts';
 import type { CompletionEnd } from '#agent/executors/served/served-engine.ts';
 import { completeByUpstream } from '#agent/executors/served/upstream-chat.ts';
+import { SSE_KEEP_ALIVE } from '#gateway/dialects/openai/chunks.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { asEvents, events, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

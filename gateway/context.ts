@@ -1,0 +1,56 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+
+import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
+import type { DeviceDesk, DevicesRef } from '#actors/device/devices.protocol.ts';
+import type { GenerationArgs } from '#actors/generation/generation.actor.ts';
+import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import type { RevivedArgs } from '#actors/generation/revived-generation.actor.ts';
+import type { UsageRef } from '#actors/generation/usage.protocol.ts';
+import type { HubRef } from '#actors/hub/hub.protocol.ts';
+import type { JobDesk } from '#actors/job/jobs.protocol.ts';
+import type { KeeperRef } from '#actors/keeper/keeper.protocol.ts';
+import type { FoundModels } from '#actors/model-pool/found-models.ts';
+import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { Services } from '#actors/services.ts';
+import type { KnownKeys } from '#actors/tenant/known-keys.ts';
+import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
+import type { Host } from '#runtime/kernel/host.ts';
+import type { System } from '#runtime/kernel/system.ts';
+import type { SocketLike } from '#runtime/link/socket.ts';
+
+/** The actors, services and settings that the routes and sockets work with. */
+export interface GatewayArgs {
+  readonly services: Services;
+  readonly host: Host;
+  readonly jobs: JobDesk;
+  readonly devices: DevicesRef;
+  readonly deviceDesk: DeviceDesk;
+  readonly tenants: TenantRef;
+  readonly knownKeys: KnownKeys;
+  readonly placement: Pick<PlacementRef, 'policiesChanged'>;
+  readonly models: ModelsRef;
+  readonly foundModels: FoundModels;
+  readonly usageLog: UsageRef;
+  readonly answers: AnswersRef;
+  readonly generate: (args: Omit<GenerationArgs, 'services' | 'usageLog' | 'answers' | 'attemptId'>) => GenerationRef;
+  readonly revive: (args: Omit<RevivedArgs, 'services' | 'usageLog' | 'answers' | 'attemptId' | 'localModels'>) => GenerationRef;
+  /** Whether another coordinator answers. */
+  readonly lives: (coordinator: string) => boolean;
+  readonly hub: HubRef;
+  readonly keeper: KeeperRef;
+  /** The actors of this process, to be looked at. */
+  readonly actors: Pick<System, 'inspect' | 'find' | 'examine' | 'accounting' | 'deadLetters'>;
+  /** The disk object store answers its own signed URLs; undefined when S3 does. */
+  readonly serveObject: ((request: IncomingMessage, response: ServerResponse) => Promise<void>) | undefined;
+  /** Takes the sockets of other coordinators; undefined when this one is alone. */
+  readonly acceptPeer?: (socket: SocketLike) => void;
+  readonly uiFolder: string;
+  /** Whose pages may use the OpenAI API from a browser. */
+  readonly allowedOrigins: readonly string[];
+  /** How long answers are kept that clients may refer to; 0: not at all. */
+  readonly keepAnswersMs: number;
+  readonly version: string;
+  readonly randomId: () => string;
+  readonly randomBytes: (length: number) => Uint8Array;
+}

@@ -1,0 +1,71 @@
+import { z } from 'zod';
+
+import type { BatchRow } from '#store/rows.ts';
+
+import type { OpenAiContext } from '../endpoint.ts';
+import { saveFile } from '../files.ts';
+import type { BatchUsage } from './batch-object.ts';
+
+/** One answer may have megabytes, and all together more than a string or the memory can hold. */
+const READ_AT_ONCE = 16;
+
+const Count = z.number().default(0);
+/** As the endpoints that are served in batches say it. */
+const Answered = z.object({
+  response: z.object({
+    body: z.object({
+      usage: z.object({
+        prompt_tokens: Count,
+        completion_tokens: Count,
+        prompt_tokens_details: z.object({ cached_tokens: Count }).nullish(),
+        completion_tokens_details: z.object({ reasoning_tokens: Count }).nullish(),
+      }),
+    }),
+  }),
+});
+
+function unused(): BatchUsage {
+  const [input, output] = [{ cached_tokens: 0 }, { reasoning_tokens: 0 }];
+  return { input_tokens: 0, input_tokens_details: input, output_tokens: 0, output_tokens_details: output, total_tokens: 0 };
+}
+
+function add(usage: BatchUsage, answer: string): void {
+  const { data } = Answered.safeParse(JSON.parse(answer));
+  if (data === undefined) return;
+  const { prompt_tokens: input, completion_tokens: output, ...details } = data.response.body.usage;
+  usage.input_tokens += input;
+  usage.input_tokens_details.cached_tokens += details.prompt_tokens_details?.cached_tokens ?? 0;
+  usage.output_tokens += output;
+  usage.output_tokens_details.reasoning_tokens += details.completion_tokens_details?.reasoning_tokens ?? 0;
+  usage.total_tokens += input + output;
+}
+
+/** The answers of a batch in a file, one in each line; null when there are none. `failed`: those that are errors, or the others. */
+export async function saveAnswers(
+  context: OpenAiContext,
+  { id, tenant }: BatchRow,
+  failed: boolean,
+): Promise<{ readonly file: string | null; readonly usage: BatchUsage }> {
+  const { store } = context.args.services;
+  let usage = unused();
+  if (!(await store.answeredLines(id)).some((line) => line.failed === failed)) return { file: null, usage };
+
+  async function* read(): AsyncGenerator<Uint8Array> {
+    // It is read more than once.
+    usage = unused();
+    for (let last = -1; ;) {
+      const answers = await store.batchResults(id, last, READ_AT_ONCE);
+      for (const answer of answers) {
+        if (answer.failed !== failed) continue;
+        add(usage, answer.body);
+        yield Buffer.from(`${answer.body}\n`);
+      }
+      const end = answers.at(-1);
+      if (end === undefined) return;
+      last = end.line;
+    }
+  }
+  const filename = `${id}_${failed ? 'error' : 'output'}.jsonl`;
+  const { id: file } = await saveFile(context, { tenant, purpose: 'batch_output', filename, read });
+  return { file, usage };
+}

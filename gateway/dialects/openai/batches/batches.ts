@@ -1,0 +1,316 @@
+import { text } from 'node:stream/consumers';
+
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { RateLimited } from '#gateway/inference/admission.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { BatchResultRow, BatchRow } from '#store/rows.ts';
+
+import { type Call, nowInSeconds, type OpenAiContext, type Whole } from '../endpoint.ts';
+import { openAiError } from '../errors.ts';
+import { FILE_LIMIT, findFile, openFile } from '../files.ts';
+import { saveAnswers } from './batch-answers.ts';
+import { BatchInputs } from './batch-inputs.ts';
+import { type BatchLine, BatchObject, batchText, parseBatch, readLines, WINDOW_SECONDS } from './batch-object.ts';
+import { type Answered, LineTries } from './batch-tries.ts';
+import { OpenLines } from './open-lines.ts';
+import { RunningBatch } from './running-batch.ts';
+
+/**
+ * Batches: many requests, answered when there is room.
+ *
+ *   validating ──▶ in_progress ──all lines answered──▶ finalizing ──▶ completed
+ *       └─▶ failed       └─ cancelling ─▶ cancelled      (expired: its window is over)
+ *
+ * However it ends, what is answered is handed out.
+ *
+ * Each line is a shard of the work: its answer is in the store once, under the line's number, before the next state is. Each open batch has one
+ * coordinator, which says every AGAIN_MS that it still has it. When it has said nothing for HOLD_MS another one takes the batch, skips the lines
+ * that have answers, and goes on.
+ *
+ * A batch that gets no answers, because its model is away or others have all its room, keeps only the lines that it asks. The rest is read again
+ * when one of these is answered (open-lines.ts).
+ */
+
+/** Lines of one batch that are asked at once; the model's queue keeps keys fair beyond that. */
+const AT_ONCE = 32;
+const WRITE_EVERY = 50;
+const HOLD_MS = 10_000;
+const AGAIN_MS = 3_000;
+/** When a coordinator is lost the devices that offer a model come back one by one: so long a model that is not there may still come. */
+const FLEET_BACK_MS = 60_000;
+const ASK = { timeoutMs: 5_000 };
+
+const OPEN: ReadonlySet<BatchObject['status']> = new Set(['validating', 'in_progress', 'finalizing', 'cancelling']);
+
+export type Endpoints = Readonly<Record<string, (context: OpenAiContext, call: Call) => Promise<Whole>>>;
+
+export class Batches {
+  readonly #context: OpenAiContext;
+  readonly #endpoints: Endpoints;
+  readonly #running = new Map<string, RunningBatch>();
+  readonly #inputs: BatchInputs;
+  readonly #holder: string;
+  readonly #startedAt: number;
+  #holding: Promise<void> = Promise.resolve();
+  #next: { cancel(): void } | undefined;
+  #closing = false;
+
+  constructor(context: OpenAiContext, endpoints: Endpoints) {
+    this.#context = context;
+    this.#endpoints = endpoints;
+    this.#inputs = new BatchInputs(context.args.host);
+    this.#holder = context.args.randomId();
+    this.#startedAt = context.args.host.clock.now();
+  }
+
+  serves(endpoint: string): boolean {
+    return Object.hasOwn(this.#endpoints, endpoint);
+  }
+
+  /** Takes new batches and those that nobody has any more, and says that it still has its own; then again and again. */
+  hold(): Promise<void> {
+    // One after the other: each goes by what the store said last.
+    this.#holding = this.#holding.then(() => this.#holdOnce());
+    return this.#holding;
+  }
+
+  async #holdOnce(): Promise<void> {
+    const { host, services } = this.#context.args;
+    if (this.#closing) return;
+    this.#next?.cancel();
+    try {
+      const now = host.clock.wall();
+      const rows = await services.store.holdBatches(this.#holder, now, now + HOLD_MS);
+      const held = new Set(rows.map(({ id }) => id));
+      for (const [id, running] of this.#running) if (!held.has(id)) running.leave();
+      for (const row of rows) this.#take(row);
+    } catch (error) {
+      services.log.warn({ error }, 'batches not held');
+    }
+    if (!this.#closing) this.#next = host.scheduler.after(AGAIN_MS, () => void this.hold());
+  }
+
+  #take(row: BatchRow): void {
+    const { services, host } = this.#context.args;
+    const known = this.#running.get(row.id);
+    if (known !== undefined && row.cancelAt !== null) known.cancel(nowInSeconds(this.#context));
+    if (known !== undefined || this.#closing) return;
+    const batch = parseBatch(row);
+    const begunAt = batch.in_progress_at === null ? this.#startedAt : host.clock.now();
+    const running = new RunningBatch(host, batch, begunAt + FLEET_BACK_MS);
+    this.#running.set(row.id, running);
+    void this.#run(row, running)
+      .catch((error: unknown) => {
+        // Its other lines are under way still.
+        running.leave();
+        if (!this.#closing) services.log.error({ batch: row.id, error }, 'batch stopped; it is taken up again');
+      })
+      .finally(() => {
+        this.#running.delete(row.id);
+        this.#inputs.leave(running);
+      });
+  }
+
+  /** Whichever coordinator has it: the batch as it will be shown. */
+  async cancel(row: BatchRow): Promise<BatchObject> {
+    const { store } = this.#context.args.services;
+    await store.cancelBatch(row.id, this.#context.args.host.clock.wall());
+    const running = this.#running.get(row.id);
+    running?.cancel(nowInSeconds(this.#context));
+    return running?.batch ?? parseBatch((await store.findBatch(row.id)) ?? row);
+  }
+
+  /** The newest counts, if it is running here. */
+  current(id: string): BatchObject | null {
+    return this.#running.get(id)?.batch ?? null;
+  }
+
+  /** Others may have its batches at once. */
+  close(): void {
+    const { host, services } = this.#context.args;
+    this.#closing = true;
+    this.#next?.cancel();
+    for (const running of this.#running.values()) running.leave();
+    const now = host.clock.wall();
+    // Without a database nobody could take them now.
+    void this.#holding.then(() => services.store.holdBatches(this.#holder, now, now)).catch(() => {});
+  }
+
+  async #save(row: BatchRow, batch: BatchObject): Promise<void> {
+    const { services } = this.#context.args;
+    const open = OPEN.has(batch.status);
+    // Another coordinator may have it by now, and know better.
+    await services.patiently(() => services.store.updateBatch(row.id, this.#holder, { open, body: batchText(batch) }));
+  }
+
+  async #run(row: BatchRow, running: RunningBatch): Promise<void> {
+    const { services, models } = this.#context.args;
+    // It may have ended while the store said that it is ours.
+    if ((await services.store.findBatch(row.id))?.open !== true) return;
+    for (const { model } of await models.names(undefined, ASK)) running.models.add(model.name);
+    const open = await this.#begin(row, running);
+    if (open === null) return;
+    await this.#answer(row, running, open).finally(() => open.close());
+    if (!running.left) await this.#finish(row, running);
+  }
+
+  /** What has no answer yet; null when there is nothing to do here. Only it may hold on to the lines, which it lets go. */
+  async #begin(row: BatchRow, running: RunningBatch): Promise<OpenLines | null> {
+    const { store } = this.#context.args.services;
+    const { lines, errors } = await this.#read(row, running);
+    if (running.left) return null;
+    const now = nowInSeconds(this.#context);
+    if (errors.length > 0) {
+      // Its file may have been deleted while it ran.
+      const files = await this.#saveFiles(row);
+      running.batch = { ...running.batch, ...files, status: 'failed', failed_at: now, errors: { object: 'list', data: errors } };
+      await this.#save(row, running.batch);
+      return null;
+    }
+    const done = await store.answeredLines(row.id);
+    const failed = done.filter((result) => result.failed).length;
+    for (const { line, failed: inVain } of done) if (!inVain) running.models.add(lines[line]?.body['model']);
+    // One that has stopped is not read any more.
+    const total = lines.length || running.batch.request_counts.total;
+    const counts = { total, completed: done.length - failed, failed };
+    const status = running.cancelled ? running.batch.status : 'in_progress';
+    running.batch = { ...running.batch, status, in_progress_at: running.batch.in_progress_at ?? now, request_counts: counts };
+    await this.#save(row, running.batch);
+    const read = async (): Promise<readonly BatchLine[]> => {
+      const again = await this.#read(row, running);
+      const [wrong] = again.errors;
+      // Taken up again, the batch fails for it.
+      if (wrong !== undefined) throw new Error(wrong.message);
+      return again.lines;
+    };
+    const options = { host: this.#context.args.host, read, letGo: () => this.#inputs.leave(running) };
+    return new OpenLines(options, lines, new Set(done.map(({ line }) => line)));
+  }
+
+  /** A file that was deleted meanwhile is as wrong as one without lines. Of a batch that has stopped, or is late, nothing is read. */
+  async #read(row: BatchRow, running: RunningBatch): ReturnType<typeof readLines> {
+    const { input_file_id: id, endpoint } = running.batch;
+    const { scheduler } = this.#context.args.host;
+    try {
+      const file = await findFile(this.#context, id, row.tenant);
+      // What a batch has answered may be larger, and is a file too.
+      if (file.size > FILE_LIMIT) return wrongFile('file_too_large', `A batch reads at most ${FILE_LIMIT / 1024 / 1024} MiB.`);
+      await this.#inputs.enter(running, file.size, this.#leftMs(running.batch));
+      if (running.stopped || this.#isLate(running.batch)) return { lines: [], errors: [] };
+      const content = await text(await openFile(this.#context, file));
+      return await readLines(content, endpoint, () => new Promise((goOn) => scheduler.yieldThen(goOn)));
+    } catch (error) {
+      if (!(error instanceof GridError) || (error.code !== 'NOT_FOUND' && error.code !== 'OBJECT_MISSING')) throw error;
+      return wrongFile('file_not_found', error.message);
+    }
+  }
+
+  /** Answers what has no answer yet, some at once. */
+  async #answer(row: BatchRow, running: RunningBatch, open: OpenLines): Promise<void> {
+    const { store, patiently } = this.#context.args.services;
+    let unwritten: BatchResultRow[] = [];
+    const write = async (): Promise<void> => {
+      const results = unwritten;
+      if (results.length === 0) return;
+      unwritten = [];
+      await patiently(() => store.recordBatchResults(row.id, results));
+      // Other coordinators show it as it is in the store.
+      if (!running.left) await this.#save(row, running.batch);
+    };
+    const worker = async (): Promise<void> => {
+      for (;;) {
+        if (running.stopped || this.#isLate(running.batch)) return;
+        if (open.away) await write();
+        const next = await open.next();
+        if (next === null) return;
+        const result = await this.#line(row, running, next.asked);
+        if (result === null) return;
+        open.getsOn();
+        const { completed, failed, total } = running.batch.request_counts;
+        const counts = { total, completed: completed + (result.failed ? 0 : 1), failed: failed + (result.failed ? 1 : 0) };
+        running.batch = { ...running.batch, request_counts: counts };
+        unwritten.push({ line: next.line, ...result });
+        if (unwritten.length >= WRITE_EVERY) await write();
+      }
+    };
+    await Promise.all(Array.from({ length: AT_ONCE }, worker));
+    await write();
+  }
+
+  #isLate(batch: BatchObject): boolean {
+    return this.#leftMs(batch) <= 0;
+  }
+
+  /** Of its window. */
+  #leftMs({ created_at: createdAt, expires_at: expiresAt }: BatchObject): number {
+    return (expiresAt ?? createdAt + WINDOW_SECONDS) * 1_000 - this.#context.args.host.clock.wall();
+  }
+
+  /** Null: it was broken off, and has no answer. */
+  async #line(
+    row: BatchRow,
+    running: RunningBatch,
+    { custom_id: customId, body }: BatchLine,
+  ): Promise<Omit<BatchResultRow, 'line'> | null> {
+    const { randomId, host } = this.#context.args;
+    const by: Principal = { keyId: row.apiKey, tenant: row.tenant, name: row.id, role: 'submitter' };
+    const tries = new LineTries();
+    for (;;) {
+      const requestId = randomId();
+      const answer = await this.#ask(running, { by, body, requestId, isOfBatch: true });
+      if (running.stopped) return null;
+      if (answer.status === 200) running.models.add(body['model']);
+      const mayCome = running.models.has(body['model']) || host.clock.now() < running.fleetBackUntil;
+      const pause = tries.pauseAfter(answer, mayCome, () => host.random());
+      if (pause === null) {
+        const failed = answer.status !== 200;
+        const response = { status_code: answer.status, request_id: requestId, body: answer.body };
+        return { failed, body: JSON.stringify({ id: `batch_req_${randomId()}`, custom_id: customId, response, error: null }) };
+      }
+      if (this.#isLate(running.batch)) return null;
+      await running.pause(pause);
+    }
+  }
+
+  async #ask(running: RunningBatch, call: Call): Promise<Answered> {
+    try {
+      const whole = await this.#endpoints[running.batch.endpoint]?.(this.#context, call);
+      if (whole === undefined) throw new Error(`nothing serves ${running.batch.endpoint}`);
+      return await running.wait(whole);
+    } catch (error) {
+      // A budget lasts for a month, a batch for a day.
+      const limited = error instanceof RateLimited && error.admission.limit !== 'budget';
+      return { ...openAiError(error, call.requestId), ...(limited ? { limitedMs: error.admission.retryAfterMs } : {}) };
+    }
+  }
+
+  /** What is answered, for its owner. */
+  async #saveFiles(row: BatchRow): Promise<Pick<BatchObject, 'output_file_id' | 'error_file_id' | 'usage'>> {
+    const answers = await saveAnswers(this.#context, row, false);
+    const errors = await saveAnswers(this.#context, row, true);
+    return { output_file_id: answers.file, error_file_id: errors.file, usage: answers.usage };
+  }
+
+  async #finish(row: BatchRow, running: RunningBatch): Promise<void> {
+    const { store } = this.#context.args.services;
+    const finalizing = nowInSeconds(this.#context);
+    if (!running.cancelled) running.batch = { ...running.batch, status: 'finalizing', finalizing_at: finalizing };
+    await this.#save(row, running.batch);
+    const now = nowInSeconds(this.#context);
+    const files = await this.#saveFiles(row);
+    // One that never had room was never read.
+    const { total } = running.batch.request_counts;
+    const complete = total > 0 && (await store.answeredLines(row.id)).length === total;
+    const end = running.cancelled
+      ? ({ status: 'cancelled', cancelled_at: now } as const)
+      : complete
+        ? ({ status: 'completed', completed_at: now } as const)
+        : ({ status: 'expired', expired_at: now } as const);
+    running.batch = { ...running.batch, ...files, ...end };
+    await this.#save(row, running.batch);
+  }
+}
+
+function wrongFile(code: string, message: string): Awaited<ReturnType<typeof readLines>> {
+  return { lines: [], errors: [{ code, message, param: 'input_file_id', line: null }] };
+}

@@ -1,0 +1,133 @@
+import type { Readable } from 'node:stream';
+
+import type { FastifyInstance, FastifyRequest } from 'fastify';
+import { z } from 'zod';
+
+import { keepBytes, keepStream } from '#actors/want-object.ts';
+import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { FileRow } from '#store/rows.ts';
+
+import type { OpenAiContext } from './endpoint.ts';
+import { readMultipart } from './multipart.ts';
+
+/** `/v1/files`: what batches read and write. Bytes are objects; a file is a name for one. */
+
+/** OpenAI's own limit for batch input is 200 MB; this is what one request may bring here. */
+export const FILE_LIMIT = 200 * 1024 * 1024;
+const PURPOSES = ['batch', 'user_data'] as const;
+const MOST_LISTED = 10_000;
+const Query = z.object({
+  limit: z.coerce.number().int().min(1).max(MOST_LISTED).default(MOST_LISTED),
+  after: z.string().max(200).optional(),
+  order: z.enum(['asc', 'desc']).default('desc'),
+  purpose: z.string().max(100).optional(),
+});
+const Params = z.object({ id: z.string().regex(/^file-[\w-]{1,100}$/) });
+
+export interface FileObject {
+  readonly id: string;
+  readonly object: 'file';
+  readonly bytes: number;
+  readonly created_at: number;
+  readonly filename: string;
+  readonly purpose: string;
+  readonly status: 'processed';
+}
+
+function fileObject({ id, size, createdAt, filename, purpose }: FileRow): FileObject {
+  return { id, object: 'file', bytes: size, created_at: Math.floor(createdAt / 1_000), filename, purpose, status: 'processed' };
+}
+
+/** `read` gives more than should lie in memory, and is called twice. */
+type FileContent = { readonly bytes: Uint8Array } | { readonly read: () => AsyncIterable<Uint8Array> };
+
+/** Keeps bytes as a file of a tenant. */
+export async function saveFile(
+  { args }: OpenAiContext,
+  { tenant, purpose, filename, ...content }: { tenant: string; purpose: string; filename: string } & FileContent,
+): Promise<FileRow> {
+  const createdAt = args.host.clock.wall();
+  const { sha256, size } = await ('bytes' in content
+    ? keepBytes(args.services, content.bytes, createdAt)
+    : keepStream(args.services, content.read, createdAt));
+  const file = { id: `file-${args.randomId()}`, tenant, purpose, filename, sha256, size, createdAt };
+  await args.services.store.saveFile(file);
+  return file;
+}
+
+/** @throws GridError NOT_FOUND, also for a file of another tenant */
+export async function findFile({ args }: OpenAiContext, id: string, tenant: string): Promise<FileRow> {
+  const file = await args.services.store.findFile(id);
+  if (file === null || file.tenant !== tenant) throw new GridError('NOT_FOUND', `No such File object: ${id}`, { path: 'id' });
+  return file;
+}
+
+/** @throws GridError OBJECT_MISSING */
+export async function openFile({ args }: OpenAiContext, { id, sha256 }: FileRow): Promise<Readable> {
+  const opened = await args.services.objects.open(sha256);
+  if (opened === null) throw new GridError('OBJECT_MISSING', `The bytes of ${id} are gone.`);
+  return opened.stream;
+}
+
+export function fileRoutes(app: FastifyInstance, context: OpenAiContext): void {
+  const { tenants, services } = context.args;
+  const tenantOf = async (request: FastifyRequest): Promise<string> => (await authenticate(tenants, bearerOf(request))).tenant;
+
+  void app.register(async (scope) => {
+    scope.addContentTypeParser('multipart/form-data', { parseAs: 'buffer', bodyLimit: FILE_LIMIT }, (_request, body, done) =>
+      done(null, body),
+    );
+
+    scope.post('/v1/files', { bodyLimit: FILE_LIMIT }, async (request) => {
+      const tenant = await tenantOf(request);
+      const parts = Buffer.isBuffer(request.body) ? readMultipart(request.body, request.headers['content-type'] ?? '') : null;
+      const file = parts?.find(({ name }) => name === 'file');
+      if (parts === null || file === undefined) throw new GridError('BAD_REQUEST', "Missing required parameter: 'file'.", { path: 'file' });
+      const stray = parts.find(({ name }) => name !== 'file' && name !== 'purpose');
+      if (stray !== undefined) throw new GridError('BAD_REQUEST', `Unknown parameter: '${stray.name}'.`, { path: stray.name });
+      const purpose = parts.find(({ name }) => name === 'purpose')?.bytes.toString('utf8') ?? '';
+      if (!PURPOSES.some((known) => known === purpose))
+        throw new GridError('BAD_REQUEST', `Invalid value for 'purpose': supported: ${PURPOSES.join(', ')}.`, { path: 'purpose' });
+      return fileObject(await saveFile(context, { tenant, purpose, filename: file.filename ?? 'file', bytes: file.bytes }));
+    });
+
+    scope.get('/v1/files', async (request) => {
+      const tenant = await tenantOf(request);
+      const { limit, after, order, purpose } = parse(Query, request.query);
+      const newest = (await services.store.listFiles(tenant)).filter((file) => purpose === undefined || file.purpose === purpose);
+      const files = order === 'desc' ? newest : newest.toReversed();
+      // Who deletes while going through them asks for what is behind one that is gone: the rest is there from the start.
+      const begin = after === undefined ? 0 : files.findIndex(({ id }) => id === after) + 1;
+      const shown = files.slice(begin, begin + limit);
+      return {
+        object: 'list',
+        data: shown.map(fileObject),
+        has_more: begin + limit < files.length,
+        first_id: shown[0]?.id ?? null,
+        last_id: shown.at(-1)?.id ?? null,
+      };
+    });
+
+    scope.get('/v1/files/:id', async (request) => {
+      const tenant = await tenantOf(request);
+      return fileObject(await findFile(context, parse(Params, request.params).id, tenant));
+    });
+
+    scope.get('/v1/files/:id/content', async (request, reply) => {
+      const tenant = await tenantOf(request);
+      const file = await findFile(context, parse(Params, request.params).id, tenant);
+      return reply
+        .type('application/octet-stream')
+        .header('content-length', file.size)
+        .send(await openFile(context, file));
+    });
+
+    scope.delete('/v1/files/:id', async (request) => {
+      const tenant = await tenantOf(request);
+      const { id } = await findFile(context, parse(Params, request.params).id, tenant);
+      // The bytes stay: other files, and jobs, may name the same object.
+      return { id, object: 'file', deleted: await services.store.deleteFile(id) };
+    });
+  });
+}

@@ -1,0 +1,195 @@
+import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+
+import { BadChatRequest } from '../errors.ts';
+import type { ConversationItem } from './schema-responses.ts';
+
+/** Of all together. */
+const MOST_BYTES = 256 * 1024 ** 2;
+
+/** A turn of a conversation. It lives as long as an answer that came later in it. */
+export interface KeptTurn {
+  /** The turn that it followed. */
+  readonly previous: KeptTurn | null;
+  /** What was said and answered in it. */
+  readonly items: readonly ConversationItem[];
+}
+
+/** An answer that later requests may go on from. */
+export interface KeptResponse {
+  readonly id: string;
+  /** Who may read it. */
+  readonly keyId: string;
+  readonly turn: KeptTurn;
+  /** As it was answered. */
+  readonly response: object;
+}
+
+/** What a request may refer to. */
+export interface Referable {
+  /** Whether its own answer will be among it. */
+  readonly isKept: boolean;
+  /** What was said in the conversation up to this answer, and in it. @throws BadChatRequest */
+  upTo(id: string): { readonly previous: KeptTurn; readonly items: readonly ConversationItem[] };
+  /** @param param where the request refers to it. @throws BadChatRequest */
+  item(id: string, param: string): ConversationItem;
+}
+
+/**
+ * Answers of the Responses API that clients refer to instead of sending them again. They are kept in this coordinator's memory alone and for a while: nobody is to find
+ * them on a disk. When they take too much of it, the oldest go first.
+ */
+export class KeptResponses {
+  readonly #host: Pick<Host, 'clock' | 'scheduler'>;
+  readonly #keepMs: number;
+  /** The oldest first. */
+  readonly #kept = new Map<string, { readonly response: KeptResponse; readonly until: number; readonly bytes: number }>();
+  /** Under the name of their key and their own, which clients may choose; with how many times kept answers have them. */
+  readonly #items = new Map<string, { readonly item: ConversationItem; readonly holders: number }>();
+  /** All that answers hold, with how many answers and turns hold each by itself. */
+  readonly #turns = new Map<KeptTurn, { readonly bytes: number; holders: number }>();
+  #bytes = 0;
+  /** Whoever asks finds nothing that is too old. What nobody asks for goes by this, one time later at most. */
+  #next: Cancellable | null = null;
+
+  /** @param keepMs 0: none is kept */
+  constructor(host: Pick<Host, 'clock' | 'scheduler'>, keepMs: number) {
+    this.#host = host;
+    this.#keepMs = keepMs;
+  }
+
+  keep(response: KeptResponse): void {
+    if (this.#keepMs === 0) return;
+    const { id, keyId, turn } = response;
+    const bytes = sizeOf(response.response);
+    this.#kept.set(id, { response, until: this.#host.clock.now() + this.#keepMs, bytes });
+    this.#bytes += bytes;
+    this.#hold(turn);
+    for (const item of turn.items) {
+      const place = placeOf(keyId, item);
+      this.#items.set(place, { item, holders: (this.#items.get(place)?.holders ?? 0) + 1 });
+    }
+    this.#sweep();
+  }
+
+  /** Null for strangers too. */
+  find(id: string, keyId: string): KeptResponse | null {
+    this.#sweep();
+    const response = this.#kept.get(id)?.response;
+    return response?.keyId === keyId ? response : null;
+  }
+
+  /** Answers whether it was there. */
+  forget(id: string, keyId: string): boolean {
+    if (this.find(id, keyId) === null) return false;
+    this.#drop(id);
+    return true;
+  }
+
+  /** Those that this key may refer to. */
+  of(keyId: string): Referable {
+    return {
+      isKept: this.#keepMs > 0,
+      upTo: (id) => {
+        const previous = this.find(id, keyId);
+        if (previous === null) throw noResponse(this.#keepMs, id);
+        const turns: KeptTurn[] = [];
+        for (let turn: KeptTurn | null = previous.turn; turn !== null; turn = turn.previous) turns.push(turn);
+        return { previous: previous.turn, items: turns.reverse().flatMap(({ items }) => items) };
+      },
+      item: (id, param) => {
+        this.#sweep();
+        const known = this.#items.get(placeOf(keyId, { id }));
+        if (known !== undefined) return known.item;
+        throw noItem(this.#keepMs, id, param);
+      },
+    };
+  }
+
+  #sweep(): void {
+    const now = this.#host.clock.now();
+    for (const [id, { until }] of this.#kept) {
+      if (until > now && this.#bytes <= MOST_BYTES) break;
+      this.#drop(id);
+    }
+    if (this.#kept.size === 0) return;
+    this.#next ??= this.#host.scheduler.after(this.#keepMs, () => {
+      this.#next = null;
+      this.#sweep();
+    });
+  }
+
+  close(): void {
+    this.#next?.cancel();
+    this.#kept.clear();
+  }
+
+  #drop(id: string): void {
+    const kept = this.#kept.get(id);
+    if (kept === undefined) return;
+    this.#kept.delete(id);
+    this.#bytes -= kept.bytes;
+    const { keyId, turn } = kept.response;
+    this.#release(turn);
+    for (const item of turn.items) {
+      const place = placeOf(keyId, item);
+      const known = this.#items.get(place);
+      if (known !== undefined && known.holders > 1) this.#items.set(place, { ...known, holders: known.holders - 1 });
+      else this.#items.delete(place);
+    }
+  }
+
+  #hold(last: KeptTurn): void {
+    for (let turn: KeptTurn | null = last; turn !== null; turn = turn.previous) {
+      const held = this.#turns.get(turn);
+      if (held !== undefined) {
+        held.holders += 1;
+        return;
+      }
+      const bytes = sizeOf(turn.items);
+      this.#turns.set(turn, { bytes, holders: 1 });
+      this.#bytes += bytes;
+    }
+  }
+
+  #release(last: KeptTurn): void {
+    for (let turn: KeptTurn | null = last; turn !== null; turn = turn.previous) {
+      const held = this.#turns.get(turn);
+      if (held === undefined) return;
+      held.holders -= 1;
+      if (held.holders > 0) return;
+      this.#turns.delete(turn);
+      this.#bytes -= held.bytes;
+    }
+  }
+}
+
+const sizeOf = (value: object): number => JSON.stringify(value).length;
+/** Items without a name share one, by which nobody can ask. */
+const placeOf = (keyId: string, { id }: Pick<ConversationItem, 'id'>): string => `${keyId} ${id ?? ''}`;
+
+function notFound(keepMs: number, code: string, param: string, message: string): BadChatRequest {
+  const why =
+    keepMs > 0
+      ? `Answers are kept for ${keepMs / 60_000} minutes, by the coordinator that gave them: send the whole conversation.`
+      : "No answer is kept here: send the whole conversation. Many clients do so when they are told 'store: false'.";
+  return new BadChatRequest(code, param, `${message} ${why}`);
+}
+
+function noResponse(keepMs: number, id: string): BadChatRequest {
+  return notFound(keepMs, 'previous_response_not_found', 'previous_response_id', `Previous response with id '${id}' not found.`);
+}
+
+function noItem(keepMs: number, id: string, param: string): BadChatRequest {
+  return notFound(keepMs, 'item_not_found', param, `Item with id '${id}' not found.`);
+}
+
+/** Of a coordinator that keeps none. */
+export const NOTHING_KEPT: Referable = {
+  isKept: false,
+  upTo(id) {
+    throw noResponse(0, id);
+  },
+  item(id, param) {
+    throw noItem(0, id, param);
+  },
+};

@@ -1,0 +1,230 @@
+import { type AnswerKinds, AnswerReader } from '#gateway/inference/answer-reader.ts';
+import type { ReplyUsage } from '#gateway/inference/answers.ts';
+import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
+
+import type { OpenAiErrorBody } from '../errors.ts';
+import type { Tier } from '../service-tier.ts';
+import { encodeThoughts } from './encoded-thoughts.ts';
+import { type Namespaces, unqualified } from './tool-namespaces.ts';
+
+/** The objects and events of OpenAI's Responses API, as its published schema has them. */
+
+/** What a request says about the form of its response. */
+export interface ResponseForm {
+  /** What the response repeats of its request. */
+  readonly echo: Readonly<Record<string, unknown>>;
+  readonly namespaces: Namespaces;
+  /** Thoughts come once more as `encrypted_content`. */
+  readonly encodesThoughts: boolean;
+  /** A thought is its own summary: many clients show nothing else of it. */
+  readonly summarises: boolean;
+}
+
+export interface ResponseHead extends ResponseForm {
+  /** `resp_` and something unique. */
+  readonly id: string;
+  /** Seconds since 1970. */
+  readonly created: number;
+  readonly model: string;
+  readonly tier: Tier;
+}
+
+interface ResponseObject {
+  readonly output: readonly object[];
+  readonly [field: string]: unknown;
+}
+
+/** What the model thought, or what it says. */
+type Words = { readonly type: 'reasoning' | 'message'; readonly id: string; text: string };
+type Call = { readonly type: 'function_call'; readonly id: string; readonly callId: string; readonly called: string; arguments: string };
+type ItemStatus = 'in_progress' | 'completed' | 'incomplete';
+
+function partOf({ type }: Words, text: string): object {
+  return type === 'reasoning' ? { type: 'reasoning_text', text } : { type: 'output_text', text, annotations: [], logprobs: [] };
+}
+
+function summaryOf(thought: string): object {
+  return { type: 'summary_text', text: thought };
+}
+
+const PREFIX = { reasoning: 'rs', message: 'msg' } as const;
+
+/** Reads one answer's text into output items, and tells of each change as an event. */
+export class ResponseWriter {
+  readonly #head: ResponseHead;
+  readonly #unique: string;
+  readonly #reader: AnswerReader;
+  readonly #items: (Words | Call)[] = [];
+  #sequence = 0;
+  /** The last item is still being written. */
+  #writing = false;
+  #incomplete = false;
+
+  constructor(head: ResponseHead, { kinds, unique }: { kinds: AnswerKinds; unique: string }) {
+    this.#head = head;
+    this.#unique = unique;
+    this.#reader = new AnswerReader(kinds);
+  }
+
+  begin(): string {
+    const response = this.object('in_progress', null);
+    return this.#event('response.created', { response }) + this.#event('response.in_progress', { response });
+  }
+
+  text(text: string): string {
+    return this.#take(this.#reader.push(text));
+  }
+
+  finished(reason: 'stop' | 'length'): string {
+    const events = this.#take(this.#reader.end());
+    this.#incomplete = reason === 'length';
+    // An answer of nothing is a message all the same.
+    const opened = this.#items.length === 0 ? this.#open({ type: 'message', id: `msg_${this.#unique}_0`, text: '' }) : '';
+    return events + opened + this.#close(this.#incomplete ? 'incomplete' : 'completed');
+  }
+
+  end(usage: ReplyUsage): string {
+    const status = this.#incomplete ? 'incomplete' : 'completed';
+    return this.#event(`response.${status}`, { response: this.object(status, usage) });
+  }
+
+  /**
+   * As OpenAI documents it, and once more as it sends it (https://github.com/openai/openai-dotnet/issues/881): its clients throw for an event with
+   * `error`, and hand out any other, so that an answer that broke off ended like a good one.
+   */
+  failed(error: OpenAiErrorBody['error']): string {
+    const { code, message, param } = error;
+    return this.#event('error', { code, message, param, error });
+  }
+
+  object(status: 'in_progress' | 'completed' | 'incomplete', usage: ReplyUsage | null): ResponseObject {
+    const { id, created, model, tier, echo } = this.#head;
+    const over = status !== 'in_progress';
+    const output = over ? this.#items.map((item, at) => this.#itemObject(item, at === this.#items.length - 1 ? status : 'completed')) : [];
+    return {
+      id,
+      object: 'response',
+      created_at: created,
+      status,
+      error: null,
+      incomplete_details: status === 'incomplete' ? { reason: 'max_output_tokens' } : null,
+      model,
+      output,
+      reasoning: { effort: null, summary: null },
+      ...echo,
+      service_tier: tier,
+      usage: usage === null ? null : usageObject(usage),
+    };
+  }
+
+  /** The whole answer, once it is over. */
+  get whole(): (usage: ReplyUsage) => ResponseObject {
+    return (usage) => this.object(this.#incomplete ? 'incomplete' : 'completed', usage);
+  }
+
+  #take(parts: readonly AnswerPart[]): string {
+    let events = '';
+    for (const part of parts) {
+      const last = this.#items.at(-1);
+      const at = this.#items.length;
+      if (part.type === 'call') {
+        const id = `fc_${this.#unique}_${at}`;
+        events += this.#open({ type: 'function_call', id, callId: `call_${this.#unique}_${part.index}`, called: part.name, arguments: '' });
+      } else if (part.type === 'arguments') {
+        if (last?.type !== 'function_call') continue;
+        last.arguments += part.text;
+        events += this.#event('response.function_call_arguments.delta', { item_id: last.id, output_index: at - 1, delta: part.text });
+      } else events += this.#say(part.type === 'thought' ? 'reasoning' : 'message', part.text);
+    }
+    return events;
+  }
+
+  #say(type: Words['type'], delta: string): string {
+    const last = this.#items.at(-1);
+    const isOpen = last?.type === type && this.#writing;
+    const words = isOpen ? last : { type, id: `${PREFIX[type]}_${this.#unique}_${this.#items.length}`, text: '' };
+    const opened = isOpen ? '' : this.#open(words);
+    words.text += delta;
+    const where = { item_id: words.id, output_index: this.#items.length - 1, content_index: 0 };
+    if (type === 'reasoning')
+      return opened + this.#event('response.reasoning_text.delta', { ...where, delta }) + this.#summaryEvent('text.delta', { delta });
+    return opened + this.#event('response.output_text.delta', { ...where, delta, logprobs: [] });
+  }
+
+  #open(item: Words | Call): string {
+    const closed = this.#close('completed');
+    this.#items.push(item);
+    this.#writing = true;
+    const at = this.#items.length - 1;
+    const added = this.#event('response.output_item.added', { output_index: at, item: this.#itemObject(item, 'in_progress') });
+    if (item.type === 'function_call') return closed + added;
+    const where = { item_id: item.id, output_index: at, content_index: 0 };
+    const part = this.#event('response.content_part.added', { ...where, part: partOf(item, '') });
+    return closed + added + part + (item.type === 'reasoning' ? this.#summaryEvent('part.added', { part: summaryOf('') }) : '');
+  }
+
+  #close(status: 'completed' | 'incomplete'): string {
+    const item = this.#items.at(-1);
+    if (!this.#writing || item === undefined) return '';
+    this.#writing = false;
+    const at = this.#items.length - 1;
+    // Events are numbered as they are written: the item's own end is the last.
+    const done = (): string => this.#event('response.output_item.done', { output_index: at, item: this.#itemObject(item, status) });
+    if (item.type === 'function_call') {
+      const { id, called, arguments: json } = item;
+      const { name } = unqualified(called, this.#head.namespaces);
+      return this.#event('response.function_call_arguments.done', { item_id: id, output_index: at, name, arguments: json }) + done();
+    }
+    const where = { item_id: item.id, output_index: at, content_index: 0 };
+    const { text } = item;
+    const over =
+      item.type === 'reasoning'
+        ? this.#event('response.reasoning_text.done', { ...where, text })
+        : this.#event('response.output_text.done', { ...where, text, logprobs: [] });
+    const part = this.#event('response.content_part.done', { ...where, part: partOf(item, text) });
+    const summary =
+      item.type === 'reasoning'
+        ? this.#summaryEvent('text.done', { text }) + this.#summaryEvent('part.done', { part: summaryOf(text) })
+        : '';
+    return over + part + summary + done();
+  }
+
+  #itemObject(item: Words | Call, status: ItemStatus): object {
+    const { id, type } = item;
+    if (type === 'function_call') {
+      return { type, id, call_id: item.callId, ...unqualified(item.called, this.#head.namespaces), arguments: item.arguments, status };
+    }
+    const content = status === 'in_progress' ? [] : [partOf(item, item.text)];
+    if (type === 'message') return { type, id, role: 'assistant', status, content };
+    const encoded = this.#head.encodesThoughts && status !== 'in_progress' ? encodeThoughts(item.text) : null;
+    const summary = this.#head.summarises && status !== 'in_progress' ? [summaryOf(item.text)] : [];
+    return { type, id, summary, content, encrypted_content: encoded, status };
+  }
+
+  /** About the last item, which is a thought. */
+  #summaryEvent(what: 'part.added' | 'text.delta' | 'text.done' | 'part.done', fields: object): string {
+    const at = this.#items.length - 1;
+    if (!this.#head.summarises) return '';
+    return this.#event(`response.reasoning_summary_${what}`, {
+      item_id: this.#items[at]?.id,
+      output_index: at,
+      summary_index: 0,
+      ...fields,
+    });
+  }
+
+  #event(type: string, fields: object): string {
+    const data = JSON.stringify({ type, sequence_number: this.#sequence++, ...fields });
+    return `event: ${type}\ndata: ${data}\n\n`;
+  }
+}
+
+function usageObject({ promptTokens, completionTokens, cachedTokens, thoughtTokens = 0 }: ReplyUsage): object {
+  return {
+    input_tokens: promptTokens,
+    input_tokens_details: { cached_tokens: cachedTokens },
+    output_tokens: completionTokens,
+    output_tokens_details: { reasoning_tokens: thoughtTokens },
+    total_tokens: promptTokens + completionTokens,
+  };
+}

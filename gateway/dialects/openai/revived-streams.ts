@@ -1,0 +1,113 @@
+import { type GenerationNote, openNote } from '#actors/generation/generation-note.ts';
+import type { Revive } from '#actors/generation/revive.ts';
+import type { GatewayArgs } from '#gateway/context.ts';
+import { type OpenReply, openReply } from '#gateway/inference/answers.ts';
+import { AGENTS_BACK_MS, type KeptStream, type KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { openAiError } from './errors.ts';
+import { waitingAs } from './service-tier.ts';
+import { type AnswerEvents, eventsOf, parseShown, type Shown } from './shown-answers.ts';
+
+/**
+ * Kept streams of a coordinator that is no more. An agent that still has a choice gives back the note about it; with that the same events come out
+ * again under the same numbers, and those who come back for the rest find it where they left it. The choices of a reply may come from several agents.
+ *
+ * An agent may have changed coordinators by itself. Then the first one lives and goes on with the reply elsewhere, and here it is forgotten, unless
+ * its reader has come along.
+ */
+
+type Generations = Pick<GatewayArgs, 'revive' | 'lives' | 'models' | 'services' | 'host'>;
+
+/** Readers who lost a coordinator together with an agent have come to another one by then. */
+const READERS_BACK_MS = 3_000;
+
+/** A reply as far as its choices are back. */
+interface Revived {
+  readonly reply: OpenReply;
+  readonly kept: KeptStream;
+  readonly choices: Map<number, AnswerEvents>;
+  /** Nobody has to wait for the others any more. */
+  readonly complete: () => void;
+}
+
+export function reviver({ revive, lives, models, services, host }: Generations, streams: KeptStreams): Revive {
+  const incomplete = new Map<string, Revived>();
+
+  function open({ id, keepMs, choice }: Shown, { apiKey, coordinator }: GenerationNote): Revived | null {
+    const kept = streams.keep(id, apiKey, { keepMs, choices: choice.of });
+    if (kept === null) return null;
+    const choices: Revived['choices'] = new Map();
+    const reply = openReply({
+      requestId: id,
+      choices: choice.of,
+      n: choice.n,
+      sink: {
+        started() {},
+        text: (index, text, logprobs) => void kept.append(choices.get(index)?.text(text, logprobs) ?? '', index),
+        finished: (index, reason) => void kept.append(choices.get(index)?.finished(reason) ?? '', index),
+      },
+      refused: ({ reason }) => openAiError(new GridError('BAD_REQUEST', reason), id),
+    });
+    kept.giveUp = () => reply.cancel();
+    const late = host.scheduler.after(AGENTS_BACK_MS, () => {
+      complete();
+      const lost = new GridError('UNREACHABLE', 'A choice was lost with its machine.', { fix: 'Ask again from the beginning.' });
+      for (let index = 0; index < choice.of; index++) if (!choices.has(index)) reply.sinkOf(index).failed(lost);
+    });
+    const complete = (): void => {
+      late.cancel();
+      incomplete.delete(id);
+    };
+    const look = host.scheduler.after(READERS_BACK_MS, () => {
+      if (coordinator === undefined || kept.listeners > 0 || !lives(coordinator)) return;
+      services.log.info({ id, coordinator }, 'stream left to the coordinator that began it');
+      streams.forget(id);
+    });
+    void reply.over.then((end) => {
+      look.cancel();
+      complete();
+      const [events] = choices.values();
+      if (events !== undefined) kept.append(end.ok ? events.end(end.usage) : events.failed(end.error));
+      kept.end();
+    });
+    const revived = { reply, kept, choices, complete };
+    incomplete.set(id, revived);
+    streams.detached(id);
+    return revived;
+  }
+
+  return ({ message, device, ref }) => {
+    const note = openNote(services.key.publicKey, message);
+    const shown = note && parseShown(note.shown);
+    if (note === null || shown === null) return null;
+    const { id, tier, choice } = shown;
+    const known = incomplete.get(id) ?? open(shown, note);
+    if (known === null || known.choices.has(choice.index)) return null;
+    const { reply, kept, choices, complete } = known;
+    const { tenant, apiKey, generation, model } = note;
+    const events = eventsOf(shown, model);
+    choices.set(choice.index, events);
+    if (choices.size === choice.of) complete();
+    kept.append(events.begin(), choice.index);
+    const owner = revive({
+      generation,
+      model,
+      models,
+      work: { request: withoutAnswer(message.request) },
+      usage: { tenant, apiKey },
+      sharesPrompt: choice.index % choice.n > 0,
+      ...waitingAs(tier),
+      sink: reply.sinkOf(choice.index),
+      shown: note.shown,
+      revived: { device, ref, note },
+    });
+    reply.begun(owner);
+    services.log.info({ generation, model, device }, 'stream taken up again');
+    return owner;
+  };
+}
+
+function withoutAnswer<T extends { resume?: unknown }>({ resume: _resume, ...request }: T): Omit<T, 'resume'> {
+  return request;
+}

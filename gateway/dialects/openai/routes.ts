@@ -1,0 +1,125 @@
+import type { FastifyInstance } from 'fastify';
+
+import type { Revive } from '#actors/generation/revive.ts';
+import type { GatewayArgs } from '#gateway/context.ts';
+import { authenticate, bearerOf, callerOf, serverRefusal } from '#gateway/http/requests.ts';
+import { Door } from '#gateway/inference/admission.ts';
+import { KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { batchRoutes } from './batches/batch-routes.ts';
+import { Batches } from './batches/batches.ts';
+import { chatWhole, serveChat } from './chat.ts';
+import { modelList, modelObject } from './chunks.ts';
+import { completionWhole, serveCompletion } from './completions.ts';
+import { retryHeaders, sendWhole } from './endpoint.ts';
+import { BadChatRequest, modelNotFound, openAiError } from './errors.ts';
+import { fileRoutes } from './files.ts';
+import { allowOrigins } from './origins.ts';
+import { KeptResponses } from './responses/kept-responses.ts';
+import { serveResponses } from './responses/responses.ts';
+import { reviver } from './revived-streams.ts';
+import { streamRoutes } from './stream-routes.ts';
+import { embeddingWhole, rerankWhole } from './tasks.ts';
+
+const ASK = { timeoutMs: 5_000 };
+
+/** The OpenAI-compatible door. Answers how streams of an earlier coordinator are taken up. */
+export function openaiRoutes(app: FastifyInstance, args: GatewayArgs): Revive {
+  const { tenants, models, host, services } = args;
+  const streams = new KeptStreams(host);
+  const responses = new KeptResponses(host, args.keepAnswersMs);
+  const context = { args, door: new Door(services.store, host.clock), streams, responses };
+
+  void app.register(async (scope) => {
+    scope.addHook('onClose', async () => streams.close());
+    scope.addHook('onClose', async () => responses.close());
+    allowOrigins(scope, args.allowedOrigins);
+    scope.setErrorHandler(async (error, request, reply) => {
+      const refused = serverRefusal(error);
+      const known = refused && new GridError(refused.status === 413 ? 'TOO_LARGE' : 'BAD_REQUEST', refused.message);
+      const answer = openAiError(known ?? error, request.id);
+      if (answer.status === 500) services.log.error({ error, requestId: request.id }, 'openai request failed');
+      await reply.code(answer.status).headers(retryHeaders(error, answer.status)).send(answer.body);
+    });
+    scope.addHook('onSend', (_request, reply, _payload, done) => {
+      void reply.header('openai-processing-ms', String(Math.round(reply.elapsedTime)));
+      done();
+    });
+
+    scope.get('/v1/models', async (request) => {
+      await authenticate(tenants, bearerOf(request));
+      const list = await models.names(undefined, ASK);
+      return modelList(list.map(({ model, createdAt }) => modelObject(model.name, Math.floor(createdAt / 1_000), model.contextSize)));
+    });
+
+    // Not every client encodes the slash of a name.
+    scope.get<{ Params: { '*': string } }>('/v1/models/*', async (request) => {
+      await authenticate(tenants, bearerOf(request));
+      const { '*': model } = request.params;
+      const found = await models.find(model, ASK);
+      if (found === null) throw modelNotFound(model);
+      return modelObject(model, Math.floor(found.createdAt / 1_000), found.model.contextSize);
+    });
+
+    scope.post('/v1/chat/completions', async (request, reply) => {
+      const by = await callerOf(args, request);
+      return serveChat(context, { by, body: request.body, requestId: request.id }, { request, reply });
+    });
+
+    scope.post('/v1/completions', async (request, reply) => {
+      const by = await callerOf(args, request);
+      return serveCompletion(context, { by, body: request.body, requestId: request.id }, { request, reply });
+    });
+
+    scope.post('/v1/responses', async (request, reply) => {
+      const by = await callerOf(args, request);
+      return serveResponses(context, { by, body: request.body, requestId: request.id }, { request, reply });
+    });
+
+    scope.get<{ Params: { id: string }; Querystring: { stream?: string } }>('/v1/responses/:id', async (request) => {
+      const by = await authenticate(tenants, bearerOf(request));
+      const { id } = request.params;
+      // OpenAI's client would take a whole answer for a stream without events.
+      if (request.query.stream === 'true')
+        throw new BadChatRequest(
+          'unsupported_value',
+          'stream',
+          "Unsupported value: 'stream' is false for an answer that is over: ask for all of it.",
+        );
+      const kept = responses.find(id, by.keyId);
+      if (kept === null) throw new GridError('NOT_FOUND', `Response with id '${id}' not found.`);
+      return kept.response;
+    });
+
+    scope.delete<{ Params: { id: string } }>('/v1/responses/:id', async (request) => {
+      const by = await authenticate(tenants, bearerOf(request));
+      const { id } = request.params;
+      if (!responses.forget(id, by.keyId)) throw new GridError('NOT_FOUND', `Response with id '${id}' not found.`);
+      return { id, object: 'response', deleted: true };
+    });
+
+    for (const [path, whole] of [
+      ['/v1/embeddings', embeddingWhole],
+      ['/v1/rerank', rerankWhole],
+    ] as const) {
+      scope.post(path, async (request, reply) => {
+        const by = await callerOf(args, request);
+        return sendWhole(reply, await whole(context, { by, body: request.body, requestId: request.id }));
+      });
+    }
+
+    streamRoutes(scope, context);
+    fileRoutes(scope, context);
+    const batches = new Batches(context, {
+      '/v1/chat/completions': chatWhole,
+      '/v1/completions': completionWhole,
+      '/v1/embeddings': embeddingWhole,
+      '/v1/rerank': rerankWhole,
+    });
+    batchRoutes(scope, context, batches);
+    scope.addHook('onListen', async () => batches.hold());
+    scope.addHook('onClose', async () => batches.close());
+  });
+  return reviver(args, streams);
+}

@@ -1,0 +1,66 @@
+import type { FastifyInstance } from 'fastify';
+import { z } from 'zod';
+
+import { authenticate, bearerOf, parse, whenClosed } from '#gateway/http/requests.ts';
+import { KEEP_ALIVE_MS, MOST_UNREAD_BYTES } from '#gateway/inference/event-stream.ts';
+import type { KeptStream, KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { Cancellable } from '#runtime/kernel/host.ts';
+
+import { SSE_KEEP_ALIVE } from './chunks.ts';
+import { type OpenAiContext, writeHead } from './endpoint.ts';
+
+const Params = z.object({ id: z.string().min(1).max(100) });
+const POSITION = /^\d{1,9}(\.\d{1,9}){0,128}$/;
+const Query = z.strictObject({ from: z.string().regex(POSITION, 'the number of an event').optional() });
+/** Of one stream at a time: clients that come back after a lost connection leave some behind. */
+const MOST_READERS = 8;
+const LAST_EVENT = /^(?<id>[\w-]{1,100}):(?<position>[\d.]+)$/;
+
+/** `GET /v1/streams/:id`: the rest of a stream that was asked to be kept, behind `Last-Event-ID` or `?from=`, the number of the last event seen. */
+export function streamRoutes(scope: FastifyInstance, { args, streams }: OpenAiContext & { readonly streams: KeptStreams }): void {
+  const open = new WeakMap<KeptStream, number>();
+
+  scope.get('/v1/streams/:id', async (request, reply) => {
+    const by = await authenticate(args.tenants, bearerOf(request));
+    const { id } = parse(Params, request.params);
+    const { from } = parse(Query, request.query);
+    const stream = await streams.awaited(id, by.keyId);
+    if (stream === null) {
+      throw new GridError('NOT_FOUND', `There is no stream '${id}' any more.`, { path: 'id', fix: 'Ask again from the beginning.' });
+    }
+    const last = LAST_EVENT.exec(String(request.headers['last-event-id'] ?? ''))?.groups;
+    const seen = from ?? (last?.['id'] === id ? last['position'] : undefined) ?? '0';
+    const after = POSITION.test(seen) ? seen.split('.').map(Number) : [];
+    const { raw } = reply;
+    const readers = open.get(stream) ?? 0;
+    // Each may leave much of it unread in memory.
+    if (readers >= MOST_READERS)
+      throw new GridError('BUSY', `${readers} connections read this stream already.`, { fix: 'Close one of them.' });
+    open.set(stream, readers + 1);
+    writeHead(reply, { 'content-type': 'text/event-stream; charset=utf-8', 'cache-control': 'no-cache' }, null);
+    // Its next event may be long in coming, and proxies give up a connection on which nothing comes.
+    let beat: Cancellable | undefined;
+    const keepAlive = (): void => {
+      raw.write(SSE_KEEP_ALIVE);
+      beat = args.host.scheduler.after(KEEP_ALIVE_MS, keepAlive);
+    };
+    keepAlive();
+    const stop = stream.listen(after, {
+      event(text) {
+        raw.write(text);
+        if (raw.writableLength > MOST_UNREAD_BYTES) raw.destroy();
+      },
+      ended() {
+        beat?.cancel();
+        raw.end();
+      },
+    });
+    whenClosed(raw, () => {
+      beat?.cancel();
+      stop();
+      open.set(stream, (open.get(stream) ?? 1) - 1);
+    });
+    return reply;
+  });
+}

@@ -1,0 +1,221 @@
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+
+import fastifyStatic from '@fastify/static';
+import { fastify, type FastifyInstance, type FastifyRequest } from 'fastify';
+
+import type { Audience } from '#actors/feed/feed.actor.ts';
+import type { Revive } from '#actors/generation/revive.ts';
+import { GridError } from '#runtime/errors.ts';
+import { Refusal } from '#runtime/kernel/errors.ts';
+
+import type { GatewayArgs } from './context.ts';
+import { openAiError } from './dialects/openai/errors.ts';
+import { openaiRoutes } from './dialects/openai/routes.ts';
+import { holdLargeBodies } from './http/hold-large-bodies.ts';
+import { readOn } from './http/read-on.ts';
+import { authenticate, bearerOf, sendProblem } from './http/requests.ts';
+import { actorRoutes } from './rest/actor-routes.ts';
+import { adminRoutes } from './rest/admin-routes.ts';
+import { deviceRoutes } from './rest/device-routes.ts';
+import { enrolRoute } from './rest/enrol-route.ts';
+import { healthRoutes } from './rest/health-routes.ts';
+import { jobRoutes } from './rest/job-routes.ts';
+import { logRoutes } from './rest/log-routes.ts';
+import { modelRoutes } from './rest/model-routes.ts';
+import { objectRoutes } from './rest/object-routes.ts';
+import { receiptRoutes } from './rest/receipt-routes.ts';
+import { tenantRoutes } from './rest/tenant-routes.ts';
+import { usageRoutes } from './rest/usage-routes.ts';
+import { openAgentSocket } from './sockets/agent-socket.ts';
+import { openJobSocket } from './sockets/job-socket.ts';
+
+/** A JSON request body at most: a submission of 20,000 input objects fits. */
+const BODY_LIMIT = 8 * 1024 * 1024;
+/** Who sends more than this says first who they are: bodies are read into memory. Enrolments, which come from strangers, are smaller. */
+const STRANGERS_LIMIT = 64 * 1024;
+/** Large bodies that lie in memory at once have so many bytes at most, whoever sent them. */
+const LARGE_BODIES_LIMIT = 1024 ** 3;
+const OBJECTS = '/objects/*';
+
+/** The pages load nothing from elsewhere, and no page of somebody else may frame them. Svelte sets styles inline. */
+const UI_POLICY =
+  "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' blob: data:; connect-src 'self' ws: wss:; object-src 'none'; frame-ancestors 'none'";
+
+export interface Gateway {
+  readonly port: number;
+  readonly audience: Audience;
+  readonly revive: Revive;
+  listen(host: string, port: number): Promise<number>;
+  /** Stops accepting, ends every connection, and resolves when none is left. */
+  close(): Promise<void>;
+}
+
+/** One HTTP server for the API, the UI, agents (WebSocket), people (socket.io) and OpenAI clients. */
+export async function createGateway(args: GatewayArgs): Promise<Gateway> {
+  const app = fastify({
+    bodyLimit: BODY_LIMIT,
+    genReqId: args.randomId,
+    requestIdHeader: false,
+    forceCloseConnections: true,
+    logger: false,
+    return503OnClosing: true,
+    routerOptions: { maxParamLength: 200 },
+  });
+  app.setErrorHandler(async (error, request, reply) => {
+    logDefect(args, error, request.method, request.url, request.id);
+    await sendProblem(reply, request, error);
+  });
+  readJson(app);
+  const hold = holdLargeBodies(LARGE_BODIES_LIMIT);
+  // With a callback: a promise for each request would cost more than the hook does.
+  app.addHook('onRequest', (request, reply, done) => {
+    // The database takes no such text: whatever looked it up there would fail.
+    if (request.url.includes('%00')) return done(new GridError('BAD_REQUEST', 'the address contains U+0000'));
+    // Signed URLs are their own permission, and what they bring is never held in memory.
+    if (isSmall(request) || request.routeOptions.url === OBJECTS) return done();
+    authenticate(args.tenants, bearerOf(request))
+      .then(() => hold(request, reply))
+      .then(() => done(), done);
+  });
+
+  app.addHook('onSend', (request, reply, _payload, done) => {
+    void reply.header('x-request-id', request.id).header('x-content-type-options', 'nosniff');
+    if (reply.statusCode === 413) readOn(request, reply);
+    done();
+  });
+
+  healthRoutes(app, args);
+  serveObjects(app, args);
+  enrolRoute(app, args);
+  objectRoutes(app, args);
+  jobRoutes(app, args);
+  deviceRoutes(app, args);
+  modelRoutes(app, args);
+  logRoutes(app, args);
+  adminRoutes(app, args);
+  tenantRoutes(app, args);
+  usageRoutes(app, args);
+  receiptRoutes(app, args);
+  actorRoutes(app, args);
+  const revive = openaiRoutes(app, args);
+  await serveUi(app, args.uiFolder);
+
+  await app.ready();
+  const agents = openAgentSocket(app.server, args);
+  const people = openJobSocket(app.server, args);
+  let port = 0;
+
+  return {
+    get port() {
+      return port;
+    },
+    audience: people.audience,
+    revive,
+    async listen(host, wanted) {
+      try {
+        await app.listen({ host, port: wanted });
+      } catch (error) {
+        throw listenRefusal(error, host, wanted);
+      }
+      const address = app.server.address();
+      port = typeof address === 'object' && address !== null ? address.port : wanted;
+      return port;
+    },
+    async close() {
+      await agents.close();
+      await people.close();
+      await app.close();
+    },
+  };
+}
+
+/** As Fastify does, but some clients name JSON as the type of no body at all, and a route that takes large files takes no JSON as large. */
+function readJson(app: FastifyInstance): void {
+  const parse = app.getDefaultJsonParser('error', 'error');
+  app.addContentTypeParser<string>('application/json', { parseAs: 'string' }, (request, body, done) => {
+    if (body === '') return done(null, undefined);
+    if (body.length > BODY_LIMIT) return done(new GridError('TOO_LARGE', `a JSON body has at most ${BODY_LIMIT} bytes`));
+    return parse(request, body, done);
+  });
+}
+
+/** A body without a length may have any. */
+function isSmall({ headers }: FastifyRequest): boolean {
+  return headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) <= STRANGERS_LIMIT;
+}
+
+/** What people can mend of a door that does not open; the rest is a defect. */
+function listenRefusal(error: unknown, host: string, port: number): unknown {
+  const code = error instanceof Error && 'code' in error ? error.code : undefined;
+  if (code === 'EADDRINUSE') {
+    const fix = 'choose another with --port, or end the program that listens there';
+    return new GridError('BAD_CONFIGURATION', `port ${port} on ${host} is taken by another program`, { path: '--port', fix });
+  }
+  if (code === 'EACCES') {
+    const fix = 'choose one above 1023 with --port';
+    return new GridError('BAD_CONFIGURATION', `this user may not listen on port ${port}`, { path: '--port', fix });
+  }
+  if (code === 'EADDRNOTAVAIL' || code === 'ENOTFOUND' || code === 'EAI_AGAIN' || code === 'EINVAL') {
+    const fix = 'give 127.0.0.1 for this machine alone, 0.0.0.0 for the network, or an address that this machine has';
+    return new GridError('BAD_CONFIGURATION', `${JSON.stringify(host)} is no address of this machine`, { path: '--listen', fix });
+  }
+  return error;
+}
+
+function logDefect({ services }: GatewayArgs, error: unknown, method: string, url: string, requestId: string): void {
+  const status = typeof error === 'object' && error !== null && 'statusCode' in error ? Number(error.statusCode) : 500;
+  // The path only: signed URLs carry their permission in the query.
+  const where = url.split('?')[0];
+  if (Refusal.is(error) || status < 500) services.log.debug({ error, method, url: where, requestId }, 'request refused');
+  else services.log.error({ error, method, url: where, requestId }, 'request failed');
+}
+
+function serveObjects(app: FastifyInstance, { serveObject }: GatewayArgs): void {
+  if (serveObject === undefined) return;
+  // The body is a stream of up to gigabytes: Fastify must not read it, so these URLs get a context of their own.
+  void app.register(async (scope) => {
+    scope.removeAllContentTypeParsers();
+    scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
+    scope.route({
+      method: ['GET', 'HEAD', 'PUT'],
+      url: OBJECTS,
+      async handler(request, reply) {
+        reply.hijack();
+        await serveObject(request.raw, reply.raw);
+      },
+    });
+  });
+}
+
+async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
+  const built = existsSync(path.join(folder, 'index.html'));
+  if (built) {
+    await app.register(fastifyStatic, {
+      root: folder,
+      index: ['index.html'],
+      cacheControl: false,
+      setHeaders: (response, file) => {
+        void response.header('content-security-policy', UI_POLICY);
+        // Assets carry their hash in their name; the page that names them must be asked for each time.
+        void response.header(
+          'cache-control',
+          file.includes(`${path.sep}assets${path.sep}`) ? 'public, max-age=31536000, immutable' : 'no-cache',
+        );
+      },
+    });
+  }
+  app.setNotFoundHandler(async (request, reply) => {
+    const wantsPage = request.method === 'GET' && (request.headers.accept ?? '').includes('text/html');
+    // The UI routes in the browser: any page address is the same document.
+    if (built && wantsPage && !request.url.startsWith('/api/') && !request.url.startsWith('/v1/')) return reply.sendFile('index.html');
+    const address = request.url.split('?')[0] ?? '';
+    // An OpenAI client that was given the grid's address alone: it shows only what comes in OpenAI's form.
+    const isShort = app.hasRoute({ method: request.method, url: `/v1${address}` });
+    const fix = isShort ? { fix: 'the OpenAI API is below /v1: end the base URL of the client with it' } : {};
+    const problem = new GridError('NOT_FOUND', `nothing answers ${request.method} ${address}`, fix);
+    if (!isShort && !request.url.startsWith('/v1/')) return sendProblem(reply, request, problem);
+    const { status, body } = openAiError(problem, request.id);
+    return reply.code(status).send(body);
+  });
+}

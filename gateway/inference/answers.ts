@@ -1,0 +1,181 @@
+import type { GenerationResult, GenerationSink } from '#actors/generation/generation-sink.ts';
+import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import type { Failure } from '#actors/generation/generation.state.ts';
+import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { generationRefused, openAiError, type OpenAiErrorReply } from '../dialects/openai/errors.ts';
+import { choiceSeed } from '../dialects/openai/schema-parts.ts';
+import { computedAs, type Tier, waitingAs } from '../dialects/openai/service-tier.ts';
+import type { GatewayArgs } from '../context.ts';
+import { ThoughtTokens } from './thought-tokens.ts';
+
+/** Tokens of a whole reply, all its choices together. A prompt that several choices share counts once. */
+export interface ReplyUsage {
+  readonly promptTokens: number;
+  readonly completionTokens: number;
+  readonly cachedTokens: number;
+  /** Of `completionTokens`. */
+  readonly thoughtTokens?: number;
+}
+
+/** Where the choices of a reply go. Choices interleave; of each the parts come in order, and `finished` last. */
+export interface ReplySink {
+  started(device: string): void;
+  text(index: number, text: string, logprobs: readonly TokenLogprob[]): void;
+  finished(index: number, reason: 'stop' | 'length'): void;
+}
+
+export type ReplyEnd =
+  | { readonly ok: true; readonly usage: ReplyUsage }
+  | { readonly ok: false; readonly error: OpenAiErrorReply; readonly usage: ReplyUsage };
+
+export interface Reply {
+  /** Ends all of it; `over` says so as an error. */
+  cancel(): void;
+  readonly over: Promise<ReplyEnd>;
+}
+
+/** A reply whose choices are generated side by side, whoever begins them. The first failure ends them all. */
+export interface OpenReply extends Reply {
+  /** Where a choice goes. */
+  sinkOf(index: number): GenerationSink;
+  /** The choice that has begun last, so that it can be ended. */
+  begun(ref: GenerationRef): void;
+}
+
+export interface OpenReplyOptions {
+  readonly requestId: string;
+  /** Of all prompts together. */
+  readonly choices: number;
+  /** Choices of one prompt: it counts once. */
+  readonly n: number;
+  readonly sink: ReplySink;
+  readonly refused: (why: Failure) => OpenAiErrorReply;
+}
+
+export interface ReplyOptions {
+  readonly by: Principal;
+  readonly found: FoundModel;
+  readonly requestId: string;
+  /** Names of the answers, one for each choice: their receipts are found under them. */
+  readonly answers: readonly string[];
+  /** Answers to each of these, `n` of each. */
+  readonly requests: readonly GenerationRequest[];
+  readonly n: number;
+  /** Devices that must agree on each answer. */
+  readonly quorum: number;
+  readonly tier: Tier;
+  /** What the prompt is called in errors. */
+  readonly param: string;
+  readonly sink: ReplySink;
+  /** How a later coordinator can show a choice. */
+  readonly shown?: ((index: number) => string) | undefined;
+}
+
+export function openReply({ requestId, choices, n, sink, refused }: OpenReplyOptions): OpenReply {
+  const { promise, resolve } = Promise.withResolvers<ReplyEnd>();
+  const refs: GenerationRef[] = [];
+  const prompts: ReplyUsage[] = [];
+  let open = choices;
+  let completionTokens = 0;
+  let thoughtTokens = 0;
+  let failure: OpenAiErrorReply | null = null;
+  let isRefused = false;
+
+  function usage(): ReplyUsage {
+    const sum = (pick: (prompt: ReplyUsage) => number): number => prompts.reduce((total, prompt) => total + pick(prompt), 0);
+    return { promptTokens: sum((p) => p.promptTokens), cachedTokens: sum((p) => p.cachedTokens), completionTokens, thoughtTokens };
+  }
+
+  /** Of one choice. The reply waits for all of them, so that it knows what they used. */
+  function closed(): void {
+    open -= 1;
+    if (open === 0) resolve(failure === null ? { ok: true, usage: usage() } : { ok: false, error: failure, usage: usage() });
+  }
+
+  function fail(error: OpenAiErrorReply, refusal = false): void {
+    if (failure === null) {
+      failure = error;
+      isRefused = refusal;
+      refs.forEach(stop);
+    }
+    closed();
+  }
+
+  /** Nobody wants it any more, as another has failed. */
+  function stop(ref: GenerationRef): void {
+    if (isRefused) ref.refused();
+    else ref.cancel();
+  }
+
+  function ended(index: number, result: GenerationResult, thoughts: ThoughtTokens): void {
+    completionTokens += result.completionTokens;
+    thoughtTokens += thoughts.of(result.completionTokens);
+    const { promptTokens, cachedTokens } = result;
+    const prompt = Math.floor(index / n);
+    // Of one that was cancelled in the queue nothing was read.
+    if ((prompts[prompt]?.promptTokens ?? 0) === 0) prompts[prompt] = { promptTokens, cachedTokens, completionTokens: 0 };
+    if (result.finish === 'cancelled') return fail(openAiError(new GridError('UNREACHABLE', 'the request was cancelled'), requestId));
+    if (failure === null) sink.finished(index, result.finish);
+    closed();
+  }
+
+  return {
+    over: promise,
+    cancel() {
+      for (const ref of refs) ref.cancel();
+    },
+    begun(ref) {
+      refs.push(ref);
+      if (failure !== null) stop(ref);
+    },
+    sinkOf(index) {
+      const thoughts = new ThoughtTokens();
+      return {
+        started: (device) => sink.started(device),
+        text(text, tokens, logprobs) {
+          thoughts.add(text, tokens);
+          if (failure === null) sink.text(index, text, logprobs);
+        },
+        ended: (result) => ended(index, result, thoughts),
+        failed: (error) => fail(openAiError(error, requestId)),
+        refused: (why) => fail(refused(why), true),
+      };
+    },
+  };
+}
+
+/** Starts every choice of a reply as a generation of its own. */
+export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options: ReplyOptions): Reply {
+  const { by, found, requests, n, sink, answers, requestId, shown } = options;
+  const refused = (why: Failure): OpenAiErrorReply => generationRefused(why, found.model.contextSize, options.param);
+  const reply = openReply({ requestId, choices: requests.length * n, n, sink, refused });
+  requests.forEach((asked, prompt) => {
+    const request = { ...asked, ...computedAs(options.tier) };
+    for (let choice = 0; choice < n; choice++) {
+      const index = prompt * n + choice;
+      const generation = answers[index];
+      if (generation === undefined) throw new Error('a choice has no name');
+      const seed = choiceSeed(request.sampling.seed, index);
+      const ref = generate({
+        generation,
+        model: found.model.name,
+        modelFile: found.model.sha256,
+        pool: found.pool,
+        contextSize: found.model.contextSize,
+        work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
+        usage: { tenant: by.tenant, apiKey: by.keyId },
+        sharesPrompt: choice > 0,
+        quorum: options.quorum,
+        ...waitingAs(options.tier),
+        ...(shown === undefined ? {} : { shown: shown(index) }),
+        sink: reply.sinkOf(index),
+      });
+      reply.begun(ref);
+    }
+  });
+  return reply;
+}

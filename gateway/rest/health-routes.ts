@@ -1,0 +1,28 @@
+import type { FastifyInstance } from 'fastify';
+
+import type { GatewayArgs } from '../context.ts';
+import { authenticate, bearerOf } from '../http/requests.ts';
+import { gridMetrics } from './grid-metrics.ts';
+import { PROMETHEUS_TEXT, prometheusText } from './prometheus-text.ts';
+import { createReadiness } from './readiness.ts';
+
+/** For what watches the coordinator (docs/monitoring.md). Only the figures need a key, and any will do: they are sums. */
+export function healthRoutes(app: FastifyInstance, args: GatewayArgs): void {
+  const readiness = createReadiness(args);
+
+  /** The process lives. Whoever restarts it because the database is away helps nobody. */
+  app.get('/healthz', () => ({ status: 'ok', version: args.version }));
+
+  app.get('/readyz', async (_request, reply) => {
+    const { isReady, missing } = await readiness();
+    return reply
+      .code(isReady ? 200 : 503)
+      .header('cache-control', 'no-store')
+      .send({ status: isReady ? 'ready' : 'not ready', missing });
+  });
+
+  app.get('/metrics', async (request, reply) => {
+    await authenticate(args.tenants, bearerOf(request));
+    return reply.type(PROMETHEUS_TEXT).send(prometheusText(await gridMetrics(args, await readiness())));
+  });
+}

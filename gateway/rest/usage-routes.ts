@@ -1,0 +1,56 @@
+import type { FastifyInstance } from 'fastify';
+import { z } from 'zod';
+
+import type { UsageReport } from '#contract/api/usage.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import { authenticate, bearerOf, parse, requireAdmin, tenantScope } from '../http/requests.ts';
+
+const ASK = { timeoutMs: 10_000 };
+const Query = z.strictObject({
+  tenant: z.string().max(120).optional(),
+  key: z.string().max(120).optional(),
+  /** Milliseconds since 1970, and exact to the second; `to` is not included. */
+  from: z.coerce.number().int().min(0).default(0),
+  to: z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER).default(Number.MAX_SAFE_INTEGER),
+});
+const ById = z.object({ id: z.string().min(1).max(100) });
+const Limit = z.number().int().min(1).nullable().default(null);
+const Limits = z.strictObject({
+  requestsPerMinute: Limit.refine((value) => value === null || value <= 0x7fff_ffff, 'too large'),
+  tokensPerMinute: Limit.refine((value) => value === null || value <= 0x7fff_ffff, 'too large'),
+  monthlyTokens: Limit,
+});
+
+/** What models were used for, and by whom; and how much of them a key may use. */
+export function usageRoutes(app: FastifyInstance, { tenants, services, usageLog }: GatewayArgs): void {
+  /** Limits of a key that is misspelt would hold nobody back. */
+  async function keyNamed(params: unknown): Promise<string> {
+    const { id } = parse(ById, params);
+    if ((await tenants.listKeys(undefined, ASK)).some((key) => key.id === id)) return id;
+    throw new GridError('NOT_FOUND', `there is no key ${id}`, { path: 'id', fix: '`corpgrid keys list` shows their ids' });
+  }
+
+  /** Sums by tenant, key and model. A key that is no administrator's sees its own tenant. */
+  app.get('/api/usage', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const { tenant, key, from, to } = parse(Query, request.query);
+    await usageLog.flush(undefined, ASK);
+    const sums = await services.store.usageSums({ tenant: tenantScope(by) ?? tenant ?? null, apiKey: key ?? null, from, to });
+    const names = new Map((await tenants.listKeys(undefined, ASK)).map(({ id, name }) => [id, name]));
+    return sums.map((sum): UsageReport => ({ ...sum, keyName: names.get(sum.apiKey) ?? null }));
+  });
+
+  app.get('/api/keys/:id/limits', async (request) => {
+    requireAdmin(await authenticate(tenants, bearerOf(request)));
+    return services.store.keyLimits(await keyNamed(request.params));
+  });
+
+  app.put('/api/keys/:id/limits', async (request) => {
+    requireAdmin(await authenticate(tenants, bearerOf(request)));
+    const id = await keyNamed(request.params);
+    await services.store.setKeyLimits(id, parse(Limits, request.body ?? {}));
+    return services.store.keyLimits(id);
+  });
+}

@@ -1,0 +1,75 @@
+import type { IncomingMessage, Server } from 'node:http';
+import type { Duplex } from 'node:stream';
+
+import { WebSocketServer } from 'ws';
+
+import { holdSession } from '#actors/device/held-session.ts';
+import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
+import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
+import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
+import { AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
+import { largestFrame } from '#runtime/link/limits.ts';
+import { createLinkServer } from '#runtime/link/server.ts';
+import { wsSocket } from '#runtime/link/ws-socket.ts';
+
+import type { GatewayArgs } from '../context.ts';
+
+const AGENT_PATH = '/agent';
+/** Other coordinators; see runtime/cluster. */
+const PEER_PATH = '/peer';
+/** socket.io answers its own upgrades. */
+const SOCKET_IO_PATH = '/socket.io/';
+const MAX_PAYLOAD = largestFrame();
+
+/** The agents' door: a WebSocket whose first words are a mutual challenge, then the link. */
+export function openAgentSocket(server: Server, { services, host, devices, acceptPeer }: GatewayArgs): { close(): Promise<void> } {
+  const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_PAYLOAD, perMessageDeflate: false });
+  const link = createLinkServer<FromAgent, ToAgent>({
+    host,
+    key: services.key,
+    decode: readFromAgent,
+    lane: laneOfCommand,
+    limits: GRID_LINK_LIMITS,
+    async authenticate(peer) {
+      const device = await services.store.findDevice(peer);
+      if (device === null || device.state === 'revoked') return { refuse: 'the device is unknown or revoked' };
+      return { publicKey: device.publicKey };
+    },
+    onFault: (device, error) => services.log.warn({ device, error }, 'agent session broke the protocol'),
+    onRefused: (device, reason) => services.log.info({ device, reason }, 'agent refused'),
+    onSession(session) {
+      const hello = AgentHello.safeParse(session.hello);
+      if (!hello.success) {
+        services.log.warn({ device: session.peer, error: hello.error }, 'hello refused');
+        return session.close('the hello does not fit this coordinator: run the same version of CorpGrid on both');
+      }
+      devices.opened({ session: holdSession(session), hello: hello.data });
+    },
+  });
+
+  function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
+    // As it came, which is how socket.io looks at it too. Anybody may send an address that is none, and `new URL` throws at it.
+    const [pathname] = (request.url ?? '').split('?', 1);
+    if (pathname?.startsWith(SOCKET_IO_PATH) === true) return;
+    // An upgrade that nobody takes would hold its socket, and the server's end, for ever.
+    if (pathname === PEER_PATH && acceptPeer !== undefined) {
+      return sockets.handleUpgrade(request, socket, head, (ws) => acceptPeer(wsSocket(ws)));
+    }
+    if (closing || pathname !== AGENT_PATH) return void socket.destroy();
+    // The answer leaves together with the challenge: a fleet that comes back pays for every packet.
+    socket.cork();
+    sockets.handleUpgrade(request, socket, head, (ws) => link.accept(wsSocket(ws)));
+    socket.uncork();
+  }
+  let closing = false;
+  server.on('upgrade', upgrade);
+
+  return {
+    async close() {
+      closing = true;
+      await link.close();
+      for (const ws of sockets.clients) ws.terminate();
+      sockets.close();
+    },
+  };
+}

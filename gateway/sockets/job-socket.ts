@@ -1,0 +1,129 @@
+import type { Server as HttpServer } from 'node:http';
+
+import { Server, type Socket } from 'socket.io';
+import { z } from 'zod';
+
+import type { Audience } from '#actors/feed/feed.actor.ts';
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { JOBS_AT_ONCE, JobsBefore, type Answer } from '#contract/api/live.ts';
+import { Submission } from '#contract/jobs/job-spec.ts';
+import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
+import { Refusal } from '#runtime/kernel/errors.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import { authenticate, parse, problemOf, tenantScope } from '../http/requests.ts';
+import { holdStrangers } from './hold-strangers.ts';
+
+const MAX_MESSAGE = 8 * 1024 * 1024;
+/** So often the key of each open socket is looked at again. */
+const KEY_AGAIN_MS = 5_000;
+
+const Watch = z.strictObject({ job: JobId });
+const Why = z.strictObject({ job: JobId, index: z.number().int().min(0).max(MAX_SHARDS).optional() });
+const Shard = z.strictObject({ job: JobId, index: z.number().int().min(0).max(MAX_SHARDS) });
+
+/** Who is at the other end of a socket. */
+interface Visitor {
+  readonly key: string | undefined;
+  readonly principal: Principal;
+}
+
+/** The people's door: submission and the live feed over socket.io; the events stand in contract/api/live.ts. */
+export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience: Audience; close(): Promise<void> } {
+  const { tenants, jobs, deviceDesk, services, host } = args;
+  const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_MESSAGE, destroyUpgrade: false });
+  const letIn = holdStrangers(io.engine);
+
+  io.use((socket, next) => {
+    const given: unknown = socket.handshake.auth['key'];
+    const key = typeof given === 'string' ? given : undefined;
+    authenticate(tenants, key)
+      .then((principal) => {
+        socket.data = { key, principal } satisfies Visitor;
+        letIn(socket.conn);
+        next();
+      })
+      .catch((error: unknown) => next(Object.assign(new Error(problemOf(error).message), { data: problemOf(error) })));
+  });
+
+  io.on('connection', (socket: Socket) => {
+    const { principal } = socket.data as Visitor;
+    const scope = tenantScope(principal);
+    void socket.join(scope === null ? 'tenants' : `tenant:${scope}`);
+    void socket.join('devices');
+
+    /** Every request ends with an answer, whatever came in and whatever happens. */
+    function on(event: string, handle: (payload: unknown) => unknown): void {
+      socket.on(event, (...sent: unknown[]) => {
+        const answer = sent.at(-1);
+        const payload = sent.length > 1 ? sent[0] : undefined;
+        const reply = typeof answer === 'function' ? (value: Answer<unknown>) => void answer(value) : () => {};
+        Promise.resolve()
+          .then(() => handle(payload))
+          .then((value) => reply({ ok: true, value }))
+          .catch((error: unknown) => {
+            if (!Refusal.is(error)) services.log.error({ error, event }, 'socket request failed');
+            reply({ ok: false, error: problemOf(error) });
+          });
+      });
+    }
+
+    on('jobs', (payload) => jobs.list(scope, JOBS_AT_ONCE, parse(JobsBefore.optional(), payload)));
+    on('devices', () => deviceDesk.list());
+    on('submit', (payload) =>
+      jobs.submit(parse(Submission, payload, 'BAD_SPEC'), { tenant: principal.tenant, name: principal.name, role: principal.role }),
+    );
+    on('watch', async (payload) => {
+      const { job } = parse(Watch, payload);
+      // Once to see whether this principal may, and again from inside the room so that no change falls in between.
+      await jobs.snapshot(job, scope);
+      await socket.join(`job:${job}`);
+      return jobs.snapshot(job, scope);
+    });
+    on('unwatch', async (payload) => {
+      await socket.leave(`job:${parse(Watch, payload).job}`);
+      return true;
+    });
+    on('shard', (payload) => {
+      const { job, index } = parse(Shard, payload);
+      return jobs.shard(job, index, scope);
+    });
+    on('why', (payload) => {
+      const { job, index } = parse(Why, payload);
+      return jobs.why(job, index ?? null, scope);
+    });
+  });
+
+  /** A socket may stay open for weeks. Whose key is revoked asks and hears nothing more. */
+  function lookAgain(): void {
+    for (const socket of io.of('/').sockets.values()) {
+      authenticate(tenants, (socket.data as Visitor).key).catch((error: unknown) => {
+        // Everything else is the grid's own trouble.
+        if (Refusal.is(error) && error.code === 'UNAUTHENTICATED') socket.disconnect(true);
+      });
+    }
+    nextLook = host.scheduler.after(KEY_AGAIN_MS, lookAgain);
+  }
+  let nextLook = host.scheduler.after(KEY_AGAIN_MS, lookAgain);
+
+  return {
+    audience: {
+      job(delta) {
+        const room = `job:${delta.summary.id}`;
+        // A message is put into words before anybody asks who hears it.
+        if (io.of('/').adapter.rooms.has(room)) io.to(room).emit('job', delta);
+      },
+      jobChanged: (summary) => void io.to(['tenants', `tenant:${summary.tenant}`]).emit('jobs:changed', summary),
+      // Their ids are random, and name nothing any more.
+      jobsGone: (ids) => void io.emit('jobs:gone', ids),
+      device: (device) => void io.to('devices').emit('device', device),
+    },
+    async close() {
+      nextLook.cancel();
+      // Not io.close(): it would also close the HTTP server, which is Fastify's.
+      io.disconnectSockets(true);
+      io.engine.close();
+      await Promise.resolve();
+    },
+  };
+}
