@@ -1,17 +1,17 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
 import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
-import type { DeviceDesk, DevicesRef } from '#actors/device/devices.protocol.ts';
+import type { DeviceService, DevicesRef } from '#actors/device/devices.protocol.ts';
 import type { GenerationArgs } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { RevivedArgs } from '#actors/generation/revived-generation.actor.ts';
 import type { UsageRef } from '#actors/generation/usage.protocol.ts';
-import type { HubRef } from '#actors/hub/hub.protocol.ts';
-import type { JobDesk } from '#actors/job/jobs.protocol.ts';
-import type { KeeperRef } from '#actors/keeper/keeper.protocol.ts';
+import type { JobService } from '#actors/job/jobs.protocol.ts';
+import type { ModelDownloadRef } from '#actors/model-download/model-download.protocol.ts';
 import type { FoundModels } from '#actors/model-pool/found-models.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { KnownKeys } from '#actors/tenant/known-keys.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
@@ -23,9 +23,9 @@ import type { SocketLike } from '#runtime/link/socket.ts';
 export interface GatewayArgs {
   readonly services: Services;
   readonly host: Host;
-  readonly jobs: JobDesk;
+  readonly jobs: JobService;
   readonly devices: DevicesRef;
-  readonly deviceDesk: DeviceDesk;
+  readonly deviceService: DeviceService;
   readonly tenants: TenantRef;
   readonly knownKeys: KnownKeys;
   readonly placement: Pick<PlacementRef, 'policiesChanged'>;
@@ -37,8 +37,8 @@ export interface GatewayArgs {
   readonly revive: (args: Omit<RevivedArgs, 'services' | 'usageLog' | 'answers' | 'attemptId' | 'localModels'>) => GenerationRef;
   /** Whether another coordinator answers. */
   readonly lives: (coordinator: string) => boolean;
-  readonly hub: HubRef;
-  readonly keeper: KeeperRef;
+  readonly modelDownloads: ModelDownloadRef;
+  readonly retention: RetentionRef;
   /** The actors of this process, to be looked at. */
   readonly actors: Pick<System, 'inspect' | 'find' | 'examine' | 'accounting' | 'deadLetters'>;
   /** The disk object store answers its own signed URLs; undefined when S3 does. */

@@ -41,7 +41,20 @@ const CHECKS: readonly Check[] = [
     run: () =>
       tool(
         'depcruise',
-        ['--config', '.dependency-cruiser.cjs', 'runtime', 'contract', 'store', 'actors', 'gateway', 'agent', 'bin', 'scripts', 'ui/src'],
+        [
+          '--config',
+          '.dependency-cruiser.cjs',
+          'runtime',
+          'contract',
+          'store',
+          'actors',
+          'gateway',
+          'coordinator',
+          'agent',
+          'bin',
+          'scripts',
+          'ui/src',
+        ],
         /\([1-9]\d{2,} modules/,
       ),
   },

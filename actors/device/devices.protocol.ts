@@ -31,7 +31,7 @@ export const DevicesProtocol = protocol('devices', {
 export type DevicesRef = Ref<typeof DevicesProtocol>;
 
 /** What people ask of devices. */
-export interface DeviceDesk {
+export interface DeviceService {
   list(): Promise<DeviceSummary[]>;
   find(device: string): Promise<DeviceSummary>;
   /** The connected devices and their sum. */

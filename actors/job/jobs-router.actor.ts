@@ -1,4 +1,4 @@
-import type { GridCluster } from '#actors/cluster/grid-cluster.ts';
+import type { GridCluster } from '#actors/grid-cluster.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 

@@ -1,12 +1,12 @@
+import { RefusalQuota } from '#actors/quorum/refusal-quota.ts';
 import type { createTrustBook } from '#actors/quorum/trust-book.ts';
-import { RefusalQuota } from '#actors/refusal-quota.ts';
 import { isRetryable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
 import type { OpenJob } from '#store/open-work.ts';
 import { partitionOf } from '#store/partition.ts';
-import { isHandedOver } from '#store/stale-epoch.ts';
 import type { JobRow, VoteRow } from '#store/rows.ts';
+import { isHandedOver } from '#store/stale-epoch.ts';
 
 import type { JobArgs } from './job.actor.ts';
 import type { JobProtocol, JobRef } from './job.protocol.ts';

@@ -101,7 +101,7 @@ export interface Submitter {
 }
 
 /** What people and programs ask of jobs. Reads the store itself, so that routing never waits for a long answer. */
-export interface JobDesk {
+export interface JobService {
   submit(submission: Submission, by: Submitter): Promise<JobSummary>;
   /** Submits the spec of a job that failed or was cancelled again, as the job `id`. */
   retry(job: string, id: string, by: Submitter): Promise<JobSummary>;

@@ -1,4 +1,4 @@
-import { readOutputs } from '#actors/read-outputs.ts';
+import { readOutputs } from '#actors/quorum/read-outputs.ts';
 import type { Services } from '#actors/services.ts';
 import { groupsOf } from '#contract/jobs/comparator.ts';
 import { comparatorOf, shardCount } from '#contract/jobs/job-spec.ts';

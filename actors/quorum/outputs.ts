@@ -1,9 +1,10 @@
-import { readOutputs } from '#actors/read-outputs.ts';
 import type { Services } from '#actors/services.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { VoteRow } from '#store/rows.ts';
+
+import { readOutputs } from './read-outputs.ts';
 
 /** How long the leave to upload one output is good. */
 const UPLOAD_TTL_SECONDS = 3_600;

@@ -1,15 +1,14 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { IncomingVote, IncomingVotes, OutputOffer } from '#actors/job/jobs.protocol.ts';
-import { RefusalQuota } from '#actors/refusal-quota.ts';
 import type { Services } from '#actors/services.ts';
 import type { Comparable } from '#contract/jobs/comparator.ts';
 import { comparatorOf, maxErrorOf, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { fenceText, MIB, type Fence, type ObjectRef } from '#contract/primitives.ts';
 import type { BatchPlace } from '#contract/receipts/vote-batch.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
-import { isHandedOver } from '#store/stale-epoch.ts';
-import type { JobRow, VoteRow } from '#store/rows.ts';
 import type { Change, Lesson, Outcome } from '#store/changes.ts';
+import type { JobRow, VoteRow } from '#store/rows.ts';
+import { isHandedOver } from '#store/stale-epoch.ts';
 
 import { AUDIT_SHARE, auditCoin } from './audit-coin.ts';
 import { Ballots, type Rows } from './ballots.ts';
@@ -18,6 +17,7 @@ import type { OpenShard } from './open-shards.ts';
 import { createOutputs, NOTHING_MEASURED, type Measured } from './outputs.ts';
 import { QuorumProtocol } from './quorum.protocol.ts';
 import { classOf, judge, type Rule, type ShardBallot, type Verdict } from './quorum.state.ts';
+import { RefusalQuota } from './refusal-quota.ts';
 import { createReviewer } from './reviewer.ts';
 import { SettledLeaves } from './settled-leaves.ts';
 import { type Remedy, StalledShards } from './stalled-shards.ts';

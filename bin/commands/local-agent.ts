@@ -2,7 +2,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Coordinator } from '#actors/coordinator.ts';
+import type { Coordinator } from '#coordinator/coordinator.ts';
 
 import { nodeFlags } from '../../scripts/node-flags.js';
 import { ROOT } from './settings.ts';

@@ -2,9 +2,9 @@ import { createPrivateKey } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { openObjects } from '#actors/open-objects.ts';
 import { createProgress, say, sayJson } from '#bin/client/print.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
+import { openObjects } from '#coordinator/open-objects.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';

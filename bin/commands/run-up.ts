@@ -1,9 +1,9 @@
 import path from 'node:path';
 
-import { startCoordinator, type Coordinator } from '#actors/coordinator.ts';
 import { checkGridUrl } from '#bin/client/grid-client.ts';
 import { EXIT, say, sayJson } from '#bin/client/print.ts';
 import { logFor } from '#bin/client/terminal-log.ts';
+import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
 import { GridError } from '#runtime/errors.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';

@@ -11,47 +11,47 @@ const ById = z.object({ id: DeviceId });
 const DrainOrder = z.strictObject({ graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() });
 const OfApp = z.strictObject({ app: Sha256 });
 
-export function deviceRoutes(app: FastifyInstance, { tenants, deviceDesk }: GatewayArgs): void {
+export function deviceRoutes(app: FastifyInstance, { tenants, deviceService }: GatewayArgs): void {
   app.get('/api/devices', async (request) => {
     await authenticate(tenants, bearerOf(request));
-    return deviceDesk.list();
+    return deviceService.list();
   });
 
   app.get('/api/devices/:id', async (request) => {
     await authenticate(tenants, bearerOf(request));
-    return deviceDesk.find(parse(ById, request.params).id);
+    return deviceService.find(parse(ById, request.params).id);
   });
 
   app.get('/api/cluster', async (request) => {
     await authenticate(tenants, bearerOf(request));
-    return deviceDesk.cluster();
+    return deviceService.cluster();
   });
 
   app.post('/api/devices/:id/drain', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { graceSeconds } = parse(DrainOrder, request.body ?? {});
-    return deviceDesk.drain(parse(ById, request.params).id, true, graceSeconds);
+    return deviceService.drain(parse(ById, request.params).id, true, graceSeconds);
   });
 
   app.post('/api/devices/:id/undrain', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return deviceDesk.drain(parse(ById, request.params).id, false);
+    return deviceService.drain(parse(ById, request.params).id, false);
   });
 
   app.get('/api/devices/:id/trust', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
-    const trust = await deviceDesk.trust(parse(ById, request.params).id);
+    const trust = await deviceService.trust(parse(ById, request.params).id);
     // Which jobs there are is no business of other tenants.
     return by.role === 'admin' ? trust : { ...trust, pauses: trust.pauses.filter(({ job }) => job === null) };
   });
 
   app.post('/api/devices/:id/pardon', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return deviceDesk.pardon(parse(ById, request.params).id, parse(OfApp, request.body).app);
+    return deviceService.pardon(parse(ById, request.params).id, parse(OfApp, request.body).app);
   });
 
   app.post('/api/devices/:id/revoke', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return deviceDesk.revoke(parse(ById, request.params).id);
+    return deviceService.revoke(parse(ById, request.params).id);
   });
 }

@@ -6,7 +6,7 @@ import type { GatewayArgs } from '../context.ts';
 import type { Metric } from './prometheus-text.ts';
 import type { Readiness } from './readiness.ts';
 
-export type MetricsSource = Pick<GatewayArgs, 'actors' | 'deviceDesk' | 'models' | 'services' | 'version'>;
+export type MetricsSource = Pick<GatewayArgs, 'actors' | 'deviceService' | 'models' | 'services' | 'version'>;
 
 const ASK = { timeoutMs: 5_000 };
 const OPEN_JOB_STATES = ['queued', 'running', 'paused', 'sealing'] as const;
@@ -47,8 +47,8 @@ async function jobMetrics({ services: { store } }: MetricsSource): Promise<Metri
   ];
 }
 
-async function deviceMetrics({ services: { store }, deviceDesk }: MetricsSource): Promise<Metric[]> {
-  const [rows, cluster] = await Promise.all([store.listDevices(), deviceDesk.cluster()]);
+async function deviceMetrics({ services: { store }, deviceService }: MetricsSource): Promise<Metric[]> {
+  const [rows, cluster] = await Promise.all([store.listDevices(), deviceService.cluster()]);
   return [
     gauge(
       'devices',

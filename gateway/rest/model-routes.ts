@@ -16,7 +16,7 @@ const ASK = { timeoutMs: 10_000 };
 const CHECK = { timeoutMs: 600_000 };
 
 /** The models that the grid serves or could serve. Everybody may look, administrators change. */
-export function modelRoutes(app: FastifyInstance, { tenants, models, hub }: GatewayArgs): void {
+export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownloads }: GatewayArgs): void {
   app.get('/api/models', async (request) => {
     await authenticate(tenants, bearerOf(request));
     const reports = await models.list(undefined, ASK);
@@ -25,29 +25,29 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, hub }: Gate
 
   app.post('/api/models', async (request, reply) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { name, sha256, size } = await hub.add(parse(AddModel, request.body), CHECK);
+    const { name, sha256, size } = await modelDownloads.add(parse(AddModel, request.body), CHECK);
     return reply.code(201).send({ name, sha256, size });
   });
 
   app.post('/api/models/parts', async (request, reply) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return reply.code(202).send(await hub.join(parse(JoinModel, request.body), ASK));
+    return reply.code(202).send(await modelDownloads.join(parse(JoinModel, request.body), ASK));
   });
 
   app.post('/api/models/pull', async (request, reply) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return reply.code(202).send(await hub.pull(parse(PullModel, request.body), ASK));
+    return reply.code(202).send(await modelDownloads.pull(parse(PullModel, request.body), ASK));
   });
 
   app.get('/api/models/pulls', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return hub.pulls(undefined, ASK);
+    return modelDownloads.pulls(undefined, ASK);
   });
 
   app.get('/api/models/pulls/:id', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { id } = parse(ByPull, request.params);
-    const found = (await hub.pulls(undefined, ASK)).find((p) => p.id === id);
+    const found = (await modelDownloads.pulls(undefined, ASK)).find((p) => p.id === id);
     if (found === undefined) throw new GridError('NOT_FOUND', `there is no pull ${id}`);
     return found;
   });
@@ -55,7 +55,7 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, hub }: Gate
   app.delete('/api/models/:name', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { name } = parse(ByName, request.params);
-    if (!(await hub.remove(name, ASK))) throw unknown(name);
+    if (!(await modelDownloads.remove(name, ASK))) throw unknown(name);
     return { name, removed: true };
   });
 

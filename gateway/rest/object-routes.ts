@@ -1,6 +1,6 @@
 import type { FastifyInstance } from 'fastify';
 
-import { wantObject } from '#actors/want-object.ts';
+import { wantObject } from '#actors/retention/want-object.ts';
 import { SweepOrder } from '#contract/api/sweep-report.ts';
 import { ObjectRef } from '#contract/primitives.ts';
 
@@ -12,7 +12,7 @@ const UPLOAD_TTL_SECONDS = 3_600;
 const SWEEP = { timeoutMs: 3_600_000 };
 
 /** Bytes that submissions name, and the end of those that nobody wants. */
-export function objectRoutes(app: FastifyInstance, { tenants, services, host, keeper }: GatewayArgs): void {
+export function objectRoutes(app: FastifyInstance, { tenants, services, host, retention }: GatewayArgs): void {
   app.post('/api/objects', async (request) => {
     await authenticate(tenants, bearerOf(request));
     const ref = parse(ObjectRef, request.body);
@@ -24,6 +24,6 @@ export function objectRoutes(app: FastifyInstance, { tenants, services, host, ke
 
   app.post('/api/objects/sweep', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return keeper.sweep(parse(SweepOrder, request.body ?? {}), SWEEP);
+    return retention.sweep(parse(SweepOrder, request.body ?? {}), SWEEP);
   });
 }

@@ -30,7 +30,7 @@ interface Visitor {
 
 /** The people's door: submission and the live feed over socket.io; the events stand in contract/api/live.ts. */
 export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience: Audience; close(): Promise<void> } {
-  const { tenants, jobs, deviceDesk, services, host } = args;
+  const { tenants, jobs, deviceService, services, host } = args;
   const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_MESSAGE, destroyUpgrade: false });
   const letIn = holdStrangers(io.engine);
 
@@ -69,7 +69,7 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
     }
 
     on('jobs', (payload) => jobs.list(scope, JOBS_AT_ONCE, parse(JobsBefore.optional(), payload)));
-    on('devices', () => deviceDesk.list());
+    on('devices', () => deviceService.list());
     on('submit', (payload) =>
       jobs.submit(parse(Submission, payload, 'BAD_SPEC'), { tenant: principal.tenant, name: principal.name, role: principal.role }),
     );

@@ -65,7 +65,7 @@ export const dispatch: Benchmark = {
     note(`starting a grid and ${DEVICES} devices with ${SLOTS} slots each`);
     const grid = await startGrid();
     const agents: InstantAgent[] = [];
-    const desk = io(grid.url, { auth: { key: grid.adminKey }, transports: ['websocket'] });
+    const socket = io(grid.url, { auth: { key: grid.adminKey }, transports: ['websocket'] });
     let commits: CommitRate | null = null;
     const absent: Record<string, string> = {};
     try {
@@ -76,7 +76,7 @@ export const dispatch: Benchmark = {
         return null;
       });
       const module = await uploadWordCount(grid.client);
-      for (const quorum of QUORUMS) await shardsPerSecond(desk, module, { shards: TRIAL_SHARDS, quorum });
+      for (const quorum of QUORUMS) await shardsPerSecond(socket, module, { shards: TRIAL_SHARDS, quorum });
       const url = await databaseOf(grid);
 
       const measured: Round[] = [];
@@ -97,7 +97,7 @@ export const dispatch: Benchmark = {
           }));
         }
         for (const quorum of QUORUMS) {
-          round[`quorum${quorum}ShardsPerSecond`] = await shardsPerSecond(desk, module, { shards, quorum });
+          round[`quorum${quorum}ShardsPerSecond`] = await shardsPerSecond(socket, module, { shards, quorum });
           await baseline('bare SQL', async () => ({ [`bareSqlQuorum${quorum}PerSecond`]: await bareSql(url, shards, quorum) }));
         }
         await baseline('graphile-worker', async () => {
@@ -119,7 +119,7 @@ export const dispatch: Benchmark = {
       if (refused.length > 0) throw new Error(`${refused.length} votes were refused, the first one: ${refused[0]}`);
       return findingsOf(measured, absent);
     } finally {
-      desk.disconnect();
+      socket.disconnect();
       await commits?.close();
       for (const agent of agents) await agent.close();
       await grid.end();
@@ -134,7 +134,7 @@ async function databaseOf(grid: Grid): Promise<string> {
 }
 
 /** Submits a job over socket.io and waits until the feed says that it is sealed. */
-async function shardsPerSecond(desk: Socket, module: ObjectRef, { shards, quorum }: { shards: number; quorum: number }): Promise<number> {
+async function shardsPerSecond(socket: Socket, module: ObjectRef, { shards, quorum }: { shards: number; quorum: number }): Promise<number> {
   const id = randomUUID();
   const spec = JobSpec.parse({
     version: 1,
@@ -152,16 +152,16 @@ async function shardsPerSecond(desk: Socket, module: ObjectRef, { shards, quorum
     if (job.state === 'done') over.resolve();
     if (job.state === 'failed' || job.state === 'cancelled') over.reject(new Error(`the job is ${job.state}: ${job.reasons[0]?.reason}`));
   };
-  desk.on('jobs:changed', changed);
+  socket.on('jobs:changed', changed);
   try {
     const started = performance.now();
-    const answer = (await desk.timeout(JOB_LIMIT_MS).emitWithAck('submit', { id, spec })) as Answer<JobSummary>;
+    const answer = (await socket.timeout(JOB_LIMIT_MS).emitWithAck('submit', { id, spec })) as Answer<JobSummary>;
     if (!answer.ok) throw new Error(`the grid does not take the job: ${answer.error.message}`);
     await over.promise;
     return shards / ((performance.now() - started) / 1_000);
   } finally {
     clearTimeout(limit);
-    desk.off('jobs:changed', changed);
+    socket.off('jobs:changed', changed);
   }
 }
 

@@ -17,7 +17,7 @@ it.each([0, 1, 2, 3, 5, 20, 100])('a job cancelled %s ms after it came gives its
       // Two votes of different devices are asked for and there is one device: it would never end.
       await grid.submit(FIRST, 8, 2);
       if (ms > 0) await host.advance(ms);
-      const cancelled = grid.desk.control(FIRST, 'cancel', null);
+      const cancelled = grid.jobService.control(FIRST, 'cancel', null);
       await host.advance(1);
       expect(await cancelled).toMatchObject({ state: 'cancelled' });
       await grid.submit(NEXT, 4, 1);

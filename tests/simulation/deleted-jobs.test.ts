@@ -18,8 +18,8 @@ async function withGrid(play: (grid: SimulatedGrid, advance: Advance) => Promise
 
 it('only jobs that are over and that no open one needs are deleted, and only by those whose they are', async () => {
   await withGrid(async (grid, advance) => {
-    const { desk } = grid;
-    const remove = (id: string, tenant: string | null = 'default'): Promise<void> => desk.remove(id, tenant);
+    const { jobService } = grid;
+    const remove = (id: string, tenant: string | null = 'default'): Promise<void> => jobService.remove(id, tenant);
     await grid.submit(FIRST, 2, 1);
     await advance(100);
     await expect(remove(FIRST)).rejects.toMatchObject({ code: 'CONFLICT', message: expect.stringContaining('running') });
@@ -30,13 +30,13 @@ it('only jobs that are over and that no open one needs are deleted, and only by 
     await grid.submit(NEXT, 1, 2, { changes: { needs: [FIRST] } });
     await expect(remove(FIRST, 'others')).rejects.toMatchObject({ code: 'NOT_FOUND' });
     await expect(remove(FIRST)).rejects.toMatchObject({ code: 'CONFLICT', message: expect.stringContaining(`needed by job ${NEXT}`) });
-    const cancelled = desk.control(NEXT, 'cancel', null);
+    const cancelled = jobService.control(NEXT, 'cancel', null);
     await advance(100);
     await cancelled;
     await remove(FIRST);
-    await expect(desk.snapshot(FIRST, null)).rejects.toMatchObject({ code: 'NOT_FOUND' });
+    await expect(jobService.snapshot(FIRST, null)).rejects.toMatchObject({ code: 'NOT_FOUND' });
     await expect(remove(FIRST)).rejects.toMatchObject({ code: 'NOT_FOUND' });
-    expect((await desk.list('default', 10)).map(({ id }) => id)).toEqual([NEXT]);
+    expect((await jobService.list('default', 10)).map(({ id }) => id)).toEqual([NEXT]);
   });
 });
 

@@ -108,7 +108,7 @@ describe('tenants of a busy grid', () => {
       const ratio = (running.get('heavy') ?? 0) / (running.get('light') ?? 1);
       expect(ratio).toBeGreaterThan(2.4);
       expect(ratio).toBeLessThan(3.6);
-      const why = grid.desk.why(idOf(2), null, null);
+      const why = grid.jobService.why(idOf(2), null, null);
       await advance(10);
       expect(await why).toMatchObject({ hold: 'quota' });
     });

@@ -34,7 +34,7 @@ async function runToEnd({ host }: Stage, grid: SimulatedGrid, fault: () => void 
 
 /** Every shard has one accepted output, the right one, with enough votes of different devices and a receipt that verifies. */
 async function expectProven({ host }: Stage, grid: SimulatedGrid, quorum: number): Promise<void> {
-  const answers = receiptsOf(grid.desk, JOB);
+  const answers = receiptsOf(grid.jobService, JOB);
   await host.settle();
   const receipts = await answers;
   for (const receipt of receipts) {
@@ -157,10 +157,10 @@ describe('a job over devices of which one is bad', () => {
       const failures = (await grid.store.attemptsOf(JOB, null)).filter(({ state }) => state === 'failed');
       expect(failures).toHaveLength(3);
       expect(new Set(failures.map(({ index }) => index))).toEqual(new Set([0, 1, 2]));
-      const why = grid.desk.why(JOB, 0, null);
+      const why = grid.jobService.why(JOB, 0, null);
       await stage.host.advance(10);
       expect((await why).text).toBe('no device can take it now: of 3, 2 have no free slot; 1 failed at this shard and get a pause from it');
-      const cancelled = grid.desk.control(LONG, 'cancel', null);
+      const cancelled = grid.jobService.control(LONG, 'cancel', null);
       await stage.host.advance(10);
       await cancelled;
       expect(await runToEnd(stage, grid)).toBe('done');

@@ -44,7 +44,7 @@ async function play(seed: number, trust: NonNullable<JobSpec['trust']>, scene: (
 
 /** Each receipt stands and names one class for all votes but those of a trusted device. */
 async function expectOneClassEach({ host }: Stage, grid: SimulatedGrid): Promise<Set<string | undefined>> {
-  const asked = receiptsOf(grid.desk, JOB);
+  const asked = receiptsOf(grid.jobService, JOB);
   await host.settle();
   const seen = new Set<string | undefined>();
   for (const receipt of await asked) {
@@ -87,7 +87,7 @@ describe('a job whose shards keep to one class of machines', () => {
     await play(6, { quorum: 3, homogeneous: 'cpu' }, async (stage, grid) => {
       for (const device of grid.devices) if (device.id.startsWith('dev-i')) device.cut({ loseWork: true });
       await stage.host.advance(10_000);
-      const asked = grid.desk.why(JOB, null, null);
+      const asked = grid.jobService.why(JOB, null, null);
       await stage.host.settle();
       expect((await asked).reasons).toContainEqual(expect.objectContaining({ reason: 'class', devices: 3 }));
     });

@@ -33,7 +33,7 @@ describe('a job that needs others', () => {
       await submit(grid, LAST, { needs: [WORK, PREPARE] });
       await advance(2_000);
       expect(await grid.store.findJob(WORK)).toMatchObject({ state: 'queued', reason: expect.stringContaining('waits for simulated') });
-      const why = grid.desk.why(WORK, null, null);
+      const why = grid.jobService.why(WORK, null, null);
       await advance(10);
       expect(await why).toMatchObject({ hold: 'needs', pending: 2 });
       const commands: RunCommand[] = [];
@@ -87,7 +87,7 @@ describe('a job that needs others', () => {
       await submit(grid, WORK, { needs: [PREPARE] });
       await submit(grid, LAST, { needs: [WORK] });
       await advance(1_000);
-      const cancelled = grid.desk.control(PREPARE, 'cancel', null);
+      const cancelled = grid.jobService.control(PREPARE, 'cancel', null);
       await advance(10);
       await cancelled;
       await advance(20_000);
@@ -109,7 +109,7 @@ describe('a job that needs others', () => {
         ['pause', 'paused'],
         ['resume', 'queued'],
       ] as const) {
-        const answer = grid.desk.control(WORK, action, null);
+        const answer = grid.jobService.control(WORK, action, null);
         await advance(10);
         expect(await answer).toMatchObject({ state });
       }
@@ -125,7 +125,7 @@ describe('a job that needs others', () => {
       await expect(submit(grid, WORK, { shards: { outputsOf: PREPARE } })).rejects.toMatchObject({ path: 'shards.outputsOf' });
       await submit(grid, PREPARE, {});
       await advance(100);
-      const cancelled = grid.desk.control(PREPARE, 'cancel', null);
+      const cancelled = grid.jobService.control(PREPARE, 'cancel', null);
       await advance(10);
       await cancelled;
       await expect(submit(grid, WORK, { needs: [PREPARE] })).rejects.toMatchObject({ code: 'CONFLICT', path: 'needs[0]' });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { createDeviceDesk } from '#actors/device/device-desk.ts';
+import { createDeviceService } from '#actors/device/device-service.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
 
@@ -11,7 +11,7 @@ it('a job with wrong arguments holds up itself alone on the only machine: the ne
     const grid = await simulatedGrid(stage);
     const { refs, store } = grid;
     const { id } = await grid.addDevice('only', ({ args }) => (args[0] === 'bogus' ? 'fails' : { output: new Uint8Array([1]) }));
-    const desk = createDeviceDesk({ store, devices: refs.devices, placement: refs.placement, clock: stage.host.clock });
+    const deviceService = createDeviceService({ store, devices: refs.devices, placement: refs.placement, clock: stage.host.clock });
     async function advance(seconds: number): Promise<void> {
       for (let passed = 0; passed < seconds; passed++) {
         for (const device of grid.devices) device.send({ type: 'beat', load: 0, memoryFreeBytes: 0, running: 0 });
@@ -31,12 +31,12 @@ it('a job with wrong arguments holds up itself alone on the only machine: the ne
 
     await grid.submit(jobId(5), 1, 1, { changes: { args: ['bogus'] } });
     await advance(20);
-    const { pauses } = await settled(desk.trust(id));
+    const { pauses } = await settled(deviceService.trust(id));
     const [{ app } = { app: '' }] = pauses;
     expect(pauses).toEqual([{ app, job: jobId(5), until: expect.any(Number) }]);
-    expect((await settled(desk.pardon(id, app))).pauses).toEqual([]);
-    const refused = expect(desk.pardon(id, '0'.repeat(64))).rejects.toMatchObject({ code: 'CONFLICT' });
-    const cancelled = grid.desk.control(jobId(5), 'cancel', null);
+    expect((await settled(deviceService.pardon(id, app))).pauses).toEqual([]);
+    const refused = expect(deviceService.pardon(id, '0'.repeat(64))).rejects.toMatchObject({ code: 'CONFLICT' });
+    const cancelled = grid.jobService.control(jobId(5), 'cancel', null);
     await advance(2);
     await Promise.all([refused, cancelled]);
     await grid.close();

@@ -16,15 +16,15 @@ it('the receipt of one shard reads the votes of that shard alone, once the tree 
     await grid.addDevice('aa', ({ framed, shard }) => ({ output: new TextEncoder().encode(framed ? 'merged' : `result ${shard}`) }));
     await grid.submit(JOB, SHARDS, 1, { merge: true });
     await stage.host.advance(30_000);
-    const all = await receiptsOf(grid.desk, JOB);
+    const all = await receiptsOf(grid.jobService, JOB);
     expect(all.map(({ leaf }) => leaf.shard)).toEqual(Array.from({ length: SHARDS + 1 }, (_, index) => index));
     for (const receipt of all) expect(verifyReceipt(receipt, { sha256, verify }).ok).toBe(true);
 
     const votesOf = vi.spyOn(grid.store, 'votesOf');
-    expect(await receiptsOf(grid.desk, JOB, 7)).toEqual([all[7]]);
+    expect(await receiptsOf(grid.jobService, JOB, 7)).toEqual([all[7]]);
     expect(votesOf.mock.calls).toEqual([[JOB, { from: 7, to: 8 }]]);
-    expect(await receiptsOf(grid.desk, JOB, SHARDS)).toEqual([all[SHARDS]]);
-    expect(await receiptsOf(grid.desk, JOB, SHARDS + 1)).toEqual([]);
+    expect(await receiptsOf(grid.jobService, JOB, SHARDS)).toEqual([all[SHARDS]]);
+    expect(await receiptsOf(grid.jobService, JOB, SHARDS + 1)).toEqual([]);
     await grid.close();
   });
 });

@@ -21,17 +21,17 @@ it('a job that failed runs again as a new one, for those whose it is', async () 
     await grid.addDevice('only', () => (isWell ? { output: new Uint8Array([1]) } : 'fails'));
     await grid.submit(FIRST, 3, 1, { changes: { maxFailures: 2, args: ['a'] } });
     await stage.host.advance(100);
-    const early = grid.desk.retry(FIRST, AGAIN, by);
+    const early = grid.jobService.retry(FIRST, AGAIN, by);
     await expect(early).rejects.toMatchObject({ code: 'CONFLICT', fix: expect.stringContaining('cancel') });
     await advance(30);
     expect(await grid.store.findJob(FIRST)).toMatchObject({ state: 'failed' });
     isWell = true;
-    await expect(grid.desk.retry(FIRST, AGAIN, { ...by, tenant: 'others' })).rejects.toMatchObject({ code: 'NOT_FOUND' });
-    expect(await grid.desk.retry(FIRST, AGAIN, { ...by, tenant: 'others', role: 'admin' })).toMatchObject({ id: AGAIN });
+    await expect(grid.jobService.retry(FIRST, AGAIN, { ...by, tenant: 'others' })).rejects.toMatchObject({ code: 'NOT_FOUND' });
+    expect(await grid.jobService.retry(FIRST, AGAIN, { ...by, tenant: 'others', role: 'admin' })).toMatchObject({ id: AGAIN });
     await advance(10);
     const [first, again] = [await grid.store.findJob(FIRST), await grid.store.findJob(AGAIN)];
     expect(again).toMatchObject({ state: 'done', tenant: 'default', spec: { ...first?.spec, tenant: 'default' } });
-    await expect(grid.desk.retry(AGAIN, FIRST, by)).rejects.toMatchObject({ code: 'CONFLICT', fix: expect.stringContaining('file') });
+    await expect(grid.jobService.retry(AGAIN, FIRST, by)).rejects.toMatchObject({ code: 'CONFLICT', fix: expect.stringContaining('file') });
     await grid.close();
   });
 });
@@ -51,9 +51,9 @@ it('a job that had begun runs again although what it needed is deleted: nobody c
     await grid.submit(NEXT, 1, 1, { changes: { shards: { outputsOf: FIRST }, maxFailures: 1 } });
     await stage.host.advance(2_000);
     expect(await grid.store.findJob(NEXT)).toMatchObject({ state: 'failed' });
-    await grid.desk.remove(FIRST, null);
+    await grid.jobService.remove(FIRST, null);
     isWell = true;
-    await grid.desk.retry(NEXT, AGAIN, by);
+    await grid.jobService.retry(NEXT, AGAIN, by);
     await stage.host.advance(2_000);
     expect(await grid.store.findJob(AGAIN)).toMatchObject({ state: 'done' });
     expect(seen.at(-1)).toEqual(seen.at(-2));
@@ -71,12 +71,12 @@ it('a job that was cancelled before any machine took it up could not run again o
     await grid.submit(NEXT, 1, 1, { changes: { shards: { outputsOf: FIRST } } });
     await stage.host.advance(2_000);
     expect(await grid.store.findJob(NEXT)).toMatchObject({ state: 'running' });
-    const cancelled = grid.desk.control(NEXT, 'cancel', null);
+    const cancelled = grid.jobService.control(NEXT, 'cancel', null);
     await stage.host.advance(1_000);
     await cancelled;
-    await grid.desk.remove(FIRST, null);
+    await grid.jobService.remove(FIRST, null);
     device.connect();
-    await grid.desk.retry(NEXT, AGAIN, by);
+    await grid.jobService.retry(NEXT, AGAIN, by);
     await stage.host.advance(2_000);
     expect(await grid.store.findJob(AGAIN)).toMatchObject({ state: 'done' });
     await grid.close();
@@ -89,12 +89,12 @@ it('a job that cannot run again without one that is deleted says so: it told peo
     await grid.submit(FIRST, 1, 1);
     await grid.submit(NEXT, 1, 1, { changes: { shards: { outputsOf: FIRST } } });
     for (const id of [NEXT, FIRST]) {
-      const cancelled = grid.desk.control(id, 'cancel', null);
+      const cancelled = grid.jobService.control(id, 'cancel', null);
       await stage.host.advance(1_000);
       await cancelled;
     }
-    await grid.desk.remove(FIRST, null);
-    await expect(grid.desk.retry(NEXT, AGAIN, by)).rejects.toMatchObject({
+    await grid.jobService.remove(FIRST, null);
+    await expect(grid.jobService.retry(NEXT, AGAIN, by)).rejects.toMatchObject({
       code: 'NOT_FOUND',
       message: expect.stringContaining(`needs job ${FIRST}, which is deleted`),
       fix: expect.stringContaining('submit that one again'),

@@ -59,7 +59,7 @@ describe('results that are taken back before the job is sealed', () => {
       });
       expect(await runToEnd(stage, grid)).toBe('done');
       slow.mockRestore();
-      const asked = receiptsOf(grid.desk, JOB);
+      const asked = receiptsOf(grid.jobService, JOB);
       await host.settle();
       for (const receipt of await asked) {
         expect(receipt.leaf.votes.map(({ device }) => device)).not.toEqual([revoked.id]);

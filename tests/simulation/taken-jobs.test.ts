@@ -29,7 +29,7 @@ it('jobs that another coordinator took while the database was away wait to be re
     const moved = jobs.released([...epochs.keys()], ASK).then(() => jobs.gained(epochs, ASK));
     await host.advance(1_000);
     await moved;
-    for (const id of JOBS) expect(await grid.desk.control(id, 'pause', null)).toMatchObject({ state: 'paused' });
+    for (const id of JOBS) expect(await grid.jobService.control(id, 'pause', null)).toMatchObject({ state: 'paused' });
     await grid.close();
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { REFUSALS_KEPT } from '#actors/refusal-quota.ts';
+import { REFUSALS_KEPT } from '#actors/quorum/refusal-quota.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { restsOnTrusted } from '#contract/api/live.ts';
 import { type KeyList, keyListBytes } from '#contract/receipts/former-keys.ts';
@@ -35,7 +35,7 @@ async function runToEnd({ host }: Stage, grid: SimulatedGrid, fault: () => void 
 }
 
 async function expectRight({ host }: Stage, grid: SimulatedGrid): Promise<void> {
-  const asked = receiptsOf(grid.desk, JOB);
+  const asked = receiptsOf(grid.jobService, JOB);
   await host.settle();
   for (const receipt of await asked) {
     expect(receipt.manifest).toMatchObject({ version: 2, maxError: 1e-3 });
@@ -69,7 +69,7 @@ it('two machines that disagreed were called agreed, for there were as many votes
     await grid.submit(JOB, 3, 2);
     expect(await runToEnd(stage, grid)).toBe('done');
     expect(await grid.store.votesOf(JOB, null)).toHaveLength(6);
-    const asked = Promise.all([grid.desk.summary(JOB, null), grid.desk.list(null, 9)]);
+    const asked = Promise.all([grid.jobService.summary(JOB, null), grid.jobService.list(null, 9)]);
     await stage.host.settle();
     const [summary, listed] = await asked;
     expect([summary, ...listed]).toMatchObject([{ byTrusted: 3 }, { byTrusted: 3 }]);
@@ -272,7 +272,7 @@ describe('a job that counts votes', () => {
       await grid.addDevice('core', honest, { trusted: true });
       await grid.submit(JOB, 5, 2);
       expect(await runToEnd(stage, grid)).toBe('done');
-      const asked = receiptsOf(grid.desk, JOB);
+      const asked = receiptsOf(grid.jobService, JOB);
       await stage.host.settle();
       for (const receipt of await asked) {
         expect(receipt.manifest).toMatchObject({ version: 2, quorum: 2, maxError: null });
@@ -294,7 +294,7 @@ describe('a job whose second machine has left for good', () => {
       expect((await grid.store.findJob(JOB))?.state).toBe('running');
       await grid.store.setDeviceState(laptop.id, null, 'revoked', stage.host.clock.wall());
       expect(await runToEnd(stage, grid)).toBe('done');
-      for (const { leaf } of await receiptsOf(grid.desk, JOB)) expect(leaf).toMatchObject({ by: 'core', belief: null });
+      for (const { leaf } of await receiptsOf(grid.jobService, JOB)) expect(leaf).toMatchObject({ by: 'core', belief: null });
     });
   });
 });
@@ -346,7 +346,7 @@ describe('a device that was shut out', () => {
       expect(await runToEnd(stage, grid)).toBe('done');
       const list: KeyList = { version: 1, gridKey: grid.key.publicKey, at: 0, keys: [...(await grid.store.formerKeys())] };
       const formerKeys = { list, signature: Buffer.from(grid.key.sign(keyListBytes(list))).toString('hex') };
-      const asked = receiptsOf(grid.desk, JOB);
+      const asked = receiptsOf(grid.jobService, JOB);
       await stage.host.settle();
       for (const receipt of await asked) {
         expect(verifyReceipt(receipt, { sha256, verify, formerKeys }).checks.filter((check) => !check.ok)).toEqual([]);
@@ -366,7 +366,7 @@ describe('a job whose results may differ a little', () => {
       await grid.addDevice('dd', far);
       await grid.submit(JOB, 12, 2, { trust });
       expect(await runToEnd(stage, grid)).toBe('done');
-      const asked = receiptsOf(grid.desk, JOB);
+      const asked = receiptsOf(grid.jobService, JOB);
       await stage.host.settle();
       const receipts = await asked;
       expect(receipts).toHaveLength(12);
@@ -400,7 +400,7 @@ describe('a job whose results may differ a little', () => {
       await grid.addDevice('dd', far);
       await grid.submit(JOB, 12, 2, { trust });
       expect(await runToEnd(stage, grid)).toBe('done');
-      const shards = await Promise.all(Array.from({ length: 12 }, (_, index) => grid.desk.shard(JOB, index, null)));
+      const shards = await Promise.all(Array.from({ length: 12 }, (_, index) => grid.jobService.shard(JOB, index, null)));
       const votes = shards.flatMap((shard) => shard.votes);
       expect(votes.filter(({ agrees, deviceName }) => agrees === (deviceName === 'dd'))).toEqual([]);
       expect(new Set(votes.map(({ deviceName }) => deviceName))).toEqual(new Set(['aa', 'bb', 'cc', 'dd']));

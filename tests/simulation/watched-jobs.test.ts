@@ -18,7 +18,7 @@ async function watched(play: (grid: SimulatedGrid, watch: JobWatch, host: Stage[
     const grid = await simulatedGrid(stage, { watchers: { job: (delta) => listeners.forEach((hear) => hear(delta)) } });
     const socket: GridSocket = {
       connection: createSource({ phase: 'connected', lagMs: null }),
-      request: (event) => (event === 'watch' ? grid.desk.snapshot(JOB, null) : Promise.resolve(true)),
+      request: (event) => (event === 'watch' ? grid.jobService.snapshot(JOB, null) : Promise.resolve(true)),
       on(event, hear) {
         if (event === 'job') listeners.add(hear);
         return () => listeners.delete(hear);

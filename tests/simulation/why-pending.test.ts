@@ -16,8 +16,8 @@ async function play(scene: (stage: Stage, grid: SimulatedGrid) => Promise<void>)
 }
 
 /** The text for the job as a whole and for its first shard: they must not differ when there is only one. */
-async function whyOf({ host }: Stage, { desk }: SimulatedGrid): Promise<string> {
-  const asked = Promise.all([desk.why(JOB, null, null), desk.why(JOB, 0, null)]);
+async function whyOf({ host }: Stage, { jobService }: SimulatedGrid): Promise<string> {
+  const asked = Promise.all([jobService.why(JOB, null, null), jobService.why(JOB, 0, null)]);
   await host.settle();
   const [whole, first] = await asked;
   expect(whole).toEqual(first);
@@ -84,7 +84,7 @@ it('a job that asks for a sandbox waits for a machine that has it, and is refuse
     await grid.addDevice('aa', answer, { sandbox: 'weak' });
     await ask('limited');
     await stage.host.advance(3_000);
-    const why = grid.desk.why(JOB, 0, null);
+    const why = grid.jobService.why(JOB, 0, null);
     await stage.host.settle();
     expect((await why).text).toContain('have a weaker sandbox than the job asks for');
     await grid.addDevice('bb', answer, { sandbox: 'limited' });

@@ -4,9 +4,9 @@ import { expect } from 'vitest';
 
 import { answersActor } from '#actors/audit/answers.actor.ts';
 import { generationActor } from '#actors/generation/generation.actor.ts';
-import { spawnGrid } from '#actors/grid.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
+import { spawnGrid } from '#coordinator/grid.ts';
 import type { GatewayArgs } from '#gateway/context.ts';
 import { createGateway } from '#gateway/gateway.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
@@ -27,7 +27,7 @@ import { memoryObjects } from './memory-objects.ts';
 const ASK = { timeoutMs: 10_000 };
 
 /**
- * A coordinator in this process, put together as `actors/coordinator.ts` does: real actors and doors on real sockets, but a store in memory and a
+ * A coordinator in this process, put together as `coordinator/coordinator.ts` does: real actors and doors on real sockets, but a store in memory and a
  * clock that a test puts forward.
  */
 export interface GridInTime {
@@ -88,7 +88,7 @@ export async function startGridInTime(): Promise<GridInTime> {
     randomId: randomUUID,
     randomBytes,
     // Doors of which nobody here makes use.
-    ...({} as Pick<GatewayArgs, 'jobs' | 'deviceDesk' | 'hub' | 'keeper' | 'revive' | 'lives'>),
+    ...({} as Pick<GatewayArgs, 'jobs' | 'deviceService' | 'modelDownloads' | 'retention' | 'revive' | 'lives'>),
   });
   url = `http://127.0.0.1:${await gateway.listen('127.0.0.1', 0)}`;
   const { key } = await tenants.createKey({ tenant: 't', name: 'a client', role: 'submitter' }, ASK);

@@ -1,9 +1,9 @@
-import type { JobDesk } from '#actors/job/jobs.protocol.ts';
+import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 
 /** The receipts of a sealed job, or of one of its shards, when all portions have come. */
-export async function receiptsOf(desk: JobDesk, job: string, index: number | null = null): Promise<Receipt[]> {
+export async function receiptsOf(jobService: JobService, job: string, index: number | null = null): Promise<Receipt[]> {
   const receipts: Receipt[] = [];
-  for await (const portion of await desk.receipts(job, index, null)) receipts.push(...portion);
+  for await (const portion of await jobService.receipts(job, index, null)) receipts.push(...portion);
   return receipts;
 }

@@ -1,14 +1,14 @@
-import { joinCluster } from '#actors/cluster/join-cluster.ts';
 import { IDLE_LEASE_MS } from '#actors/device/device.state.ts';
 import { holdSession } from '#actors/device/held-session.ts';
-import { spawnGrid, type GridRefs } from '#actors/grid.ts';
-import { createJobDesk } from '#actors/job/job-desk.ts';
-import type { JobDesk } from '#actors/job/jobs.protocol.ts';
+import { createJobService } from '#actors/job/job-service.ts';
+import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
 import { AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
+import { spawnGrid, type GridRefs } from '#coordinator/grid.ts';
+import { joinCluster } from '#coordinator/join-cluster.ts';
 import type { Cluster } from '#runtime/cluster/cluster.ts';
 import { sliceHost } from '#runtime/cluster/slices.ts';
 import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
@@ -24,9 +24,9 @@ import { createInProcessPresence } from '#runtime/presence/in-process-presence.t
 import type { PresenceRenewal } from '#runtime/presence/presence.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
+import type { Change, Outcome } from '#store/changes.ts';
 import type { MemoryConnection, MemoryDatabase } from '#store/memory/memory-store.ts';
 import type { Pace } from '#store/memory/transaction.ts';
-import type { Change, Outcome } from '#store/changes.ts';
 
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { simulatedPresence, type SimulatedPresence } from './simulated-presence.ts';
@@ -56,7 +56,7 @@ export interface CoordinatorWorld {
 }
 
 /**
- * One coordinator process: all real actors, the ledger, the links and the cluster, put together as `actors/coordinator.ts` does,
+ * One coordinator process: all real actors, the ledger, the links and the cluster, put together as `coordinator/coordinator.ts` does,
  * without its doors. It listens at its address for agents and at `address peer` for the others.
  */
 export class SimulatedCoordinator {
@@ -68,7 +68,7 @@ export class SimulatedCoordinator {
   readonly #leases: MemoryConnection;
   system: System | null = null;
   refs: GridRefs | null = null;
-  desk: JobDesk | null = null;
+  jobService: JobService | null = null;
   cluster: Cluster | null = null;
 
   constructor(name: string, address: string, world: CoordinatorWorld) {
@@ -118,7 +118,7 @@ export class SimulatedCoordinator {
     });
     this.refs = refs;
     presence.onDue((due) => void refs.devices.due(due));
-    this.desk = createJobDesk({ services, jobs: refs.allJobs, placement: refs.placement, feed: refs.feed, clock: host.clock });
+    this.jobService = createJobService({ services, jobs: refs.allJobs, placement: refs.placement, feed: refs.feed, clock: host.clock });
     const link = createLinkServer<FromAgent, ToAgent>({
       host,
       key,
@@ -144,7 +144,7 @@ export class SimulatedCoordinator {
   databaseIsBack(): void {
     this.process.enter(() => {
       this.refs?.jobs.reload();
-      this.desk?.reload();
+      this.jobService?.reload();
     });
   }
 

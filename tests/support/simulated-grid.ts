@@ -2,19 +2,19 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Audience } from '#actors/feed/feed.actor.ts';
-import { spawnGrid, type GridRefs } from '#actors/grid.ts';
-import { createJobDesk } from '#actors/job/job-desk.ts';
-import type { JobDesk } from '#actors/job/jobs.protocol.ts';
-import { patience } from '#actors/patience.ts';
+import { createJobService } from '#actors/job/job-service.ts';
+import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { Submission, Trust } from '#contract/jobs/job-spec.ts';
+import { spawnGrid, type GridRefs } from '#coordinator/grid.ts';
+import { patience } from '#coordinator/retry.ts';
 import { pause } from '#runtime/database/backoff.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { Change, Outcome } from '#store/changes.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { Store } from '#store/store.ts';
 
 import type { Stage } from './actors.ts';
@@ -28,7 +28,7 @@ const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: ()
 
 export interface SimulatedGrid {
   readonly refs: GridRefs;
-  readonly desk: JobDesk;
+  readonly jobService: JobService;
   readonly store: Store;
   /** Of all partitions, which are this grid's. */
   readonly epochs: ReadonlyMap<number, number>;
@@ -82,14 +82,14 @@ export async function simulatedGrid(
     randomBytes: random,
   });
   presence.onDue((due) => void refs.devices.due(due));
-  const desk = createJobDesk({ services, jobs: refs.jobs, placement: refs.placement, feed: refs.feed, clock: host.clock });
+  const jobService = createJobService({ services, jobs: refs.jobs, placement: refs.placement, feed: refs.feed, clock: host.clock });
   const devices: SimulatedDevice[] = [];
   const module = objects.keep(await readFile(MODULE));
   await host.settle();
 
   return {
     refs,
-    desk,
+    jobService,
     store,
     epochs: services.epochs,
     devices,
@@ -131,7 +131,7 @@ export async function simulatedGrid(
         priority: 0,
         ...changes,
       };
-      await desk.submit({ id, spec }, { tenant, name: 'simulation', role: 'submitter' });
+      await jobService.submit({ id, spec }, { tenant, name: 'simulation', role: 'submitter' });
     },
     async close() {
       over.abort();

@@ -3,7 +3,7 @@ import type { Readable } from 'node:stream';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 
-import { keepBytes, keepStream } from '#actors/want-object.ts';
+import { keepBytes, keepStream } from '#actors/retention/want-object.ts';
 import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { FileRow } from '#store/rows.ts';

@@ -172,7 +172,7 @@ async function receiptsOf(grid: Grid, id: string, untilOver: () => Promise<void>
     const coordinator = anyOf(grid);
     coordinator?.process.enter(
       () =>
-        void (coordinator.desk && allReceipts(coordinator.desk, id))?.then(
+        void (coordinator.jobService && allReceipts(coordinator.jobService, id))?.then(
           (found) => (answer.receipts = found),
           (error: unknown) => grid.trace.note(`receipts of ${id}: ${String(error)}`),
         ),
@@ -347,7 +347,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
 function cancel(grid: Grid, { id }: PlannedJob): void {
   const coordinator = anyOf(grid);
   grid.trace.note(`cancel ${id}`);
-  coordinator?.process.enter(() => void coordinator.desk?.control(id, 'cancel', null).catch(() => undefined));
+  coordinator?.process.enter(() => void coordinator.jobService?.control(id, 'cancel', null).catch(() => undefined));
 }
 
 function anyOf({ coordinators, host }: Grid): SimulatedCoordinator | undefined {
@@ -363,7 +363,10 @@ async function submitUntilThere(grid: Grid, { id, spec }: PlannedJob): Promise<v
       grid.trace.note(`submit ${id}`);
       // It may fail, and it may never be answered: what is in the database counts.
       coordinator?.process.enter(
-        () => void coordinator.desk?.submit({ id, spec }, { tenant: 'default', name: 'client', role: 'submitter' }).catch(() => undefined),
+        () =>
+          void coordinator.jobService
+            ?.submit({ id, spec }, { tenant: 'default', name: 'client', role: 'submitter' })
+            .catch(() => undefined),
       );
     }
     await pause(grid.host, RESUBMIT_MS);

@@ -125,7 +125,7 @@ export async function playCalm(seed: number, { devices, minutes, shards, quorum 
       if (row.state !== 'done') violations.add(`job ${row.id} is ${row.state} after a minute`);
     if (minute === minutes - 1) break;
     const id = `00000000-0000-4000-8000-${String(minute).padStart(12, '0')}`;
-    coordinator.desk
+    coordinator.jobService
       ?.submit({ id, spec }, { tenant: 'default', name: 'client', role: 'submitter' })
       .catch((error: unknown) => violations.add(`a job was refused: ${String(error)}`));
   }

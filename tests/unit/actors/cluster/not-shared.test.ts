@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { notShared } from '#actors/cluster/not-shared.ts';
+import { notShared } from '#coordinator/not-shared.ts';
 
 const SHARED = { redisUrl: 'redis://r', address: 'http://one:7070', host: 'one' };
 

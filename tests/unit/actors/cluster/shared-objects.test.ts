@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { checkSharedObjects, type AskPeer } from '#actors/cluster/shared-objects.ts';
+import { checkSharedObjects, type AskPeer } from '#coordinator/shared-objects.ts';
 import type { ObjectRef, Objects, SignedRequest } from '#runtime/objects/objects.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { createDeviceDesk } from '#actors/device/device-desk.ts';
+import { createDeviceService } from '#actors/device/device-service.ts';
 import { holdSession } from '#actors/device/held-session.ts';
 import { MAX_GRACE_SECONDS, type AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
@@ -26,7 +26,7 @@ it('a new session says what is left of the grace: an order that got lost with th
     const grid = await simulatedGrid(stage);
     const { store, refs } = grid;
     const { id } = await grid.addDevice('one', () => null);
-    const desk = createDeviceDesk({ store, devices: refs.devices, placement: refs.placement, clock: host.clock });
+    const deviceService = createDeviceService({ store, devices: refs.devices, placement: refs.placement, clock: host.clock });
     const capabilities = { kinds: ['wasm'], gpus: [], models: [], features: ['drain'], slots: 1, cores: 1, memoryBytes: 2 ** 30 };
     const hello = { capabilities, vitals: VITALS, held: [], epochs: {} } as unknown as AgentHello; // a machine of few words
     const graceTold = async (): Promise<unknown> => {
@@ -49,7 +49,7 @@ it('a new session says what is left of the grace: an order that got lost with th
       return sent.find(({ type }) => type === 'drain');
     };
     await host.advance(10);
-    const drained = desk.drain(id, true, 60);
+    const drained = deviceService.drain(id, true, 60);
     await host.advance(10);
     await drained;
     await host.advance(10_000);

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 
-import type { GridCluster } from '#actors/cluster/grid-cluster.ts';
 import { feedRelayActor } from '#actors/feed/feed-relay.actor.ts';
 import { FeedProtocol, type FeedRef } from '#actors/feed/feed.protocol.ts';
+import type { GridCluster } from '#actors/grid-cluster.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 import { withSystem } from '#tests/support/actors.ts';

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-import { download, type Download, forget } from '#actors/hub/download.ts';
+import { download, type Download, forget } from '#actors/model-download/download.ts';
 import { serveFile, type FileServer } from '#tests/support/file-server.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

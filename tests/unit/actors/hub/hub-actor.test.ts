@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { RESERVE_BYTES } from '#actors/hub/disk-room.ts';
-import { hubActor } from '#actors/hub/hub.actor.ts';
-import type { HubRef } from '#actors/hub/hub.protocol.ts';
+import { RESERVE_BYTES } from '#actors/model-download/disk-room.ts';
+import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
+import type { ModelDownloadRef } from '#actors/model-download/model-download.protocol.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { PullReport } from '#contract/inference/models.ts';
@@ -27,7 +27,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 const ASK = { timeoutMs: 10_000 };
 
 interface Scene {
-  readonly hub: HubRef;
+  readonly hub: ModelDownloadRef;
   readonly objects: ReturnType<typeof memoryObjects>;
   /** What the pools were told. */
   readonly told: StoredModelRow[];
@@ -53,11 +53,11 @@ async function setUp(freeBytes = async () => 2 ** 40, host: Host = realHost()): 
     randomId: () => `pull-${++ids}`,
     models: () => models,
   };
-  return { hub: system.spawn({ id: 'hub', actor: hubActor, restart: 'permanent', args }), objects, told, folder };
+  return { hub: system.spawn({ id: 'hub', actor: modelDownloadActor, restart: 'permanent', args }), objects, told, folder };
 }
 
 /** The end of a pull, once it is over. */
-async function endOf(hub: HubRef, id: string): Promise<PullReport> {
+async function endOf(hub: ModelDownloadRef, id: string): Promise<PullReport> {
   const over = async (): Promise<PullReport | undefined> =>
     (await hub.pulls(undefined, ASK)).find((pull) => pull.id === id && pull.state !== 'downloading' && pull.state !== 'checking');
   await waitUntil('the pull is over', async () => (await over()) !== undefined);

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { parseModelSource } from '#actors/hub/model-source.ts';
+import { parseModelSource } from '#actors/model-download/model-source.ts';
 
 describe('where a model comes from', () => {
   it('reads the name of a file of a hub, with its revision and its folders', () => {

@@ -63,8 +63,8 @@ it('a job that is open is cancelled, also when its coordinator has not heard of 
     await grid.submit(JOB, 1, 1);
     await stage.host.advance(1_000);
     await forget(stage, grid);
-    expect(await grid.desk.control(JOB, 'cancel', null)).toMatchObject({ state: 'cancelled' });
-    await expect(grid.desk.control(JOB, 'cancel', null)).rejects.toMatchObject({ code: 'CONFLICT' });
+    expect(await grid.jobService.control(JOB, 'cancel', null)).toMatchObject({ state: 'cancelled' });
+    await expect(grid.jobService.control(JOB, 'cancel', null)).rejects.toMatchObject({ code: 'CONFLICT' });
     await grid.close();
   });
 });

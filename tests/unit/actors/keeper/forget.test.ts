@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { foresee, sweep } from '#actors/keeper/sweep.ts';
+import { foresee, sweep } from '#actors/retention/sweep.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { createMemoryDatabase } from '#store/memory/memory-store.ts';
 import { partitionOf } from '#store/partition.ts';

@@ -1,17 +1,17 @@
 import { describe, expect, it } from 'vitest';
 
-import { EVERY_MS, keeperActor, LOOK_MS } from '#actors/keeper/keeper.actor.ts';
-import type { KeeperRef } from '#actors/keeper/keeper.protocol.ts';
-import { UNWANTED_MS } from '#actors/keeper/sweep.ts';
+import { EVERY_MS, retentionActor, LOOK_MS } from '#actors/retention/retention.actor.ts';
+import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
+import { UNWANTED_MS } from '#actors/retention/sweep.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
-function keeper({ system }: Stage, id: string, database: MemoryDatabase, objects: Objects): KeeperRef {
+function keeper({ system }: Stage, id: string, database: MemoryDatabase, objects: Objects): RetentionRef {
   const services = { store: database.connect().store, objects, log: logRecord() };
-  return system.spawn({ id, actor: keeperActor, restart: 'permanent', args: { services, holder: id } });
+  return system.spawn({ id, actor: retentionActor, restart: 'permanent', args: { services, holder: id } });
 }
 
 const ASK = { timeoutMs: 60_000 };
@@ -88,7 +88,7 @@ describe('the keeper', () => {
       const ref = objects.keep(new Uint8Array([1]));
       await store.recordObjects([ref], host.clock.wall() - UNWANTED_MS - 1);
       const services = { store: { ...store, clockSkew: async () => 9_000 * 3_600_000 }, objects, log: logRecord() };
-      const one = system.spawn({ id: 'one', actor: keeperActor, restart: 'permanent', args: { services, holder: 'one' } });
+      const one = system.spawn({ id: 'one', actor: retentionActor, restart: 'permanent', args: { services, holder: 'one' } });
       const asked = one.sweep({ dryRun: false }, ASK).catch((error: unknown) => error);
       await host.settle();
       expect(await asked).toMatchObject({ code: 'CONFLICT', message: expect.stringContaining('9000 hours') as string });

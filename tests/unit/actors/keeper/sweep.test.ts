@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { sweep, UNWANTED_MS } from '#actors/keeper/sweep.ts';
-import { keepBytes, wantObject } from '#actors/want-object.ts';
+import { sweep, UNWANTED_MS } from '#actors/retention/sweep.ts';
+import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { createMemoryDatabase } from '#store/memory/memory-store.ts';

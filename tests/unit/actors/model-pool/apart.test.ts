@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import type { GridCluster } from '#actors/cluster/grid-cluster.ts';
+import type { GridCluster } from '#actors/grid-cluster.ts';
 import { FoundModels } from '#actors/model-pool/found-models.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import { ModelsProtocol, type ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 
-import { ChunkHashes } from '#actors/hub/chunk-hashes.ts';
+import { ChunkHashes } from '#actors/model-download/chunk-hashes.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { ChunkHashes } from '#actors/hub/chunk-hashes.ts';
+import { ChunkHashes } from '#actors/model-download/chunk-hashes.ts';
 import { PROCESSOR } from '#agent/executors/inference/compute-device.ts';
 import type { EngineEvents, EngineProcess } from '#agent/executors/inference/engine-process.ts';
 import type { GpuPlan } from '#agent/executors/inference/gpu-plan.ts';

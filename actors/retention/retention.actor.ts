@@ -5,10 +5,10 @@ import { GridError } from '#runtime/errors.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import { KeeperProtocol } from './keeper.protocol.ts';
+import { RetentionProtocol } from './retention.protocol.ts';
 import { foresee, sweep } from './sweep.ts';
 
-export interface KeeperArgs {
+export interface RetentionArgs {
   readonly services: Pick<Services, 'store' | 'objects'> & { readonly log: Pick<Log, 'info' | 'warn'> };
   /** Of this coordinator, for the one row that says who sweeps. */
   readonly holder: string;
@@ -32,9 +32,9 @@ const HOLD_MS = 600_000;
  * A sweep is due → held by one coordinator → due again later. The row outlives every process, so sweeps are neither forgotten when
  * coordinators come and go nor done by all of them at once; it is a courtesy, and what keeps two sweeps from harm is the lock on each object.
  */
-export const keeperActor = defineActor({
-  protocol: KeeperProtocol,
-  start(context, { services, holder, keepMs, feed }: KeeperArgs) {
+export const retentionActor = defineActor({
+  protocol: RetentionProtocol,
+  start(context, { services, holder, keepMs, feed }: RetentionArgs) {
     const { store, objects, log } = services;
     let busy = false;
 

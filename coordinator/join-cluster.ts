@@ -4,6 +4,7 @@ import { WebSocket } from 'ws';
 
 import { DeviceProtocol } from '#actors/device/device.protocol.ts';
 import { GenerationProtocol } from '#actors/generation/generation.protocol.ts';
+import type { GridCluster } from '#actors/grid-cluster.ts';
 import { JobProtocol } from '#actors/job/job.protocol.ts';
 import { JobsProtocol, type JobsRef } from '#actors/job/jobs.protocol.ts';
 import { ModelPoolProtocol } from '#actors/model-pool/model-pool.protocol.ts';
@@ -22,8 +23,6 @@ import type { SocketLike } from '#runtime/link/socket.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { PARTITIONS } from '#store/store.ts';
-
-import type { GridCluster } from './grid-cluster.ts';
 
 const PEER_PATH = '/peer';
 

@@ -9,12 +9,12 @@ import type { Store } from '#store/store.ts';
 import { clusterReport } from './cluster-report.ts';
 import { deviceSummary } from './device-view.ts';
 import type { DeviceRef } from './device.protocol.ts';
-import type { DeviceDesk, DevicesRef } from './devices.protocol.ts';
+import type { DeviceService, DevicesRef } from './devices.protocol.ts';
 import { GRACE_SECONDS } from './draining.ts';
 
 const ASK = { timeoutMs: 5_000 };
 
-export interface DeviceDeskArgs {
+export interface DeviceServiceArgs {
   readonly store: Store;
   readonly devices: DevicesRef;
   readonly placement: PlacementRef;
@@ -22,7 +22,7 @@ export interface DeviceDeskArgs {
 }
 
 /** Answers for every device that is enrolled, connected or not. */
-export function createDeviceDesk({ store, devices, placement, clock }: DeviceDeskArgs): DeviceDesk {
+export function createDeviceService({ store, devices, placement, clock }: DeviceServiceArgs): DeviceService {
   async function rowOf(id: string): Promise<DeviceRow> {
     const row = await store.findDevice(id);
     if (row === null) throw new GridError('NOT_FOUND', `no device ${id}`, { fix: '`corpgrid devices` lists them' });

@@ -3,8 +3,8 @@ import { ask, protocol } from '#runtime/kernel/protocol.ts';
 import type { Ref } from '#runtime/kernel/ref.ts';
 
 /** Keeps house: objects that nobody wants are deleted when it is due, by one coordinator. */
-export const KeeperProtocol = protocol('keeper', {
+export const RetentionProtocol = protocol('keeper', {
   /** Now, whenever it is due. Refuses with CONFLICT while a sweep is under way. */
   sweep: ask<SweepOrder, SweepReport>(),
 });
-export type KeeperRef = Ref<typeof KeeperProtocol>;
+export type RetentionRef = Ref<typeof RetentionProtocol>;

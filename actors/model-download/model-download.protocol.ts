@@ -4,7 +4,7 @@ import type { Ref } from '#runtime/kernel/ref.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 /** The grid's own model files: fetched from outside once, checked, kept in the object store, known by name. */
-export const HubProtocol = protocol('hub', {
+export const ModelDownloadProtocol = protocol('hub', {
   /** Starts a download, or answers the one that is under way for this name. */
   pull: ask<PullModel, PullReport>(),
   pulls: ask<void, PullReport[]>(),
@@ -15,4 +15,4 @@ export const HubProtocol = protocol('hub', {
   /** Also what a pull left that failed. False when there is nothing of that name. Devices that have the file keep it until they need the room. */
   remove: ask<string, boolean>(),
 });
-export type HubRef = Ref<typeof HubProtocol>;
+export type ModelDownloadRef = Ref<typeof ModelDownloadProtocol>;

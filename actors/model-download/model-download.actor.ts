@@ -1,10 +1,10 @@
 import { createReadStream, existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { deleteAll } from '#actors/keeper/sweep.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { deleteAll } from '#actors/retention/sweep.ts';
+import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { Services } from '#actors/services.ts';
-import { keepBytes, wantObject } from '#actors/want-object.ts';
 import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -17,11 +17,11 @@ import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
 import { missingRoom } from './disk-room.ts';
 import { download, forget, sweepParts } from './download.ts';
-import { HubProtocol } from './hub.protocol.ts';
 import { inspectStoredAdapter, inspectStoredModel } from './inspect-object.ts';
+import { ModelDownloadProtocol } from './model-download.protocol.ts';
 import { parseModelSource } from './model-source.ts';
 
-export interface HubArgs {
+export interface ModelDownloadArgs {
   readonly services: Services;
   readonly host: Host;
   /** Downloads grow here. */
@@ -46,9 +46,9 @@ const SWEEP_EVERY_MS = 60_000;
  * A pull is downloading → checking → done, or failed. A failed one keeps what it received: the next pull of the same source goes
  * on there, within a day. Nothing is known by name before its every byte is in the object store and its header was read.
  */
-export const hubActor = defineActor({
-  protocol: HubProtocol,
-  start(context, { services, host, folder, freeBytes, hubUrl, randomId, models }: HubArgs) {
+export const modelDownloadActor = defineActor({
+  protocol: ModelDownloadProtocol,
+  start(context, { services, host, folder, freeBytes, hubUrl, randomId, models }: ModelDownloadArgs) {
     const { store, objects, log } = services;
     const pulls = new Map<string, PullReport>();
     const stopping = new AbortController();

@@ -17,7 +17,7 @@ import { outputCount, specAgain } from './job-needs.ts';
 import { jobSummary, listedSummary } from './job-view.ts';
 import type { JobRef } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
-import type { JobDesk, JobsRef, Submitter } from './jobs.protocol.ts';
+import type { JobService, JobsRef, Submitter } from './jobs.protocol.ts';
 import { Receipts } from './receipts.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { SealedLog } from './sealed-log.ts';
@@ -28,7 +28,7 @@ const ASK = { timeoutMs: 10_000 };
 /** Objects looked up at once when a submission names many. */
 const HEADS_AT_ONCE = 16;
 
-export interface JobDeskArgs {
+export interface JobServiceArgs {
   readonly services: Services;
   readonly jobs: JobsRef;
   readonly placement: PlacementRef;
@@ -55,8 +55,8 @@ function refuseUnmet({ resources }: JobSpec): void {
   });
 }
 
-/** The JobDesk of one coordinator. */
-export function createJobDesk({ services, jobs, placement, feed, clock }: JobDeskArgs): JobDesk {
+/** The JobService of one coordinator. */
+export function createJobService({ services, jobs, placement, feed, clock }: JobServiceArgs): JobService {
   const { store, objects } = services;
   const log = new SealedLog(services);
   const receipts = new Receipts(services, log);

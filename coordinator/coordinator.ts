@@ -3,24 +3,17 @@ import { hostname } from 'node:os';
 import path from 'node:path';
 
 import { answersActor } from '#actors/audit/answers.actor.ts';
-import { joinCluster } from '#actors/cluster/join-cluster.ts';
-import { notShared } from '#actors/cluster/not-shared.ts';
-import { checkSharedObjects } from '#actors/cluster/shared-objects.ts';
-import { createDeviceDesk } from '#actors/device/device-desk.ts';
+import { createDeviceService } from '#actors/device/device-service.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import { generationActor, type GenerationArgs } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Revive } from '#actors/generation/revive.ts';
 import { revivedGenerationActor } from '#actors/generation/revived-generation.actor.ts';
-import { spawnGrid } from '#actors/grid.ts';
-import { freeBytesOf } from '#actors/hub/disk-room.ts';
-import { hubActor } from '#actors/hub/hub.actor.ts';
-import { createJobDesk } from '#actors/job/job-desk.ts';
-import { keeperActor } from '#actors/keeper/keeper.actor.ts';
-import { openObjects } from '#actors/open-objects.ts';
-import { openNodePresence, openPresence } from '#actors/open-presence.ts';
-import { DATABASE_TRIES, patience } from '#actors/patience.ts';
+import { createJobService } from '#actors/job/job-service.ts';
+import { freeBytesOf } from '#actors/model-download/disk-room.ts';
+import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
+import { retentionActor } from '#actors/retention/retention.actor.ts';
 import type { Services } from '#actors/services.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
@@ -42,6 +35,14 @@ import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { trackStore } from '#store/tracked-store.ts';
+
+import { spawnGrid } from './grid.ts';
+import { joinCluster } from './join-cluster.ts';
+import { notShared } from './not-shared.ts';
+import { openObjects } from './open-objects.ts';
+import { openNodePresence, openPresence } from './open-presence.ts';
+import { DATABASE_TRIES, patience } from './retry.ts';
+import { checkSharedObjects } from './shared-objects.ts';
 
 export interface CoordinatorOptions {
   readonly dataFolder: string;
@@ -202,9 +203,10 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     });
     const { tenants, knownKeys, foundModels, usageLog, jobs, devices, placement, allJobs, allDevices, allModels, allPlacement, allFeed } =
       grid;
-    const hub = system.spawn({
+    const modelDownloads = system.spawn({
+      // A released name: `corpgrid actors` addresses the actor by it.
       id: 'hub',
-      actor: hubActor,
+      actor: modelDownloadActor,
       restart: 'permanent',
       args: {
         services,
@@ -216,9 +218,10 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
         models: () => allModels,
       },
     });
-    const keeper = system.spawn({
+    const retention = system.spawn({
+      // A released name: `corpgrid actors` addresses the actor by it.
       id: 'keeper',
-      actor: keeperActor,
+      actor: retentionActor,
       restart: 'permanent',
       args: { services, holder: coordinatorId, keepMs: options.keepMs, feed: allFeed },
     });
@@ -244,21 +247,21 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     });
     presence.onDue((due) => void devices.due(due));
 
-    const jobDesk = createJobDesk({ services, jobs: allJobs, placement: allPlacement, feed: allFeed, clock: host.clock });
+    const jobService = createJobService({ services, jobs: allJobs, placement: allPlacement, feed: allFeed, clock: host.clock });
     const gateway = await createGateway({
       services,
       host,
       placement,
-      jobs: jobDesk,
+      jobs: jobService,
       devices,
-      deviceDesk: createDeviceDesk({ store, devices: allDevices, placement: allPlacement, clock: host.clock }),
+      deviceService: createDeviceService({ store, devices: allDevices, placement: allPlacement, clock: host.clock }),
       tenants,
       knownKeys,
       models: allModels,
       foundModels,
       usageLog,
-      hub,
-      keeper,
+      modelDownloads,
+      retention,
       actors: system,
       answers,
       generate: (args) => spawnGeneration({ ...args, answers }),
@@ -281,7 +284,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     stops.push({ part: 'doors', end: () => gateway.close() });
     const onBack = (): void => {
       jobs.reload();
-      jobDesk.reload();
+      jobService.reload();
     };
     stops.push({ part: 'database watch', end: database.onBack(onBack) });
     ({ audience: hall, revive } = gateway);
