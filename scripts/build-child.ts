@@ -1,5 +1,5 @@
 /**
- * Makes the program of an attempt's process: agent/executors/wasm/{child,lifeline}.ts → agent/executors/wasm/built/*.cjs. Node would take longer
+ * Makes the program of an attempt's process: agent/drivers/wasm/{child,lifeline}.ts → agent/drivers/wasm/built/*.cjs. Node would take longer
  * to strip the types of a dozen files, for each attempt anew, than to do all the rest of a small one. The results are committed, as those of the
  * examples are, so an agent has nothing to build. `--check` compares them with what the sources give now.
  */
@@ -9,7 +9,7 @@ import path from 'node:path';
 import { build } from 'vite';
 
 const ROOT = path.dirname(import.meta.dirname);
-const ROOM = 'agent/executors/wasm';
+const FOLDER = 'agent/drivers/wasm';
 
 /** One file with all that it imports, each function as it was written. */
 async function bundle(name: string): Promise<string> {
@@ -19,7 +19,7 @@ async function bundle(name: string): Promise<string> {
     envDir: false,
     logLevel: 'warn',
     build: {
-      ssr: `${ROOM}/${name}.ts`,
+      ssr: `${FOLDER}/${name}.ts`,
       write: false,
       minify: false,
       target: 'esnext',
@@ -42,7 +42,7 @@ async function bundle(name: string): Promise<string> {
 const check = process.argv.includes('--check');
 for (const name of ['child', 'lifeline']) {
   const code = await bundle(name);
-  const file = path.join(ROOT, ROOM, 'built', `${name}.cjs`);
+  const file = path.join(ROOT, FOLDER, 'built', `${name}.cjs`);
   const current = (await readFile(file, 'utf8').catch(() => null)) === code;
   if (!current && !check) {
     await mkdir(path.dirname(file), { recursive: true });
@@ -50,5 +50,5 @@ for (const name of ['child', 'lifeline']) {
   }
   if (!current && check) process.exitCode = 1;
   const state = current ? 'is current' : check ? 'is not what its sources give: run `npm run build:child`' : 'written';
-  process.stdout.write(`${ROOM}/built/${name}.cjs ${state}\n`);
+  process.stdout.write(`${FOLDER}/built/${name}.cjs ${state}\n`);
 }

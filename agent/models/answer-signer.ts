@@ -1,4 +1,4 @@
-import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
+import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import {
   answerBytes,

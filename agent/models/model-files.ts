@@ -4,14 +4,8 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import { checkAdapterFile } from '#agent/executors/inference/gguf-header.ts';
-import {
-  type CheckedFile,
-  inspectFile,
-  inspectModelFile,
-  type LoadedAdapter,
-  type ModelFile,
-} from '#agent/executors/inference/model-file.ts';
+import { checkAdapterFile } from '#agent/inference/gguf-header.ts';
+import { type CheckedFile, inspectFile, inspectModelFile, type LoadedAdapter, type ModelFile } from '#agent/inference/model-file.ts';
 import { writeDurably } from '#agent/session/durable-file.ts';
 import type { AdapterDelivery, FileDelivery, ModelDelivery } from '#contract/agent/agent-link.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';

@@ -1,12 +1,12 @@
 import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 
-import type { StartEngine } from '#agent/executors/inference/engine-process.ts';
-import type { GpuPlan } from '#agent/executors/inference/gpu-plan.ts';
-import { defaultThreads } from '#agent/executors/inference/host-options.ts';
-import { createInferenceHost, type GenerationHandle, type InferenceHost } from '#agent/executors/inference/inference-host.ts';
-import type { ModelFile } from '#agent/executors/inference/model-file.ts';
-import type { GenerationOutcome, GenerationSink } from '#agent/executors/inference/running-generations.ts';
+import type { StartEngine } from '#agent/inference/engine.ts';
+import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
+import { defaultThreads } from '#agent/inference/host-options.ts';
+import { createInferenceHost, type GenerationHandle, type InferenceHost } from '#agent/inference/inference-host.ts';
+import type { ModelFile } from '#agent/inference/model-file.ts';
+import type { GenerationOutcome, GenerationSink } from '#agent/inference/running-generations.ts';
 import type { FromAgent, ModelDelivery } from '#contract/agent/agent-link.ts';
 import { defineActor } from '#runtime/kernel/actor.ts';
 import type { Host } from '#runtime/kernel/host.ts';

@@ -1,5 +1,5 @@
-import type { StartEngine } from '#agent/executors/inference/engine-process.ts';
-import type { CheckedFile, LoadedAdapter, ModelFile } from '#agent/executors/inference/model-file.ts';
+import type { StartEngine } from '#agent/inference/engine.ts';
+import type { CheckedFile, LoadedAdapter, ModelFile } from '#agent/inference/model-file.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { type AdapterPart, modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { sha256 } from '#runtime/identity/digest.ts';

@@ -8,8 +8,8 @@ import { fileURLToPath } from 'node:url';
 
 import { z } from 'zod';
 
-import { signalGroup } from '../executors/process-group.ts';
-import { createBubblewrap } from './bubblewrap.ts';
+import { signalGroup } from '../drivers/process-group.ts';
+import { createBubblewrap } from './bubblewrap/bubblewrap.ts';
 import { bareProcess, type ConfinedProgram, type Sandbox } from './sandbox.ts';
 
 interface Problem {

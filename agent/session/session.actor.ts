@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
-import type { JobExecutor } from '#agent/executors/executor.ts';
+import type { JobExecutor } from '#agent/drivers/executor.ts';
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { ModelsProtocol, ModelsRef } from '#agent/models/models.protocol.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import { readGgufHeader } from '#agent/executors/inference/gguf-header.ts';
+import { readGgufHeader } from '#agent/inference/gguf-header.ts';
 import { follow } from '#bin/client/follow-job.ts';
 import type { GridClient } from '#bin/client/grid-client.ts';
 import { createProgress, say, sayJson, sayTable } from '#bin/client/print.ts';

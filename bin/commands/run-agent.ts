@@ -3,7 +3,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { startAgent } from '#agent/agent.ts';
-import type { GpuWish } from '#agent/executors/inference/gpu-plan.ts';
+import type { GpuWish } from '#agent/inference/gpu-plan.ts';
 import { checkGridUrls } from '#bin/client/grid-client.ts';
 import { EXIT, say } from '#bin/client/print.ts';
 import { logFor } from '#bin/client/terminal-log.ts';

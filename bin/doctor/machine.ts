@@ -4,11 +4,11 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { loadEngine, tryOwnEngine } from '#agent/executors/inference/engine-trial.ts';
-import { planGpus } from '#agent/executors/inference/gpu-plan.ts';
-import { gpuAccess, isInstalled, tryKernel } from '#agent/executors/kernel/kernel-trial.ts';
+import { gpuAccess, isInstalled, tryKernel } from '#agent/drivers/kernel/webgpu/kernel-trial.ts';
+import { planGpus } from '#agent/inference/gpu-plan.ts';
+import { loadEngine, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
+import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
 import { findSandbox, type Machine } from '#agent/sandbox/find-sandbox.ts';
-import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/orphans.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { realHost } from '#runtime/host.ts';

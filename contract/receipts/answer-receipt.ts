@@ -15,7 +15,7 @@ import type { Sha256Function } from './merkle.ts';
  *   receipt     statement and signature, under the grid's word that this key was this device's, and what an audit found
  *
  * A statement holds hashes only: who has a receipt and not the answer learns nothing of what was said. Whether the tokens are the
- * model's own is no matter of signatures: auditors compute that (see agent/executors/inference/audit-run.ts). Pure and safe in browsers.
+ * model's own is no matter of signatures: auditors compute that (see agent/inference/llama-cpp/audit-run.ts). Pure and safe in browsers.
  */
 
 const encoder = new TextEncoder();

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 
-import { createInferenceHost, type InferenceHost } from '#agent/executors/inference/inference-host.ts';
+import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
 import { realHost } from '#runtime/host.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { FIRST_PIECE_TOKEN, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';

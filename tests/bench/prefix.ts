@@ -6,7 +6,7 @@ import path from 'node:path';
 import { promptChain } from '#actors/generation/prompt-chain.ts';
 import { bestFor, type Replica, RETRY_MS } from '#actors/model-pool/model-pool.state.ts';
 import { WarmPrompts } from '#actors/model-pool/warm-prompts.ts';
-import { createInferenceHost, type InferenceHost } from '#agent/executors/inference/inference-host.ts';
+import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';

@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { createWasmExecutor } from '#agent/executors/wasm/wasm-executor.ts';
+import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
 import { isOver } from '#bin/client/follow-job.ts';
 import type { GridClient } from '#bin/client/grid-client.ts';
 import type { JobSummary } from '#contract/api/live.ts';

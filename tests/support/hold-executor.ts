@@ -1,5 +1,5 @@
 /** A stand-in for an agent: runs one attempt for ever, until somebody ends this process, and holds it from SIGUSR2 on. Arguments: MODULE INPUT OUTPUT GRADE. */
-import { createWasmExecutor } from '#agent/executors/wasm/wasm-executor.ts';
+import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { realHost } from '#runtime/host.ts';

@@ -1,6 +1,6 @@
 /** A stand-in for an agent: has a llama-server started and prints its process id, until somebody ends this process. Arguments: PROGRAM MODEL. */
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
-import { llamaServer } from '#agent/executors/served/llama-server.ts';
+import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { realHost } from '#runtime/host.ts';
 
 const [program = '', modelPath = ''] = process.argv.slice(2);

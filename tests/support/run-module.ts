@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 
-import { logSink, type ByteSink, type ByteSource } from '#agent/executors/wasm/standard-streams.ts';
-import { runWasi } from '#agent/executors/wasm/wasi.ts';
+import { logSink, type ByteSink, type ByteSource } from '#agent/drivers/wasm/standard-streams.ts';
+import { runWasi } from '#agent/drivers/wasm/wasi.ts';
 import { validateModule } from '#contract/wasm/wasm-module.ts';
 
 export interface ModuleRun {

@@ -1,4 +1,4 @@
-import { createTokenBatcher } from '#agent/executors/inference/token-batcher.ts';
+import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { TokenOutlet } from '#agent/models/token-outlet.ts';
 import { realHost } from '#runtime/host.ts';
 

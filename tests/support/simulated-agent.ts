@@ -1,4 +1,4 @@
-import { PROCESSOR } from '#agent/executors/inference/compute-device.ts';
+import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import type { Epochs } from '#agent/session/epochs.ts';

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 
-import { isInstalled } from '#agent/executors/kernel/kernel-trial.ts';
+import { isInstalled } from '#agent/drivers/kernel/webgpu/kernel-trial.ts';
 
 const CHROMIUM = '/usr/lib/chromium';
 const DRIVER = `${CHROMIUM}/vk_swiftshader_icd.json`;

@@ -4,10 +4,10 @@
  */
 import { closeSync, openSync } from 'node:fs';
 
-import type { EngineEvents } from '#agent/executors/inference/engine-process.ts';
-import { forkHost } from '#agent/executors/inference/forked-host.ts';
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
-import { llamaServer } from '#agent/executors/served/llama-server.ts';
+import type { EngineEvents } from '#agent/inference/engine.ts';
+import { forkHost } from '#agent/inference/llama-cpp/forked-host.ts';
+import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { realHost } from '#runtime/host.ts';
 
 const [modelPath = '', program] = process.argv.slice(2);

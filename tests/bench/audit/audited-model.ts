@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import type { SeenAnswer } from '#actors/audit/answer-check.ts';
 import { auditTaskOf, type Recomputed } from '#actors/audit/recomputed.ts';
-import { createInferenceHost } from '#agent/executors/inference/inference-host.ts';
+import { createInferenceHost } from '#agent/inference/inference-host.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { getLlama, LlamaLogLevel, type Token } from 'node-llama-cpp';
 
-import { createInferenceHost } from '#agent/executors/inference/inference-host.ts';
-import { freePort } from '#agent/executors/served/free-port.ts';
+import { createInferenceHost } from '#agent/inference/inference-host.ts';
+import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { realHost } from '#runtime/host.ts';
 import { untilLoaded } from '#tests/bench/failover-stream-fleet.ts';
 import { startGrid } from '#tests/support/grid.ts';

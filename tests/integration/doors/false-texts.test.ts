@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import { type AuditedModel, withModel } from '#tests/bench/audit/audited-model.ts';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';

@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { type CheckedFile, inspectFile, inspectModelFile } from '#agent/executors/inference/model-file.ts';
-import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
-import { llamaServer } from '#agent/executors/served/llama-server.ts';
+import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
+import { type CheckedFile, inspectFile, inspectModelFile } from '#agent/inference/model-file.ts';
+import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import { realHost } from '#runtime/host.ts';
 import { recitingAdapter, writeAdapter } from '#tests/support/gguf/tiny-adapter.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';

@@ -4,7 +4,7 @@
  */
 import { randomUUID } from 'node:crypto';
 
-import { createInferenceHost } from '#agent/executors/inference/inference-host.ts';
+import { createInferenceHost } from '#agent/inference/inference-host.ts';
 import { realHost } from '#runtime/host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

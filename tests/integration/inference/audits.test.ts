@@ -3,8 +3,8 @@ import { randomUUID } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 
 import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
-import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
-import { FAR } from '#agent/executors/inference/token-deviation.ts';
+import type { InferenceHost } from '#agent/inference/inference-host.ts';
+import { FAR } from '#agent/inference/llama-cpp/token-deviation.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { END_TOKEN, FIRST_BYTE_TOKEN, spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
 

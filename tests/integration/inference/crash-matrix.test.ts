@@ -5,10 +5,10 @@ import { describe, expect, it } from 'vitest';
 
 import { poolsOf } from '#actors/device/memory-pools.ts';
 import { ModelMemory } from '#actors/device/model-memory.ts';
-import type { ToHost } from '#agent/executors/inference/host-protocol.ts';
-import type { EngineProcess } from '#agent/executors/inference/engine-process.ts';
-import { forkHost } from '#agent/executors/inference/forked-host.ts';
-import { hostEnvironment } from '#agent/executors/inference/host-environment.ts';
+import type { EngineProcess } from '#agent/inference/engine.ts';
+import { hostEnvironment } from '#agent/inference/host-environment.ts';
+import type { ToHost } from '#agent/inference/host-protocol.ts';
+import { forkHost } from '#agent/inference/llama-cpp/forked-host.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 

@@ -2,8 +2,8 @@ import { randomUUID } from 'node:crypto';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import type { EngineEvents, EngineProcess, StartEngine } from '#agent/executors/inference/engine-process.ts';
-import type { FromHost, GenerationEnd, LoadOptions } from '#agent/executors/inference/host-protocol.ts';
+import type { EngineEvents, EngineProcess, StartEngine } from '#agent/inference/engine.ts';
+import type { FromHost, GenerationEnd, LoadOptions } from '#agent/inference/host-protocol.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
 

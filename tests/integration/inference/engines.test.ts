@@ -2,12 +2,12 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { forkHost } from '#agent/executors/inference/forked-host.ts';
-import { hostEnvironment } from '#agent/executors/inference/host-environment.ts';
-import { LIMITS } from '#agent/executors/inference/host-options.ts';
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
-import { llamaServer } from '#agent/executors/served/llama-server.ts';
-import { upstream } from '#agent/executors/served/upstream.ts';
+import { hostEnvironment } from '#agent/inference/host-environment.ts';
+import { LIMITS } from '#agent/inference/host-options.ts';
+import { forkHost } from '#agent/inference/llama-cpp/forked-host.ts';
+import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
+import { upstream } from '#agent/inference/upstream/upstream.ts';
 import { realHost } from '#runtime/host.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { newKey } from '#tests/integration/doors/visitors.ts';

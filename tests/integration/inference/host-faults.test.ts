@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { groupOf } from '#tests/support/process-list.ts';

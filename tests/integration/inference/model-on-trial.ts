@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { expect, onTestFinished } from 'vitest';
 
-import type { InferenceHostOptions, ModelState } from '#agent/executors/inference/host-options.ts';
-import { createInferenceHost, type GenerationHandle, type InferenceHost } from '#agent/executors/inference/inference-host.ts';
-import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
+import type { InferenceHostOptions, ModelState } from '#agent/inference/host-options.ts';
+import { createInferenceHost, type GenerationHandle, type InferenceHost } from '#agent/inference/inference-host.ts';
+import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { ChatMessage, SamplingOptions } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
 import { type TinyLlamaOptions, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';

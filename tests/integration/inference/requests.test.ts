@@ -2,8 +2,8 @@ import { randomUUID } from 'node:crypto';
 
 import { describe, expect, it } from 'vitest';
 
-import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
-import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
+import type { InferenceHost } from '#agent/inference/inference-host.ts';
+import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 import { jsonSchemaGrammar } from '#gateway/inference/grammar/json-schema.ts';
 import { END_TOKEN, FIRST_BYTE_TOKEN, spell } from '#tests/support/gguf/tiny-vocabulary.ts';

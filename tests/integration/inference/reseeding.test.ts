@@ -3,7 +3,7 @@ import path from 'node:path';
 import { getLlama, type LlamaContextSequence, LlamaLogLevel, type Token } from 'node-llama-cpp';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
-import { createTokenSource, samplerOptions } from '#agent/executors/inference/token-source.ts';
+import { createTokenSource, samplerOptions } from '#agent/inference/llama-cpp/token-source.ts';
 import { positionSeed } from '#contract/inference/generation.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

@@ -2,9 +2,9 @@ import { randomUUID } from 'node:crypto';
 
 import { describe, expect, it } from 'vitest';
 
-import type { TaskValues } from '#agent/executors/inference/host-protocol.ts';
-import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
-import type { GenerationOutcome } from '#agent/executors/inference/running-generations.ts';
+import type { TaskValues } from '#agent/inference/host-protocol.ts';
+import type { InferenceHost } from '#agent/inference/inference-host.ts';
+import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 
 import { type ModelOnTrial, modelOnTrial, sampling } from './model-on-trial.ts';

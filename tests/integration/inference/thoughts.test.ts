@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import { expect, it } from 'vitest';
 
-import type { InferenceHost } from '#agent/executors/inference/inference-host.ts';
+import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { DEEPSEEK_R1, QWEN_3, QWEN_3_5 } from '#tests/support/thinking-templates.ts';
 

@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { checkAdapterFile } from '#agent/executors/inference/gguf-header.ts';
-import { inspectFile } from '#agent/executors/inference/model-file.ts';
+import { checkAdapterFile } from '#agent/inference/gguf-header.ts';
+import { inspectFile } from '#agent/inference/model-file.ts';
 import { randomAdapter, writeAdapter } from '#tests/support/gguf/tiny-adapter.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

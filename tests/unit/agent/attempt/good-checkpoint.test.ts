@@ -7,7 +7,7 @@ import path from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
-import type { ExecutorResult } from '#agent/executors/executor.ts';
+import type { ExecutorResult } from '#agent/drivers/executor.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import type { Body } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { createExecutor, JOB_KINDS } from '#agent/executors/executor-by-kind.ts';
+import { createExecutor, JOB_KINDS } from '#agent/drivers/executor-by-kind.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 

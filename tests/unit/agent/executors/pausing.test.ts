@@ -3,7 +3,7 @@ import { once } from 'node:events';
 
 import { expect, it } from 'vitest';
 
-import { pausing } from '#agent/executors/pausing.ts';
+import { pausing } from '#agent/drivers/pausing.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 it.runIf(process.platform !== 'win32')('a process that is held uses up nothing of its time', async () => {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import type { JobExecutor } from '#agent/executors/executor.ts';
-import { telling } from '#agent/executors/telling.ts';
+import type { JobExecutor } from '#agent/drivers/executor.ts';
+import { telling } from '#agent/drivers/telling.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 
 it('a colleague whose machine is borrowed saw nothing of what it did', async () => {

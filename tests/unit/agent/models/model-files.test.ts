@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vit
 
 import { ChunkHashes } from '#actors/model-download/chunk-hashes.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
 import type { ModelDelivery } from '#contract/agent/agent-link.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';

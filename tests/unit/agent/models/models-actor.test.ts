@@ -3,11 +3,11 @@ import { randomUUID } from 'node:crypto';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { ChunkHashes } from '#actors/model-download/chunk-hashes.ts';
-import { PROCESSOR } from '#agent/executors/inference/compute-device.ts';
-import type { EngineEvents, EngineProcess } from '#agent/executors/inference/engine-process.ts';
-import type { GpuPlan } from '#agent/executors/inference/gpu-plan.ts';
-import type { ToHost } from '#agent/executors/inference/host-protocol.ts';
-import { upstream } from '#agent/executors/served/upstream.ts';
+import { PROCESSOR } from '#agent/inference/compute-device.ts';
+import type { EngineEvents, EngineProcess } from '#agent/inference/engine.ts';
+import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
+import type { ToHost } from '#agent/inference/host-protocol.ts';
+import { upstream } from '#agent/inference/upstream/upstream.ts';
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';

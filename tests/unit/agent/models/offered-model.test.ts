@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import type { OfferedUpstream } from '#agent/models/offered-model.ts';
 import { Capabilities } from '#contract/agent/agent-link.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';

@@ -9,7 +9,7 @@ import { isAlive } from '#tests/support/process-list.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-const ROOM = path.resolve(import.meta.dirname, '../../../../agent/sandbox/bubblewrap.ts');
+const ROOM = path.resolve(import.meta.dirname, '../../../../agent/sandbox/bubblewrap/bubblewrap.ts');
 
 it.runIf(process.platform === 'linux')(
   'a program ran for ever when its agent was killed while bubblewrap was about to begin it',

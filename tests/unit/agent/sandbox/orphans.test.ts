@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { areOrphansReaped } from '#agent/sandbox/orphans.ts';
+import { areOrphansReaped } from '#agent/sandbox/bubblewrap/orphans.ts';
 
-const ROOM = path.resolve(import.meta.dirname, '../../../../agent/sandbox/orphans.ts');
+const ROOM = path.resolve(import.meta.dirname, '../../../../agent/sandbox/bubblewrap/orphans.ts');
 const PROGRAM = 'unshare';
 const NAMESPACE = ['--pid', '--fork', '--mount-proc', '--map-root-user'];
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { type FilteredArch, systemCallFilter } from '#agent/sandbox/system-calls.ts';
+import { type FilteredArch, systemCallFilter } from '#agent/sandbox/bubblewrap/system-calls.ts';
 
 const ALLOWED = 0x7fff0000;
 const KILLED = 0x80000000;

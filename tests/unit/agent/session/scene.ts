@@ -2,7 +2,7 @@ import { onTestFinished } from 'vitest';
 
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
-import type { Executor } from '#agent/executors/executor.ts';
+import type { Executor } from '#agent/drivers/executor.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import { openEpochs } from '#agent/session/epochs.ts';

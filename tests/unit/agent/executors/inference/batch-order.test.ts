@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { createBatchOrder, queuedSequenceIds } from '#agent/executors/inference/batch-order.ts';
+import { createBatchOrder, queuedSequenceIds } from '#agent/inference/llama-cpp/batch-order.ts';
 
 type Items = Parameters<ReturnType<typeof createBatchOrder>>[0]['items'];
 

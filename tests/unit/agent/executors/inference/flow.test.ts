@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { Credit } from '#agent/executors/inference/credit.ts';
-import { Evaluating } from '#agent/executors/inference/evaluating.ts';
-import { createTokenBatcher, type TokenBatch } from '#agent/executors/inference/token-batcher.ts';
-import { createWatchdog } from '#agent/executors/inference/watchdog.ts';
+import { Credit } from '#agent/inference/credit.ts';
+import { Evaluating } from '#agent/inference/llama-cpp/evaluating.ts';
+import { createTokenBatcher, type TokenBatch } from '#agent/inference/token-batcher.ts';
+import { createWatchdog } from '#agent/inference/watchdog.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 describe('credit', () => {

@@ -1,9 +1,9 @@
 import type { SequenceEvaluateOptions, Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
-import { createAnswerText, type AnswerTextOptions } from '#agent/executors/inference/answer-text.ts';
-import { Credit } from '#agent/executors/inference/credit.ts';
-import { runGeneration, type RunOptions } from '#agent/executors/inference/generation-run.ts';
+import { Credit } from '#agent/inference/credit.ts';
+import { createAnswerText, type AnswerTextOptions } from '#agent/inference/llama-cpp/answer-text.ts';
+import { runGeneration, type RunOptions } from '#agent/inference/llama-cpp/generation-run.ts';
 
 const SAID = '<think>a</think><think>b</think>c';
 const PROMPT = [1 as Token];

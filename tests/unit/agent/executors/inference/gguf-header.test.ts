@@ -4,7 +4,7 @@ import path from 'node:path';
 import * as fc from 'fast-check';
 import { beforeEach, describe, expect, it } from 'vitest';
 
-import { readGgufHeader } from '#agent/executors/inference/gguf-header.ts';
+import { readGgufHeader } from '#agent/inference/gguf-header.ts';
 import { GridError } from '#runtime/errors.ts';
 import { encodeGguf, type GgufContent, type GgufValue } from '#tests/support/gguf/gguf-writer.ts';
 import { writeTinyBert } from '#tests/support/gguf/tiny-bert.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { hostEnvironment } from '#agent/executors/inference/host-environment.ts';
+import { hostEnvironment } from '#agent/inference/host-environment.ts';
 
 it('passes on what a process needs and no secret, and one time zone everywhere', () => {
   const agent = {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { distanceBetween } from '#agent/executors/inference/last-likelihoods.ts';
-import { FAR } from '#agent/executors/inference/token-deviation.ts';
+import { distanceBetween } from '#agent/inference/llama-cpp/last-likelihoods.ts';
+import { FAR } from '#agent/inference/llama-cpp/token-deviation.ts';
 
 describe('how far likelihoods are apart', () => {
   it('is the root of the mean square', () => {

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -3,10 +3,10 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import type { StartEngine } from '#agent/executors/inference/engine-process.ts';
-import type { InferenceHostOptions } from '#agent/executors/inference/host-options.ts';
-import { createInferenceHost, type InferenceHost } from '#agent/executors/inference/inference-host.ts';
-import { inspectFile } from '#agent/executors/inference/model-file.ts';
+import type { StartEngine } from '#agent/inference/engine.ts';
+import type { InferenceHostOptions } from '#agent/inference/host-options.ts';
+import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
+import { inspectFile } from '#agent/inference/model-file.ts';
 import { realHost } from '#runtime/host.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { logRecord } from '#tests/support/log-record.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { Evaluating } from '#agent/executors/inference/evaluating.ts';
-import { Rounds } from '#agent/executors/inference/rounds.ts';
-import { RowCosts } from '#agent/executors/inference/row-costs.ts';
+import { Evaluating } from '#agent/inference/llama-cpp/evaluating.ts';
+import { Rounds } from '#agent/inference/llama-cpp/rounds.ts';
+import { RowCosts } from '#agent/inference/llama-cpp/row-costs.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 /** Rounds of an engine that ends each piece of work when it is told to. */

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { type GenerationOutcome, RunningGenerations } from '#agent/executors/inference/running-generations.ts';
+import { type GenerationOutcome, RunningGenerations } from '#agent/inference/running-generations.ts';
 
 const counts = { promptTokens: 3, completionTokens: 5 };
 

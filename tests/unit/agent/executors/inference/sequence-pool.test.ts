@@ -1,7 +1,7 @@
 import type { LlamaContext, LlamaContextSequence, Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
-import { SequencePool } from '#agent/executors/inference/sequence-pool.ts';
+import { SequencePool } from '#agent/inference/llama-cpp/sequence-pool.ts';
 
 /** A pool whose sequences have all been used, in this order of their ids, and hold so many tokens each. */
 async function usedPool(order: readonly number[], held: number): Promise<() => Promise<number>> {

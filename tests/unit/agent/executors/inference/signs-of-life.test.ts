@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 
-import type { EngineEvents } from '#agent/executors/inference/engine-process.ts';
-import { createInferenceHost } from '#agent/executors/inference/inference-host.ts';
-import { SignsOfLife } from '#agent/executors/inference/signs-of-life.ts';
+import type { EngineEvents } from '#agent/inference/engine.ts';
+import { createInferenceHost } from '#agent/inference/inference-host.ts';
+import { SignsOfLife } from '#agent/inference/signs-of-life.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

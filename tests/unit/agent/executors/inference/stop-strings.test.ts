@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { createStopStrings } from '#agent/executors/inference/stop-strings.ts';
+import { createStopStrings } from '#agent/inference/stop-strings.ts';
 
 function run(stops: readonly string[], pieces: readonly string[]): { text: string; stopped: boolean } {
   const search = createStopStrings(stops);

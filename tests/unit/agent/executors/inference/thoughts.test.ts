@@ -2,8 +2,8 @@ import { Template } from '@huggingface/jinja';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { type TemplateText, templateText } from '#agent/executors/inference/template-text.ts';
-import { type Place, thoughtFormOf } from '#agent/executors/inference/thoughts.ts';
+import { type TemplateText, templateText } from '#agent/inference/llama-cpp/template-text.ts';
+import { type Place, thoughtFormOf } from '#agent/inference/thoughts.ts';
 import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
 import {
   DEEPSEEK_R1, DEEPSEEK_V3_1, GLM_4_5, GPT_OSS, MAGISTRAL, QWEN_3, QWEN_3_5,

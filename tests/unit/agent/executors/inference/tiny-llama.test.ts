@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { readGgufHeader } from '#agent/executors/inference/gguf-header.ts';
+import { readGgufHeader } from '#agent/inference/gguf-header.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama, type TinyLlamaOptions, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { FIRST_BYTE_TOKEN, spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';

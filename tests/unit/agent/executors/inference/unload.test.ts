@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { createInferenceHost } from '#agent/executors/inference/inference-host.ts';
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
+import { createInferenceHost } from '#agent/inference/inference-host.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { realHost } from '#runtime/host.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';

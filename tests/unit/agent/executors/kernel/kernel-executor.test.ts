@@ -7,9 +7,9 @@ import { pathToFileURL } from 'node:url';
 
 import { describe, expect, it } from 'vitest';
 
-import type { ExecutorRequest } from '#agent/executors/executor.ts';
-import { createKernelExecutor, type KernelRequest, MAIN, WEBGPU } from '#agent/executors/kernel/kernel-executor.ts';
-import { gpuAccess, tryKernel } from '#agent/executors/kernel/kernel-trial.ts';
+import type { ExecutorRequest } from '#agent/drivers/executor.ts';
+import { createKernelExecutor, type KernelRequest, MAIN, WEBGPU } from '#agent/drivers/kernel/webgpu/kernel-executor.ts';
+import { gpuAccess, tryKernel } from '#agent/drivers/kernel/webgpu/kernel-trial.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 import { MIB } from '#contract/primitives.ts';

@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { afterEach, describe, expect, it } from 'vitest';
 
-import type { ExecutorRequest } from '#agent/executors/executor.ts';
-import { createNativeExecutor } from '#agent/executors/native/native-executor.ts';
+import type { ExecutorRequest } from '#agent/drivers/executor.ts';
+import { createNativeExecutor } from '#agent/drivers/process/native-executor.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { realHost } from '#runtime/host.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { createInferenceHost, type GenerationHandle } from '#agent/executors/inference/inference-host.ts';
-import { serveEngine } from '#agent/executors/served/served-engine.ts';
+import { serveEngine } from '#agent/inference/http-engine/served-engine.ts';
+import { createInferenceHost, type GenerationHandle } from '#agent/inference/inference-host.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

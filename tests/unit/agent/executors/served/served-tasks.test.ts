@@ -1,9 +1,9 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import type { FromHost } from '#agent/executors/inference/host-protocol.ts';
-import { createHttpClient } from '#agent/executors/served/http-client.ts';
-import { computeByHttp } from '#agent/executors/served/served-tasks.ts';
-import { upstream } from '#agent/executors/served/upstream.ts';
+import type { FromHost } from '#agent/inference/host-protocol.ts';
+import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
+import { computeByHttp } from '#agent/inference/http-engine/served-tasks.ts';
+import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { ModelTask } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';

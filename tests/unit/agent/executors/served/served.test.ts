@@ -1,13 +1,13 @@
 import { Template } from '@huggingface/jinja';
 import { describe, expect, it } from 'vitest';
 
-import { thoughtFormOf } from '#agent/executors/inference/thoughts.ts';
-import { createTokenBatcher, type TokenBatch } from '#agent/executors/inference/token-batcher.ts';
-import { createHttpClient, ServedError } from '#agent/executors/served/http-client.ts';
-import { completeByLlama } from '#agent/executors/served/llama-completion.ts';
-import { llamaPrompt } from '#agent/executors/served/llama-prompt.ts';
-import type { Completion, CompletionEnd } from '#agent/executors/served/served-engine.ts';
-import { completeByUpstream, upstreamCall } from '#agent/executors/served/upstream-chat.ts';
+import { createHttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
+import type { Completion, CompletionEnd } from '#agent/inference/http-engine/served-engine.ts';
+import { completeByLlama } from '#agent/inference/llama-server/llama-completion.ts';
+import { llamaPrompt } from '#agent/inference/llama-server/llama-prompt.ts';
+import { thoughtFormOf } from '#agent/inference/thoughts.ts';
+import { createTokenBatcher, type TokenBatch } from '#agent/inference/token-batcher.ts';
+import { completeByUpstream, upstreamCall } from '#agent/inference/upstream/upstream-chat.ts';
 import { type GenerationRequest, NO_TOKEN_LIMIT, positionSeed } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
 import { events, json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';

@@ -7,10 +7,10 @@ import { fileURLToPath } from 'node:url';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import type { FromHost } from '#agent/executors/inference/host-protocol.ts';
-import { inspectModelFile } from '#agent/executors/inference/model-file.ts';
-import { llamaServer } from '#agent/executors/served/llama-server.ts';
-import { guardServer } from '#agent/executors/served/server-guard.ts';
+import type { FromHost } from '#agent/inference/host-protocol.ts';
+import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
+import { guardServer } from '#agent/inference/llama-server/server-guard.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { realHost } from '#runtime/host.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { groupOf, isAlive } from '#tests/support/process-list.ts';

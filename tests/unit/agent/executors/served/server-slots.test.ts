@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { ServerSlots } from '#agent/executors/served/server-slots.ts';
+import { ServerSlots } from '#agent/inference/llama-server/server-slots.ts';
 
 /** Which slot a whole answer had, and whether it could use what was there. */
 async function answer(slots: ServerSlots, prompt: readonly number[], tenant: string): Promise<[id: number, isOwn: boolean]> {

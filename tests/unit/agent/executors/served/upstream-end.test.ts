@@ -2,10 +2,10 @@ import type { ServerResponse } from 'node:http';
 
 import { expect, it } from 'vitest';
 
-import { createTokenBatcher } from '#agent/executors/inference/token-batcher.ts';
-import { createHttpClient } from '#agent/executors/served/http-client.ts';
-import type { CompletionEnd } from '#agent/executors/served/served-engine.ts';
-import { completeByUpstream } from '#agent/executors/served/upstream-chat.ts';
+import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
+import type { CompletionEnd } from '#agent/inference/http-engine/served-engine.ts';
+import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
+import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
 import { SSE_KEEP_ALIVE } from '#gateway/dialects/openai/chunks.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { asEvents, events, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';

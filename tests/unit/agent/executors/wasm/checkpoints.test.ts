@@ -15,11 +15,11 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import type { ExecutorCheckpoints, ExecutorRequest } from '#agent/executors/executor.ts';
-import { readCheckpoint, writeCheckpoint } from '#agent/executors/wasm/checkpoint-file.ts';
-import { checkpointsOf } from '#agent/executors/wasm/checkpoints.ts';
-import { fileSink, fileSource } from '#agent/executors/wasm/standard-streams.ts';
-import { createWasmExecutor } from '#agent/executors/wasm/wasm-executor.ts';
+import type { ExecutorCheckpoints, ExecutorRequest } from '#agent/drivers/executor.ts';
+import { readCheckpoint, writeCheckpoint } from '#agent/drivers/wasm/checkpoint-file.ts';
+import { checkpointsOf } from '#agent/drivers/wasm/checkpoints.ts';
+import { fileSink, fileSource } from '#agent/drivers/wasm/standard-streams.ts';
+import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
 import { realHost } from '#runtime/host.ts';
 import { buildModule, I32, i32, WASI, writeOut } from '#tests/support/module-builder.ts';
 import { exampleModule } from '#tests/support/run-module.ts';

@@ -7,8 +7,8 @@ import { text } from 'node:stream/consumers';
 
 import { describe, expect, it } from 'vitest';
 
-import type { AttemptRequest } from '#agent/executors/wasm/attempt-protocol.ts';
-import { CHILD, childCommand } from '#agent/executors/wasm/child-command.ts';
+import type { AttemptRequest } from '#agent/drivers/wasm/attempt-protocol.ts';
+import { CHILD, childCommand } from '#agent/drivers/wasm/child-command.ts';
 import { buildModule, FOREVER } from '#tests/support/module-builder.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

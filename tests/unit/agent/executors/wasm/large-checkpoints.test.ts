@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import type { ExecutorCheckpoints, ExecutorResult } from '#agent/executors/executor.ts';
-import { createWasmExecutor } from '#agent/executors/wasm/wasm-executor.ts';
+import type { ExecutorCheckpoints, ExecutorResult } from '#agent/drivers/executor.ts';
+import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
 import { realHost } from '#runtime/host.ts';
 import { buildModule, I32, i32, store, WASI, writeOut } from '#tests/support/module-builder.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { fileSink, fileSource, logSink, OutputTooLarge } from '#agent/executors/wasm/standard-streams.ts';
+import { fileSink, fileSource, logSink, OutputTooLarge } from '#agent/drivers/wasm/standard-streams.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const MIB = 1024 * 1024;

@@ -6,9 +6,9 @@ import { fileURLToPath } from 'node:url';
 
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 
-import type { ExecutorRequest } from '#agent/executors/executor.ts';
-import type { ExecutorHost } from '#agent/executors/run-confined.ts';
-import { createWasmExecutor } from '#agent/executors/wasm/wasm-executor.ts';
+import type { ExecutorRequest } from '#agent/drivers/executor.ts';
+import type { ExecutorHost } from '#agent/drivers/run-confined.ts';
+import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { realHost } from '#runtime/host.ts';

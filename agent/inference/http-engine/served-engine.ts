@@ -1,0 +1,198 @@
+import { Credit } from '#agent/inference/credit.ts';
+import type { EngineEvents, EngineProcess } from '#agent/inference/engine.ts';
+import { type GenerationEnd, type LoadOptions, shortReason, type ToHost } from '#agent/inference/host-protocol.ts';
+import { SignsOfLife } from '#agent/inference/signs-of-life.ts';
+import { createTokenBatcher, type TokenBatcher } from '#agent/inference/token-batcher.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { Host } from '#runtime/kernel/host.ts';
+
+import { ServedError } from './http-client.ts';
+import type { ServedTask } from './served-tasks.ts';
+
+/** What a generation of a served engine works with. */
+export interface Completion {
+  readonly request: GenerationRequest;
+  /** Whose prompt it is. */
+  readonly tenant?: string | undefined;
+  readonly options: LoadOptions;
+  readonly batcher: TokenBatcher;
+  /** Waits until the consumer wants a token more. */
+  readonly take: () => Promise<void>;
+  /** The server gave a sign of life. */
+  readonly heard: () => void;
+  readonly signal: AbortSignal;
+}
+
+export type CompletionEnd = Pick<GenerationEnd, 'promptTokens' | 'completionTokens'> & {
+  readonly outcome: 'stop' | 'length' | 'cancelled';
+  readonly cachedTokens?: number;
+};
+
+/** A server that computes answers over HTTP, started by us or not. */
+export interface ServedBackend {
+  readonly pid: number | undefined;
+  /** Resolves when it answers and has the model. @throws Error */
+  open(options: LoadOptions, signal: AbortSignal): Promise<{ memoryBytes: number; contextSize: number }>;
+  /** @throws ServedError, or any other error when the engine failed */
+  complete(completion: Completion): Promise<CompletionEnd>;
+  /** Answers the tokens that were read. @throws as `complete` does */
+  compute(task: ServedTask): Promise<number>;
+  /** Resolves when it answers at all, whatever it computes. Left out: nobody can tell a server that stands still from one that is at work. */
+  living?(signal: AbortSignal): Promise<unknown>;
+  /** Ends it, at once or after what it still has to put away. `onExit` follows, once. */
+  close(how: 'kindly' | 'at once'): void;
+}
+
+/** The engine port over a server: its generations, cancelled and throttled as those of our own engine. */
+export function serveEngine(
+  host: Host,
+  events: EngineEvents,
+  makeBackend: (onExit: (reason: string) => void) => ServedBackend,
+): EngineProcess {
+  const generations = new Map<string, { readonly cancel: AbortController; readonly credit: Credit }>();
+  /** How many of them wait for their consumer, and for nothing of the server. */
+  let waiting = 0;
+  const life = new AbortController();
+  let over = false;
+  let loaded: LoadOptions | undefined;
+  /** A server says nothing while it reads a prompt, and may have nobody who could go on with its answer: it has all the time of the watchdog. */
+  const signs = new SignsOfLife(host, () => {
+    const alive = (): void => tell({ type: 'alive' });
+    if (backend.living === undefined) alive();
+    else backend.living(life.signal).then(alive, () => {});
+  });
+  const backend = makeBackend((reason) => {
+    if (over) return;
+    over = true;
+    signs.rests();
+    life.abort();
+    for (const { cancel, credit } of generations.values()) {
+      cancel.abort();
+      credit.close();
+    }
+    events.onExit(reason);
+  });
+
+  /** Nothing is heard of an engine that is gone. */
+  const tell: EngineEvents['onMessage'] = (message) => {
+    if (!over) events.onMessage(message);
+  };
+
+  async function load(options: LoadOptions): Promise<void> {
+    try {
+      const { memoryBytes, contextSize } = await backend.open(options, life.signal);
+      loaded = { ...options, contextSize: Math.min(options.contextSize, contextSize) };
+      tell({ type: 'loaded', memoryBytes, contextSize: loaded.contextSize });
+    } catch (error) {
+      tell({ type: 'loadFailed', reason: shortReason(error) });
+    }
+  }
+
+  async function generate({ id, request, tenant, credit: initial }: Extract<ToHost, { type: 'generate' }>): Promise<void> {
+    const cancel = new AbortController();
+    const credit = new Credit(initial);
+    generations.set(id, { cancel, credit });
+    tell({ type: 'accepted', id });
+    tick();
+    let completionTokens = request.resume?.tokens.length ?? 0;
+    const batcher = createTokenBatcher(
+      host,
+      (batch) => {
+        completionTokens = batch.from + batch.ids.length;
+        tell({ type: 'tokens', id, ...batch });
+      },
+      completionTokens,
+    );
+    const take = async (): Promise<void> => {
+      if (!credit.exhausted) return credit.take();
+      batcher.flush(); // the consumer may be waiting for them before it grants more
+      waiting += 1;
+      tick();
+      await credit.take();
+      waiting -= 1;
+      tick();
+    };
+    let end: GenerationEnd;
+    try {
+      if (loaded === undefined) throw new ServedError('NOT_READY', 'the model is not loaded');
+      const result = await backend.complete({ request, tenant, options: loaded, batcher, take, heard, signal: cancel.signal });
+      batcher.flush();
+      end = result;
+    } catch (error) {
+      batcher.flush();
+      end = { ...endOf(error, cancel.signal), completionTokens };
+    }
+    generations.delete(id);
+    tell({ type: 'ended', id, end });
+    tick();
+  }
+
+  async function compute({ id, task }: Extract<ToHost, { type: 'compute' }>): Promise<void> {
+    const cancel = new AbortController();
+    generations.set(id, { cancel, credit: new Credit(0) });
+    tell({ type: 'accepted', id });
+    tick();
+    const { signal } = cancel;
+    const values: ServedTask['values'] = (computed) => tell({ type: 'values', id, values: computed });
+    const end = await (
+      loaded === undefined
+        ? Promise.reject(new ServedError('NOT_READY', 'the model is not loaded'))
+        : backend.compute({ task, values, heard, signal })
+    ).then(
+      (promptTokens): GenerationEnd => ({ outcome: 'stop', promptTokens, completionTokens: 0 }),
+      (error: unknown) => endOf(error, signal),
+    );
+    generations.delete(id);
+    tell({ type: 'ended', id, end });
+    tick();
+  }
+
+  const heard = (): void => tick(true);
+
+  function tick(computes = false): void {
+    const evaluating = generations.size - waiting;
+    tell({ type: 'tick', evaluating, computes });
+    if (evaluating > 0 && !over) signs.computes();
+    else signs.rests();
+  }
+
+  function cancelOne(id: string): void {
+    const generation = generations.get(id);
+    generation?.cancel.abort();
+    generation?.credit.close();
+  }
+
+  return {
+    get pid() {
+      return backend.pid;
+    },
+    send(message) {
+      switch (message.type) {
+        case 'load':
+          return void load(message.options);
+        case 'generate':
+          return void generate(message);
+        case 'compute':
+          return void compute(message);
+        case 'cancel':
+          return cancelOne(message.id);
+        case 'credit':
+          return generations.get(message.id)?.credit.grant(message.tokens);
+        case 'threads':
+          return; // a server keeps those that it was started with, which are few enough
+        case 'unload':
+          return backend.close('kindly');
+      }
+    },
+    kill: () => backend.close('at once'),
+  };
+}
+
+function endOf(error: unknown, { aborted }: AbortSignal): GenerationEnd {
+  const counts = { promptTokens: 0, completionTokens: 0 };
+  if (aborted) return { outcome: 'cancelled', ...counts };
+  const reason = shortReason(error);
+  if (!(error instanceof ServedError)) return { outcome: 'failed', code: 'ENGINE', reason, ...counts };
+  const { code, retryAfterMs } = error;
+  return { outcome: 'failed', code, reason, ...(retryAfterMs === undefined ? {} : { retryAfterMs }), ...counts };
+}

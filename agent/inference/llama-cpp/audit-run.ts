@@ -1,0 +1,176 @@
+import type { ControlledEvaluateInputItem, LlamaContextSequence, Token } from 'node-llama-cpp';
+
+import { type GenerationRequest, positionSeed } from '#contract/inference/generation.ts';
+import { textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+
+import type { TaskValues } from '../host-protocol.ts';
+import { countsOf, type Distribution, isPenalised } from '../token-sampler.ts';
+import { wholeText } from './answer-text.ts';
+import { type AuditTask, createReplay, type ReplayOptions } from './audit-replay.ts';
+import type { LoadedModel } from './engine.ts';
+import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
+import { prefill } from './prefill.ts';
+import type { PromptTokens } from './prompt.ts';
+import type { Turns } from './rounds.ts';
+import type { SequencePool } from './sequence-pool.ts';
+import { samplerOptions } from './token-source.ts';
+
+export interface AuditOptions extends ReplayOptions {
+  readonly pool: SequencePool;
+  readonly tenant: string | undefined;
+  /** In tokens, checked to fit the context together with the answer. @throws Failure */
+  readonly promptOf: (request: GenerationRequest) => Promise<PromptTokens>;
+  readonly cancelled: AbortSignal;
+  readonly rounds: Turns;
+  readonly count: (tokens: number) => void;
+  readonly values: (values: TaskValues) => void;
+}
+
+/** Distributions that are in memory at once, in entries: each is as long as the vocabulary. */
+const ENTRIES_AT_ONCE = 4_000_000;
+/**
+ * Rows that are computed at once exactly as each would be alone. From 64 on llama.cpp adds up attention in another way
+ * (`ggml_compute_forward_flash_attn_ext_tiled`), and the logits of a model in eight bits come out up to 0.15 away.
+ */
+const ALIKE = 63;
+
+/** So many distributions may be asked for at once. */
+export function distributionsAtOnce(loaded: LoadedModel): number {
+  const vocabulary = vocabularyOf(loaded);
+  return Math.max(1, Math.min(ALIKE, Math.floor(ENTRIES_AT_ONCE / vocabulary)));
+}
+
+/**
+ * Puts an answer behind its prompt as if this model had chosen it, and tells at each place how far that is from what it would have chosen:
+ * with the request's own filters, penalties, biases, grammar and draws. Many places are computed at once, so this is much less work than
+ * choosing them was. The last gap is that of the end: a model that was cut short would have gone on.
+ *
+ * The engine's own sampler draws at every place with the seed that it had there, and as a rule it draws the same token. Only where it draws
+ * another is the place computed again and its whole distribution looked at, which takes longer than the model's own work for it.
+ */
+export async function audit(given: AuditTask, options: AuditOptions): Promise<void> {
+  const { loaded, pool, cancelled, rounds, count, values } = options;
+  const task = withKnownTokens(given, loaded);
+  // What would have come behind an answer that was cut short is nobody's claim.
+  const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;
+  const { tokens: prompt, place } = await options.promptOf({ ...task.request, resume: { tokens: read, textLength: 0 } });
+  count(prompt.length + task.tokens.length);
+  const replay = createReplay(task, options, place);
+  const { sequence, cached } = await pool.acquire(prompt, options.tenant, false);
+  try {
+    // In the pieces in which a prompt is read before its answer, so that it comes out the same.
+    const before = rounds.piecesOf(prompt.slice(cached));
+    const beside = before.pop() ?? [];
+    await prefill(sequence, before, options);
+    for (const piece of piecesOf(beside, read, distributionsAtOnce(loaded))) {
+      if (cancelled.aborted) break;
+      const start = sequence.nextTokenIndex;
+      const drawn = await draws(sequence, piece, task, options);
+      const doubtful = drawn.flatMap((token, n) => (token !== null && replay.expects(piece.from + n, token) ? [] : [n]));
+      const end = sequence.nextTokenIndex;
+      if (doubtful.length > 0 && end > start) await sequence.eraseContextTokenRanges([{ start, end }]);
+      const raw = await distributions(sequence, piece, doubtful, options);
+      const gaps = drawn.map((token, n) => replay.gap(token, raw.get(n)));
+      values({ from: piece.from, gaps, ...(piece.from === 0 ? digestsOf(task, { tokens: prompt, place }, loaded) : {}) });
+    }
+    if (read.length < task.tokens.length && !cancelled.aborted) values({ from: task.tokens.length, gaps: [0] });
+    const last = lastOf(prompt, task);
+    if (task.likelihoods !== undefined && last !== undefined && !cancelled.aborted) {
+      const own = await lastLikelihoods(sequence, last, rounds);
+      values({ from: task.tokens.length + 1, gaps: [own === undefined ? 0 : replay.apart(task.likelihoods, own)] });
+    }
+    pool.release(sequence);
+  } catch (error) {
+    await pool.discard(sequence);
+    throw error;
+  }
+}
+
+function vocabularyOf({ model }: LoadedModel): number {
+  return model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 1;
+}
+
+/** A token that the model does not have is as wrong as an end in the middle. To refuse the task for it would let any fraud escape. */
+function withKnownTokens(task: AuditTask, loaded: LoadedModel): AuditTask {
+  const vocabulary = vocabularyOf(loaded);
+  return { ...task, tokens: task.tokens.map((token) => (token < vocabulary ? token : (loaded.model.tokens.eos ?? 0))) };
+}
+
+function digestsOf(
+  { request, tokens, textFrom }: AuditTask,
+  read: PromptTokens,
+  loaded: LoadedModel,
+): Pick<TaskValues, 'prompt' | 'texts'> {
+  const prompt = tokensDigestOf(read.tokens, sha256);
+  if (textFrom === undefined) return { prompt };
+  const text = wholeText(tokens, { loaded, request, place: read.place });
+  return { prompt, texts: [textDigestOf(text.slice(0, textFrom), sha256), textDigestOf(text.slice(textFrom), sha256)] };
+}
+
+function lastOf(prompt: readonly Token[], { tokens }: AuditTask): LastToken | undefined {
+  const token = tokens.at(-1);
+  return token === undefined ? undefined : { token: token as Token, at: prompt.length + tokens.length - 1 };
+}
+
+/** Tokens that are computed at once. */
+interface Piece {
+  readonly tokens: readonly Token[];
+  /** So many of the first only belong to the prompt: nobody wants to know what the model says behind them. */
+  readonly unread: number;
+  /** Place in the answer of what the model says behind the first that is read. */
+  readonly from: number;
+}
+
+/**
+ * The last piece of the prompt with what of the answer goes beside it, then the rest. All are about as long: a batch of two rows takes as long as one
+ * of ten.
+ */
+function piecesOf(last: readonly Token[], answer: readonly number[], most: number): Piece[] {
+  const tokens = answer.map((token) => token as Token);
+  const rows = last.length + tokens.length;
+  const atOnce = Math.ceil(rows / Math.ceil(rows / most));
+  const beside = Math.max(0, atOnce - last.length);
+  const pieces: Piece[] = [{ tokens: [...last, ...tokens.slice(0, beside)], unread: last.length - 1, from: 0 }];
+  for (let at = beside; at < tokens.length; at += atOnce) pieces.push({ tokens: tokens.slice(at, at + atOnce), unread: 0, from: at + 1 });
+  return pieces;
+}
+
+/** What the engine's sampler draws at each place of a piece; null where its draws are not known. */
+async function draws(
+  sequence: LlamaContextSequence,
+  { tokens, unread, from }: Piece,
+  { request: { sampling }, tokens: answer }: AuditTask,
+  { loaded, rounds }: AuditOptions,
+): Promise<(number | null)[]> {
+  const read = tokens.slice(unread);
+  if (sampling.temperature > 0 && (sampling.logprobs !== undefined || sampling.seedPerPosition !== true)) return read.map(() => null);
+  const rows = read.map((token, n): ControlledEvaluateInputItem => {
+    const seed = positionSeed(sampling.seed, from + n);
+    const counts = countsOf(isPenalised(sampling) ? answer.slice(0, from + n) : []);
+    const options = samplerOptions({ model: loaded.model, sampling: { ...sampling, seed }, counts });
+    return [token, { generateNext: { token: true, options } }];
+  });
+  const results = await rounds.take(tokens.length, () => sequence.controlledEvaluate([...tokens.slice(0, unread), ...rows]), true);
+  return rows.map((_, n) => results[unread + n]?.next.token ?? null);
+}
+
+/** The whole distributions at some places of a piece, which is computed for it. */
+async function distributions(
+  sequence: LlamaContextSequence,
+  { tokens, unread }: Piece,
+  places: readonly number[],
+  { rounds }: AuditOptions,
+): Promise<ReadonlyMap<number, Distribution>> {
+  if (places.length === 0) return new Map();
+  const wanted = { generateNext: { probabilities: true, options: { temperature: 1, topK: 0, topP: 1, minP: 0 } } };
+  const rows = tokens.map((token, n): ControlledEvaluateInputItem => (places.includes(n - unread) ? [token, wanted] : token));
+  const results = await rounds.take(rows.length, () => sequence.controlledEvaluate(rows), true);
+  return new Map(
+    places.map((place) => {
+      const raw = results[unread + place]?.next.probabilities;
+      if (raw === undefined) throw new Error('the engine left a token out');
+      return [place, raw];
+    }),
+  );
+}

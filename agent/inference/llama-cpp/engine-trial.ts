@@ -1,0 +1,71 @@
+import { execFile } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+
+import { z } from 'zod';
+
+import type { ModelEngine } from '#contract/jobs/requirements.ts';
+
+import type { Unused } from '../gpu-plan.ts';
+import { hostEnvironment } from '../host-environment.ts';
+import { installCommand, isInstalled } from './gpu-packages.ts';
+
+/** The GPUs that an engine sees, by name, or why it computes on none. */
+export type EngineTrial = { readonly names: readonly string[] } | Unused;
+
+const LOADER = fileURLToPath(new URL('./load-engine.main.ts', import.meta.url));
+const LOAD_MS = 30_000;
+
+const Answer = z.union([
+  z.object({ gpu: z.union([z.string(), z.literal(false)]), names: z.array(z.string()) }),
+  z.object({ gpu: z.null(), reason: z.string() }),
+]);
+
+/**
+ * Loads the agent's own engine and tells what it computes with, in a process of its own: a native library that does not fit this machine
+ * may take its process along.
+ * @param engine undefined: whatever is best of what is installed
+ */
+export async function loadEngine(engine?: ModelEngine): Promise<z.infer<typeof Answer>> {
+  const options = { timeout: LOAD_MS, env: hostEnvironment(process.env), windowsHide: true };
+  try {
+    const { stdout } = await promisify(execFile)(process.execPath, [LOADER, ...(engine === undefined ? [] : [engine])], options);
+    // The library may have written something before.
+    return Answer.parse(JSON.parse(stdout.slice(stdout.lastIndexOf('{"gpu"'))));
+  } catch {
+    return { gpu: null, reason: `its process failed, or took longer than ${LOAD_MS / 1_000} s` };
+  }
+}
+
+export async function tryOwnEngine(engine: ModelEngine): Promise<EngineTrial> {
+  if (!isInstalled(engine)) return { reason: 'the engine for GPUs is not installed', fix: `${installCommand(engine)} brings it` };
+  const loaded = await loadEngine(engine);
+  if (!('names' in loaded)) return notLoaded(engine, loaded.reason);
+  return loaded.names.length > 0 ? loaded : notLoaded(engine, 'it sees no GPU');
+}
+
+function notLoaded(engine: ModelEngine, reason: string): Unused {
+  const fix = {
+    cuda: 'the CUDA runtime 12 or 13',
+    vulkan: 'a driver with Vulkan and its loader (libvulkan1)',
+    metal: 'macOS on Apple silicon',
+  }[engine];
+  return { reason: `the engine for ${engine} does not load here: ${reason}`, fix: `it needs ${fix}` };
+}
+
+/** Asks a llama-server that computes instead of our own engine. */
+export async function tryLlamaServer(program: string, engine: ModelEngine): Promise<EngineTrial> {
+  const { stdout } = await promisify(execFile)(program, ['--list-devices'], { timeout: LOAD_MS, env: hostEnvironment(process.env) }).catch(
+    () => ({ stdout: '' }),
+  );
+  const names = parseLlamaDevices(stdout, engine);
+  return names.length > 0 ? { names } : { reason: `${program} was built without ${engine}, or sees no GPU` };
+}
+
+const DEVICE_NAMES: Readonly<Record<ModelEngine, string>> = { cuda: 'CUDA', vulkan: 'Vulkan', metal: 'Metal|MTL' };
+
+/** Lines like `  CUDA0: NVIDIA L4 (22478 MiB, 22311 MiB free)`. */
+export function parseLlamaDevices(text: string, engine: ModelEngine): string[] {
+  const line = new RegExp(`^\\s+(?:${DEVICE_NAMES[engine]})\\d*: (.+) \\(\\d+ MiB, \\d+ MiB free\\)$`);
+  return text.split(/\r?\n/).flatMap((row) => line.exec(row)?.[1] ?? []);
+}

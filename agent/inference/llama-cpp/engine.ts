@@ -1,0 +1,190 @@
+import {
+  getLlama,
+  GgufInsights,
+  type Llama,
+  type LlamaContext,
+  LlamaLogLevel,
+  LlamaLogLevelGreaterThan,
+  type LlamaEmbeddingContext,
+  type LlamaModel,
+  type LlamaRankingContext,
+  readGgufFileInfo,
+  type Token,
+} from 'node-llama-cpp';
+
+import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
+import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+import type { Host } from '#runtime/kernel/host.ts';
+
+import { readModelPurpose } from '../gguf-header.ts';
+import type { LoadOptions } from '../host-protocol.ts';
+import { createBatchOrder, queuedSequenceIds, type RowOrder } from './batch-order.ts';
+import type { Evaluating } from './evaluating.ts';
+import { findGpuPackages } from './gpu-packages.ts';
+import { createGrammars, type GrammarState } from './grammar.ts';
+import { createNumberContexts, type Taken, takenBy } from './number-contexts.ts';
+import { type ChatTemplate, createChatTemplate } from './prompt.ts';
+import { bytesOfPiece } from './token-bytes.ts';
+import { Tokenizer } from './tokenizer.ts';
+import { warmUp } from './warm-up.ts';
+
+/** Rows that the engine computes at once. Smaller answers a cancellation sooner, larger reads prompts faster. */
+const BATCH_SIZE = 512;
+/** The context for text of a model that writes none. */
+const UNUSED = { contextSize: 64, sequences: 1 };
+
+/** A model in memory, ready to generate. */
+export interface LoadedModel {
+  readonly model: LlamaModel;
+  readonly purpose: ModelPurpose;
+  readonly context: LlamaContext;
+  readonly rows: RowOrder;
+  readonly template: ChatTemplate;
+  readonly tokenizer: Tokenizer;
+  /** Compiles a grammar (GBNF). @throws Error when it is none */
+  readonly grammar: (text: string) => GrammarState;
+  /** The text of one token. A part of a character has the bytes of U+FFFD: the engine tells no others. */
+  readonly bytesOf: (token: Token) => Uint8Array;
+  /** What computes vectors, made when the first one is wanted. */
+  embedder(): Promise<LlamaEmbeddingContext>;
+  /** What computes scores of documents. @throws Error when the model was not made for it */
+  ranker(): Promise<LlamaRankingContext>;
+  readonly options: LoadOptions;
+  /** What computes here, and the hash of the chat template: both are signed with each answer. */
+  readonly origin: { readonly engine: string; readonly template: string };
+  /** Bytes that model and contexts take of the memory where they lie: that of GPUs, or the machine's. */
+  readonly memoryBytes: number;
+  dispose(): Promise<void>;
+}
+
+export interface EngineOptions {
+  readonly host: Host;
+  readonly evaluating: Evaluating;
+  readonly log: (level: 'info' | 'warn', text: string) => void;
+  /** The loaded model takes more than it did: so many bytes in all. */
+  readonly grown: (memoryBytes: number) => void;
+}
+
+/** The engine itself, started but without a model. One per process: parts of llama.cpp are global. */
+export interface Engine {
+  /** Bytes that a model will take, out of its header alone. */
+  estimate(options: LoadOptions): Promise<number>;
+  load(options: LoadOptions): Promise<LoadedModel>;
+  /** For everything that is computed from now on. */
+  useThreads(threads: number): void;
+  dispose(): Promise<void>;
+}
+
+/** An adapter lies with its model. What lies in GPUs with a memory of their own leaves next to nothing in the machine's, where no ledger debits it. */
+function bytesOf(parts: readonly Taken[], { gpu, adapter }: LoadOptions): number {
+  const onCards = gpu === 'cuda' || gpu === 'vulkan';
+  return Math.ceil(parts.reduce((sum, { ram, vram }) => sum + vram + (onCards ? 0 : ram), adapter?.size ?? 0));
+}
+
+async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
+  const insights = await GgufInsights.from(await readGgufFileInfo(options.modelPath, { logWarnings: false }), llama);
+  const gpuLayers = llama.gpu === false ? 0 : insights.totalLayers;
+  const weights = insights.estimateModelResourceRequirements({ gpuLayers });
+  const { sequences } = options;
+  const own = { ram: weights.cpuRam, vram: weights.gpuVram };
+  if (readModelPurpose(options.modelPath) !== 'text') {
+    const contextSize = Math.min(options.contextSize, insights.trainContextSize ?? options.contextSize);
+    return bytesOf([own, takenBy({ fileInsights: insights }, { contextSize, gpuLayers })], options);
+  }
+  const shape = { contextSize: options.contextSize, sequences, batchSize: BATCH_SIZE, modelGpuLayers: gpuLayers };
+  const cache = insights.estimateContextResourceRequirements(shape);
+  return bytesOf([own, { ram: cache.cpuRam, vram: cache.gpuVram }], options);
+}
+
+async function load(llama: Llama, given: LoadOptions, { evaluating, grown }: EngineOptions): Promise<LoadedModel> {
+  const { adapter } = given;
+  const purpose = readModelPurpose(given.modelPath);
+  // The ledger has given it room on its GPUs for all of it. Metal works in the machine's memory and may have less of that than there is.
+  const layers = given.gpu === 'cuda' || given.gpu === 'vulkan' ? ({ gpuLayers: 'max' } as const) : {};
+  const model = await llama.loadModel({ modelPath: given.modelPath, checkTensors: true, ...layers });
+  try {
+    const template = createChatTemplate(model);
+    // What reads texts as a whole has a table of places, and the engine would read behind its end.
+    const options =
+      purpose === 'text' ? given : { ...given, contextSize: Math.min(given.contextSize, model.trainContextSize ?? given.contextSize) };
+    const shape = purpose === 'text' ? { contextSize: options.contextSize, sequences: options.sequences } : UNUSED;
+    // The strategy is asked for its order only once the context is there.
+    const holder: { context?: LlamaContext } = {};
+    const rows: RowOrder = { apart: false };
+    const order = createBatchOrder(
+      rows,
+      (count) => queuedSequenceIds(holder.context, count),
+      () => evaluating.batch(),
+    );
+    const context = await model.createContext({
+      ...shape,
+      batchSize: Math.min(BATCH_SIZE, shape.contextSize),
+      threads: options.threads,
+      batching: { itemPrioritizationStrategy: order },
+      failedCreationRemedy: false,
+      ...(adapter && { lora: { adapters: [{ filePath: adapter.path, scale: adapter.scale }] } }),
+    });
+    holder.context = context;
+    const memoryBytes = (): number => bytesOf([model.memoryUsage, context.memoryUsage, ...numbers.taken], options);
+    const numbers = createNumberContexts(model, options, () => grown(memoryBytes()));
+    // What a model is made for is there and compiled when it is ready.
+    if (purpose === 'scores') await (await numbers.ranker()).rank('a', 'a');
+    else if (purpose === 'vectors') await (await numbers.embedder()).getEmbeddingFor('a');
+    else if (options.gpu !== false) await warmUp(model, context);
+    const dispose = async (): Promise<void> => {
+      await numbers.dispose();
+      await context.dispose();
+      await model.dispose();
+    };
+    const encoder = new TextEncoder();
+    const vocabulary = model.fileInfo.metadata.tokenizer?.ggml;
+    return {
+      model,
+      purpose,
+      context,
+      rows,
+      template,
+      tokenizer: new Tokenizer(model),
+      options,
+      origin: {
+        engine: `llama.cpp ${llama.llamaCppRelease.release} ${process.platform}-${process.arch} ${llama.gpu === false ? 'cpu' : llama.gpu}`,
+        template: textDigestOf(model.fileInfo.metadata.tokenizer?.chat_template ?? '', sha256),
+      },
+      embedder: () => numbers.embedder(),
+      ranker: () => numbers.ranker(),
+      grammar: createGrammars(llama, model),
+      bytesOf: (token) => bytesOfPiece(vocabulary?.tokens[token] ?? '', vocabulary?.model) ?? encoder.encode(model.detokenize([token])),
+      get memoryBytes() {
+        return memoryBytes();
+      },
+      dispose,
+    };
+  } catch (error) {
+    await model.dispose();
+    throw error;
+  }
+}
+
+/** @throws Error when there is no binary of the engine for this machine; it is never compiled or downloaded here */
+export async function startEngine(gpu: LoadOptions['gpu'], options: EngineOptions): Promise<Engine> {
+  const { log } = options;
+  findGpuPackages();
+  const llama = await getLlama({
+    gpu,
+    build: 'never',
+    skipDownload: true,
+    progressLogs: false,
+    logger: (level, text) => log(LlamaLogLevelGreaterThan(level, LlamaLogLevel.info) ? 'warn' : 'info', text.trim()),
+    // What may be taken of a GPU is for the ledger to say.
+    vramPadding: 0,
+    // No ceiling besides the context's own number of threads, until `useThreads`.
+    maxThreads: 0,
+  });
+  return {
+    estimate: (wanted) => estimate(llama, wanted),
+    load: (wanted) => load(llama, wanted, options),
+    useThreads: (threads) => void (llama.maxThreads = threads),
+    dispose: () => llama.dispose(),
+  };
+}

@@ -1,0 +1,197 @@
+import type { LlamaContextSequence, Token } from 'node-llama-cpp';
+
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+
+import type { Credit } from '../credit.ts';
+import type { Place } from '../thoughts.ts';
+import type { TokenBatcher } from '../token-batcher.ts';
+import { countsOf } from '../token-sampler.ts';
+import { createAnswerText } from './answer-text.ts';
+import type { LoadedModel } from './engine.ts';
+import type { GrammarState } from './grammar.ts';
+import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
+import { likelihoodOf } from './likelihood.ts';
+import { prefill } from './prefill.ts';
+import type { Turns } from './rounds.ts';
+import type { SequencePool } from './sequence-pool.ts';
+import { createTokenSource, type TokenSource } from './token-source.ts';
+
+export interface RunOptions {
+  readonly loaded: LoadedModel;
+  readonly pool: SequencePool;
+  readonly tenant: string | undefined;
+  readonly prompt: readonly Token[];
+  /** Where the prompt leaves the model. */
+  readonly place: Place;
+  readonly grammar: GrammarState | undefined;
+  readonly request: GenerationRequest;
+  /** Whether the likelihoods behind the last token are wanted. */
+  readonly likelihoods: boolean;
+  readonly credit: Credit;
+  readonly batcher: TokenBatcher;
+  readonly cancelled: AbortSignal;
+  readonly rounds: Turns;
+}
+
+export interface RunResult {
+  readonly outcome: 'stop' | 'length' | 'cancelled';
+  readonly completionTokens: number;
+  /** Of the prompt: those that an earlier one had left computed. */
+  readonly cachedTokens: number;
+  readonly likelihoods?: readonly number[] | undefined;
+}
+
+/** As its tokens say it. */
+interface Said extends Pick<RunResult, 'outcome' | 'completionTokens'> {
+  readonly last: Token | undefined;
+}
+
+/**
+ * One generation on a sequence of the pool, from the prompt to its end. It stops at a control token or stop string (`stop`), at
+ * the asked number of tokens or the end of the context (`length`), or within one batch of a cancellation. One that began
+ * elsewhere computes prompt and answer so far and goes on behind them.
+ *
+ * The same seed gives the same tokens as long as nothing else is in its batches: one of several rows adds up in another order. A deterministic
+ * one has each of them for itself, by turns with the batches of the others.
+ */
+export async function runGeneration(options: RunOptions): Promise<RunResult> {
+  const { pool, request, cancelled } = options;
+  const before = (request.resume?.tokens ?? []).map((token) => token as Token);
+  const tokens = [...options.prompt, ...before];
+  const { sequence, cached } = await pool.acquire(tokens, options.tenant, request.deterministic === true);
+  try {
+    const { rounds } = options;
+    // What was computed one by one elsewhere is here too where it shall give the same bytes: in a batch its sums come out differently.
+    const pieces =
+      request.deterministic === true
+        ? [...rounds.piecesOf(options.prompt), ...before.map((token) => [token])]
+        : rounds.piecesBeforeAnswer(tokens.slice(cached));
+    const last = pieces.pop() ?? [];
+    await prefill(sequence, pieces, options, request.deterministic === true);
+    const result = cancelled.aborted
+      ? { outcome: 'cancelled' as const, completionTokens: before.length, last: undefined }
+      : await generate(sequence, { last, before }, options);
+    const { outcome, completionTokens } = result;
+    const end = lastOf(result, options);
+    const likelihoods = end && (await lastLikelihoods(sequence, end, rounds));
+    pool.release(sequence);
+    return { outcome, completionTokens, cachedTokens: Math.min(cached, options.prompt.length), likelihoods };
+  } catch (error) {
+    await pool.discard(sequence);
+    throw error;
+  }
+}
+
+/** The token whose followers are wanted; undefined when none are, or it has no place in the context any more. */
+function lastOf({ outcome, completionTokens, last }: Said, { likelihoods, prompt, loaded }: RunOptions): LastToken | undefined {
+  const at = prompt.length + completionTokens - 1;
+  return likelihoods && outcome !== 'cancelled' && last !== undefined && at + 1 < loaded.options.contextSize
+    ? { token: last, at }
+    : undefined;
+}
+
+/** What an answer goes on behind. */
+interface Beginning {
+  /** The last tokens of it, which are not computed yet. */
+  readonly last: readonly Token[];
+  /** The answer so far. */
+  readonly before: readonly Token[];
+}
+
+async function generate(sequence: LlamaContextSequence, beginning: Beginning, options: RunOptions): Promise<Said> {
+  const { model } = options.loaded;
+  const { sampling } = options.request;
+  const counts = countsOf(beginning.before);
+  const { grammar } = options;
+  const held = createTokenSource({ model, sequence, sampling, grammar, counts });
+  // No grammar is for thoughts.
+  const free = grammar === undefined ? held : createTokenSource({ model, sequence, sampling, grammar: undefined, counts });
+  try {
+    return await sample({ held, free }, counts, beginning, options);
+  } finally {
+    await free.end();
+    await held.end();
+  }
+}
+
+/** Of the answer, and of the thoughts before it. */
+interface Sources {
+  readonly held: TokenSource;
+  readonly free: TokenSource;
+}
+
+async function sample(sources: Sources, counts: Map<number, number>, { last, before }: Beginning, options: RunOptions): Promise<Said> {
+  const { loaded, request, prompt, grammar, credit, batcher, cancelled, rounds } = options;
+  const { sampling } = request;
+  const text = createText(options);
+  const most = Math.min(sampling.maxTokens, loaded.options.contextSize - prompt.length);
+  let completionTokens = before.length;
+  let unread = last;
+  let said = before.at(-1);
+
+  /** @param rest tell also what was held back. Not of a cancelled one: it may go on elsewhere, with the other half of a character. */
+  const settle = (outcome: RunResult['outcome'], rest: boolean): Said => {
+    if (rest) batcher.addText(text.end());
+    batcher.flush();
+    return { outcome, completionTokens, last: said };
+  };
+
+  for (const token of before) {
+    if (!text.thinking) grammar?.accept(token);
+    const shown = text.push(token);
+    batcher.addText(shown.text);
+    // It stopped there and the news of it was lost on the way.
+    if (shown.stopped) return settle('stop', false);
+  }
+  while (completionTokens < most) {
+    if (credit.exhausted) batcher.flush(); // the consumer may be waiting for them before it grants more
+    await credit.take();
+    if (cancelled.aborted) return settle('cancelled', false);
+    const alone = unread.length > 1 || request.deterministic === true;
+    const { thinking } = text;
+    const source = thinking ? sources.free : sources.held;
+    const work = (): ReturnType<TokenSource['next']> => source.next(unread, completionTokens);
+    const isFirst = !alone && completionTokens === before.length;
+    const next = await (isFirst ? rounds.takeFirst(work) : rounds.take(unread.length, work, alone));
+    if (cancelled.aborted) return settle('cancelled', false);
+    if (next === null || text.isEnd(next.token)) return settle('stop', true);
+    const { token, raw } = next;
+    // The engine's own sampler moves the grammar on by itself.
+    if (raw !== undefined && !thinking) grammar?.accept(token);
+    completionTokens += 1;
+    counts.set(token, (counts.get(token) ?? 0) + 1);
+    unread = [token];
+    said = token;
+    const shown = text.push(token);
+    if (thinking !== text.thinking && sources.free !== sources.held) await source.end();
+    batcher.add(token, shown.text, raw === undefined ? undefined : likelihood(token, raw, options));
+    if (shown.stopped) return settle('stop', false);
+  }
+  return settle('length', true);
+}
+
+function likelihood(token: number, raw: ReadonlyMap<number, number>, { loaded, request }: RunOptions): TokenLogprob {
+  return likelihoodOf(token, raw, request.sampling.logprobs ?? 0, (id) => loaded.bytesOf(id as Token));
+}
+
+/** Without what was reported before the answer came here. */
+function createText({ loaded, request, place }: RunOptions): ReturnType<typeof createAnswerText> {
+  const all = createAnswerText({ loaded, request, place });
+  let known = request.resume?.textLength ?? 0;
+  const unseen = (text: string): string => {
+    const skipped = Math.min(known, text.length);
+    known -= skipped;
+    return text.slice(skipped);
+  };
+  return {
+    get thinking() {
+      return all.thinking;
+    },
+    push(token) {
+      const { text, stopped } = all.push(token);
+      return { text: unseen(text), stopped };
+    },
+    isEnd: all.isEnd,
+    end: () => unseen(all.end()),
+  };
+}

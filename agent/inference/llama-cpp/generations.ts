@@ -1,0 +1,271 @@
+import type { LlamaModel, Token } from 'node-llama-cpp';
+
+import type { SamplingOptions } from '#contract/inference/generation.ts';
+import { tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+import type { Host } from '#runtime/kernel/host.ts';
+
+import { Credit } from '../credit.ts';
+import { type ComputeCommand, type FromHost, type GenerateCommand, type GenerationEnd, shortReason } from '../host-protocol.ts';
+import { createTokenBatcher } from '../token-batcher.ts';
+import { biasProblem } from '../token-sampler.ts';
+import type { LoadedModel } from './engine.ts';
+import type { Evaluating } from './evaluating.ts';
+import { Failure } from './failure.ts';
+import { runGeneration } from './generation-run.ts';
+import type { GrammarState } from './grammar.ts';
+import { chatPrompt, type PromptRequest, type PromptTokens, type WrittenPrompt } from './prompt.ts';
+import { Rounds } from './rounds.ts';
+import { SequencePool } from './sequence-pool.ts';
+import { runTask } from './task-run.ts';
+import type { PromptPart } from './tokenizer.ts';
+
+/**
+ * The generations of one loaded model.
+ *
+ * A generation is waiting (its model has a sequence for it when another ends) or running, and ends exactly once: by itself,
+ * by failing, or cancelled. The highest priority first and then first come, first served; beyond `WAITING` it is turned away at
+ * once.
+ */
+const WAITING = 1024;
+
+/** More than the name of a control token has. */
+const LONGEST_NAME = 100;
+
+/** A generation, or a task: both take a sequence for as long as they run. */
+type Command = GenerateCommand | ComputeCommand;
+
+interface Generation {
+  readonly command: Command;
+  readonly credit: Credit;
+  readonly cancel: AbortController;
+}
+
+function priorityOf({ command }: Generation): number {
+  return 'request' in command ? (command.request.priority ?? 0) : 0;
+}
+
+export interface GenerationsOptions {
+  readonly host: Host;
+  readonly loaded: LoadedModel;
+  readonly evaluating: Evaluating;
+  readonly send: (message: FromHost) => void;
+}
+
+export class Generations {
+  readonly #options: GenerationsOptions;
+  readonly #all = new Map<string, Generation>();
+  readonly #waiting: Generation[] = [];
+  readonly #pool: SequencePool;
+  readonly #rounds: Rounds;
+  #running = 0;
+  #onIdle: (() => void) | undefined;
+
+  constructor(options: GenerationsOptions) {
+    this.#options = options;
+    const { host, evaluating, loaded } = options;
+    const { sequences } = loaded.options;
+    this.#pool = new SequencePool(loaded.context, sequences);
+    this.#rounds = new Rounds({ host, evaluating, size: loaded.context.batchSize, sequences, order: loaded.rows });
+  }
+
+  get running(): number {
+    return this.#running;
+  }
+
+  get waiting(): number {
+    return this.#waiting.length;
+  }
+
+  enqueue(command: Command): void {
+    const generation: Generation = { command, credit: new Credit('credit' in command ? command.credit : 0), cancel: new AbortController() };
+    if (this.#waiting.length >= WAITING) {
+      this.#end(command.id, {
+        outcome: 'failed',
+        code: 'BUSY',
+        reason: `${WAITING} generations wait for this model already`,
+        promptTokens: 0,
+        completionTokens: 0,
+      });
+      return;
+    }
+    this.#all.set(command.id, generation);
+    this.#queue(generation);
+    this.#options.send({ type: 'accepted', id: command.id });
+    this.#startNext();
+    // The agent's watchdog has been waiting since it sent the command.
+    this.#options.evaluating.report();
+  }
+
+  /** Behind all of its priority, before all of a lower one. */
+  #queue(generation: Generation): void {
+    const priority = priorityOf(generation);
+    const place = this.#waiting.findIndex((other) => priorityOf(other) < priority);
+    if (place < 0) this.#waiting.push(generation);
+    else this.#waiting.splice(place, 0, generation);
+  }
+
+  credit(id: string, tokens: number): void {
+    this.#all.get(id)?.credit.grant(tokens);
+  }
+
+  cancel(id: string): void {
+    const generation = this.#all.get(id);
+    if (generation === undefined) return;
+    generation.cancel.abort();
+    generation.credit.close();
+    const place = this.#waiting.indexOf(generation);
+    if (place < 0) return;
+    this.#waiting.splice(place, 1);
+    this.#end(id, { outcome: 'cancelled', promptTokens: 0, completionTokens: 0 });
+  }
+
+  /** Cancels what there is and resolves when the last one has let go of its sequence. */
+  async drain(): Promise<void> {
+    // Cancelling one that waits removes it, which a map's iterator is made for.
+    for (const id of this.#all.keys()) this.cancel(id);
+    if (this.#running === 0) return;
+    await new Promise<void>((resolve) => {
+      this.#onIdle = resolve;
+    });
+  }
+
+  #startNext(): void {
+    while (this.#running < this.#options.loaded.options.sequences) {
+      const next = this.#waiting.shift();
+      if (next === undefined) return;
+      this.#running += 1;
+      const { command } = next;
+      void ('task' in command ? this.#compute(command, next.cancel.signal) : this.#run(command, next)).then((end) => {
+        this.#running -= 1;
+        this.#end(command.id, end);
+        this.#startNext();
+        if (this.#running === 0) this.#onIdle?.();
+      });
+    }
+  }
+
+  #end(id: string, end: GenerationEnd): void {
+    this.#all.delete(id);
+    this.#options.send({ type: 'ended', id, end });
+  }
+
+  async #prompt(request: PromptRequest): Promise<PromptTokens> {
+    const { resume } = request;
+    const { host, loaded } = this.#options;
+    const { template, tokenizer, model, purpose } = loaded;
+    const { contextSize } = loaded.options;
+    if (purpose !== 'text') throw new Failure('UNSUPPORTED', `the model is made for ${purpose} and writes no text`);
+    const before = checkTokens(model, resume?.tokens ?? []);
+    const { parts, place }: WrittenPrompt =
+      request.prompt === undefined ? written(() => chatPrompt(template, request)) : { parts: plainPrompt(model, request), place: 'free' };
+    const tokens = await tokenizer.read(parts, { room: contextSize - 1 - before.length, contextSize, pause: () => turn(host) });
+    if (tokens.length === 0) throw new Failure('PROMPT', 'The prompt is empty.');
+    return { tokens, place };
+  }
+
+  #grammar(text: string | undefined): GrammarState | undefined {
+    if (text === undefined) return undefined;
+    try {
+      return this.#options.loaded.grammar(text);
+    } catch (error) {
+      throw new Failure('GRAMMAR', `The grammar cannot be compiled: ${shortReason(error)}`);
+    }
+  }
+
+  /** Never rejects. */
+  async #compute({ id, task, tenant }: ComputeCommand, cancelled: AbortSignal): Promise<GenerationEnd> {
+    const { host, loaded, evaluating, send } = this.#options;
+    let promptTokens = 0;
+    try {
+      return await runTask(task, {
+        loaded,
+        pool: this.#pool,
+        tenant,
+        promptOf: (asked) => this.#prompt(asked),
+        grammarOf: (text) => this.#grammar(text),
+        cancelled,
+        rounds: this.#rounds,
+        evaluating: (work) => evaluating.during(work),
+        pause: () => turn(host),
+        count: (tokens) => (promptTokens += tokens),
+        values: (values) => send({ type: 'values', id, values }),
+      });
+    } catch (error) {
+      const code = error instanceof Failure ? error.code : 'ENGINE';
+      if (error instanceof Failure) promptTokens = error.promptTokens;
+      return { outcome: 'failed', code, reason: shortReason(error), promptTokens, completionTokens: 0 };
+    }
+  }
+
+  /** Never rejects. */
+  async #run(command: GenerateCommand, { credit, cancel }: Generation): Promise<GenerationEnd> {
+    const { host, loaded, send } = this.#options;
+    const { request, tenant } = command;
+    const before = request.resume?.tokens.length ?? 0;
+    let promptTokens = 0;
+    let completionTokens = before;
+    const batcher = createTokenBatcher(
+      host,
+      (batch) => {
+        completionTokens = batch.from + batch.ids.length;
+        send({ type: 'tokens', id: command.id, ...batch });
+      },
+      before,
+    );
+    try {
+      checkBias(loaded.model, request.sampling);
+      const { tokens: prompt, place } = await this.#prompt(request);
+      promptTokens = prompt.length;
+      const grammar = this.#grammar(request.grammar);
+      const pool = this.#pool;
+      const rounds = (request.priority ?? 0) < 0 ? this.#rounds.later : this.#rounds;
+      const { likelihoods, ...result } = await runGeneration({
+        loaded, pool, tenant, prompt, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
+      }); // prettier-ignore
+      const proof = { prompt: tokensDigestOf(prompt, sha256), ...loaded.origin, ...(likelihoods && { likelihoods: [...likelihoods] }) };
+      return { ...result, promptTokens, proof };
+    } catch (error) {
+      batcher.flush();
+      const code = error instanceof Failure ? error.code : 'ENGINE';
+      if (error instanceof Failure) promptTokens = error.promptTokens;
+      return { outcome: 'failed', code, reason: shortReason(error), promptTokens, completionTokens };
+    }
+  }
+}
+
+/** Runs the model's chat template. */
+function written(prompt: () => WrittenPrompt): WrittenPrompt {
+  try {
+    return prompt();
+  } catch (error) {
+    if (error instanceof Failure) throw error;
+    throw new Failure('PROMPT', `The model's chat template refuses the messages: ${shortReason(error)}`);
+  }
+}
+
+function plainPrompt(model: LlamaModel, { prompt = '', controlTokens: special = false }: PromptRequest): PromptPart[] {
+  if (typeof prompt !== 'string') return checkTokens(model, prompt).map((token) => ({ token }));
+  const { bos, shouldPrependBosToken } = model.tokens;
+  const isBegun = !shouldPrependBosToken || bos === null || model.tokenize(prompt.slice(0, LONGEST_NAME), special)[0] === bos;
+  return [...(isBegun ? [] : [{ token: bos }]), { text: prompt, special, option: undefined }];
+}
+
+/** Lets whatever else there is have its turn. */
+function turn({ scheduler }: Host): Promise<void> {
+  return new Promise((resolve) => scheduler.yieldThen(resolve));
+}
+
+/** The engine would pass over a bias on a token that the model does not have. */
+function checkBias(model: LlamaModel, sampling: SamplingOptions): void {
+  const problem = biasProblem(sampling, model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0);
+  if (problem !== null) throw new Failure('PROMPT', problem);
+}
+
+/** The engine reads behind its tables for a token that the model does not have. */
+function checkTokens(model: LlamaModel, tokens: readonly number[]): Token[] {
+  const count = model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0;
+  const bad = tokens.find((token) => token >= count);
+  if (bad !== undefined) throw new Failure('PROMPT', `The model has ${count} tokens, and ${bad} is none of them.`);
+  return [...tokens] as Token[];
+}

@@ -1,0 +1,188 @@
+import { Template } from '@huggingface/jinja';
+import {
+  type ChatHistoryItem,
+  type ChatWrapper,
+  type LlamaModel,
+  LlamaText,
+  resolveChatWrapper,
+  SpecialToken,
+  SpecialTokensText,
+  type Token,
+  type Tokenizer as EngineTokenizer,
+} from 'node-llama-cpp';
+
+import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
+
+import { type Place, type ThoughtForm, thoughtFormOf } from '../thoughts.ts';
+import { Failure } from './failure.ts';
+import { type PromptPiece, type TemplateWish, templateText } from './template-text.ts';
+import type { PromptPart } from './tokenizer.ts';
+
+/** Messages in, a prompt out, by the chat template that the model brought with it. */
+export interface ChatTemplate {
+  /**
+   * A message of the assistant at the end is continued; otherwise a new one begins. What a message says is always plain text:
+   * a person who writes a control token's name gets its letters.
+   *
+   * @throws whatever the template raises about the messages
+   */
+  prompt(messages: readonly ChatMessage[], toolUse?: ToolUse): PromptPart[];
+  /** Null where it says nothing of thoughts. */
+  readonly thoughts: ThinkingTemplate | null;
+  /** Tokens that end the assistant's message, besides those that the model itself marks. */
+  readonly stopTokens: ReadonlySet<number>;
+  /** The same for texts that are no single token in this model. */
+  readonly stopTexts: readonly string[];
+}
+
+/** The same template where it knows thoughts: written as the model was trained on it, for requests that want them told apart. */
+export interface ThinkingTemplate {
+  readonly form: ThoughtForm;
+  /** The marks of thoughts that are tokens, which the engine would leave out of the text. */
+  readonly marks: ReadonlyMap<number, string>;
+  /** @throws whatever the template raises about the messages */
+  prompt(messages: readonly ChatMessage[], toolUse: ToolUse | undefined, wish: TemplateWish): WrittenPrompt;
+}
+
+export interface WrittenPrompt {
+  readonly parts: readonly PromptPart[];
+  readonly place: Place;
+}
+
+export interface PromptTokens {
+  readonly tokens: Token[];
+  readonly place: Place;
+}
+
+/** What a prompt depends on. */
+export type PromptRequest = Pick<
+  GenerationRequest,
+  'messages' | 'prompt' | 'controlTokens' | 'toolUse' | 'thinking' | 'grammar' | 'resume'
+>;
+
+/** @throws whatever the template raises about the messages */
+export function chatPrompt(template: ChatTemplate, { messages = [], toolUse, thinking, grammar }: PromptRequest): WrittenPrompt {
+  if (thinking === undefined || template.thoughts === null) return { parts: template.prompt(messages, toolUse), place: 'free' };
+  return template.thoughts.prompt(messages, toolUse, { thinking, held: grammar !== undefined });
+}
+
+function historyOf(messages: readonly ChatMessage[]): ChatHistoryItem[] {
+  const history = messages.map((message): ChatHistoryItem => {
+    const { role, content } = message;
+    // What the models that call in this form were trained on: results come as a user's words.
+    if (role === 'tool') return { type: 'user', text: `<tool_response>\n${content}\n</tool_response>` };
+    if (role === 'assistant') return { type: 'model', response: [assistantText(message)] };
+    return { type: role, text: content };
+  });
+  if (messages.at(-1)?.role !== 'assistant') history.push({ type: 'model', response: [] });
+  return history;
+}
+
+function assistantText({ content, toolCalls = [] }: ChatMessage): string {
+  const calls = callsAsText(toolCalls);
+  return content === '' || calls === '' ? content + calls : `${content}\n${calls}`;
+}
+
+/** Says which functions there are, in front of everything else. */
+function withTools(messages: readonly ChatMessage[], toolUse: ToolUse | undefined): readonly ChatMessage[] {
+  if (toolUse === undefined || toolUse.choice === 'none') return messages;
+  const instructions = toolInstructions(toolUse.tools);
+  const [first, ...rest] = messages;
+  if (first?.role !== 'system') return [{ role: 'system', content: instructions }, ...messages];
+  return [{ ...first, content: `${first.content}\n\n${instructions}` }, ...rest];
+}
+
+function stopsOf(model: LlamaModel, wrapper: ChatWrapper): Pick<ChatTemplate, 'stopTokens' | 'stopTexts'> {
+  const { stopGenerationTriggers } = wrapper.generateContextState({ chatHistory: historyOf([{ role: 'user', content: 'a' }]) });
+  const stopTokens = new Set<number>();
+  const stopTexts: string[] = [];
+  for (const trigger of stopGenerationTriggers) {
+    const text = LlamaText(trigger).toString();
+    const tokens = trigger.tokenize(model.tokenizer);
+    const asSpecial = model.tokenize(text, true);
+    const [token] = tokens.length === 1 ? tokens : asSpecial;
+    if (token !== undefined && (tokens.length === 1 || asSpecial.length === 1) && model.isSpecialToken(token)) stopTokens.add(token);
+    else if (text !== '') stopTexts.push(text);
+  }
+  return { stopTokens, stopTexts };
+}
+
+/** Of a model that writes on from a text, and knows no turns. */
+function withoutTurns(why: string): ChatTemplate {
+  return {
+    prompt() {
+      throw new Failure('UNSUPPORTED', `${why}; it takes a prompt and no messages`);
+    },
+    thoughts: null,
+    stopTokens: new Set(),
+    stopTexts: [],
+  };
+}
+
+/** What the library asks its tokenizer for, one after the other. */
+function partsOf(model: LlamaModel, text: LlamaText): PromptPart[] {
+  const parts: PromptPart[] = [];
+  const asked = (piece: string, special: boolean | 'builtin' = false, option?: 'trimLeadingSpace'): Token[] => {
+    if (piece === '') return [];
+    if (special !== 'builtin') {
+      parts.push({ text: piece, special, option });
+      // It only wants to know whether there is something in front of the next piece.
+      return [0 as Token];
+    }
+    const tokens = model.tokenize(piece as 'BOS', special);
+    parts.push(...tokens.map((token) => ({ token })));
+    return tokens;
+  };
+  text.tokenize(asked as EngineTokenizer); // it calls it and nothing else of it
+  return parts;
+}
+
+/** Null for one that takes the engine's own renderer: its prompts are then written as for requests that say nothing of thoughts. */
+function readTemplate(source: string, form: ThoughtForm): Template | null {
+  try {
+    const template = new Template(source);
+    templateText(template, form, [{ role: 'user', content: 'a' }], { thinking: 'auto', held: false });
+    return template;
+  } catch {
+    return null;
+  }
+}
+
+function thinkingTemplate(model: LlamaModel, source: string): ThinkingTemplate | null {
+  const form = thoughtFormOf(source);
+  const template = form && readTemplate(source, form);
+  if (form === null || template === null) return null;
+  const marks = form.marks.map((mark): [number[], string] => [model.tokenize(mark, true), mark]);
+  return {
+    form,
+    marks: new Map(marks.flatMap(([[token, ...more], mark]) => (token === undefined || more.length > 0 ? [] : [[token, mark]]))),
+    prompt(messages, toolUse, wish) {
+      const said = withTools(messages, toolUse).map((message) =>
+        message.role === 'assistant' ? { ...message, content: assistantText(message) } : message,
+      );
+      const { pieces, place } = templateText(template, form, said, wish);
+      return { parts: partsOf(model, LlamaText(pieces.map(llamaPiece))), place };
+    },
+  };
+}
+
+function llamaPiece({ type, text }: PromptPiece): string | SpecialToken | SpecialTokensText {
+  if (type === 'said') return text;
+  return type === 'template' ? new SpecialTokensText(text) : new SpecialToken(type === 'begin' ? 'BOS' : 'EOS');
+}
+
+/** Base models have no template, nor has what only computes numbers. @throws Error when there is one that does not work */
+export function createChatTemplate(model: LlamaModel): ChatTemplate {
+  // The library would guess a format by the model's name; an answer to a wrongly written prompt looks right and is not.
+  const source = model.fileInfo.metadata.tokenizer?.chat_template ?? '';
+  if (source.trim() === '') return withoutTurns('the model file has no chat template');
+  const wrapper = resolveChatWrapper(model, { fallbackToOtherWrappersOnJinjaError: false, warningLogs: false });
+  if (wrapper === null) throw new Error('the chat template of the model file is of no kind that the engine knows');
+  return {
+    prompt: (messages, toolUse) =>
+      partsOf(model, wrapper.generateContextState({ chatHistory: historyOf(withTools(messages, toolUse)) }).contextText),
+    thoughts: thinkingTemplate(model, source),
+    ...stopsOf(model, wrapper),
+  };
+}

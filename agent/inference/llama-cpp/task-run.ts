@@ -1,0 +1,145 @@
+import type { Token } from 'node-llama-cpp';
+
+import type { ModelTask } from '#contract/inference/generation.ts';
+
+import { type GenerationEnd, shortReason, type TaskValues } from '../host-protocol.ts';
+import { unitVector } from '../unit-vector.ts';
+import { audit, type AuditOptions, distributionsAtOnce } from './audit-run.ts';
+import type { LoadedModel } from './engine.ts';
+import { Failure } from './failure.ts';
+import { logprobOf } from './likelihood.ts';
+import { prefill } from './prefill.ts';
+import type { PromptRequest, PromptTokens } from './prompt.ts';
+import type { Turns } from './rounds.ts';
+import type { SequencePool } from './sequence-pool.ts';
+
+type ScoreTask = Extract<ModelTask, { kind: 'score' }>;
+
+export interface TaskOptions {
+  readonly loaded: LoadedModel;
+  readonly pool: SequencePool;
+  readonly tenant: string | undefined;
+  /** The prompt of a score task in tokens, checked to fit the context together with the tokens to score. @throws Failure */
+  readonly promptOf: (task: PromptRequest) => Promise<PromptTokens>;
+  readonly grammarOf: AuditOptions['grammarOf'];
+  readonly cancelled: AbortSignal;
+  readonly rounds: Turns;
+  /** Wraps every wait for the engine outside them, so that the watchdog knows when it owes something. */
+  readonly evaluating: <T>(work: Promise<T>) => Promise<T>;
+  /** So many tokens more were read. */
+  readonly count: (tokens: number) => void;
+  /** Lets others have their turn. */
+  readonly pause: () => Promise<void>;
+  readonly values: (values: TaskValues) => void;
+}
+
+/** Work on a model whose result is numbers. Values are handed out as they are computed. @throws Failure */
+export async function runTask(task: ModelTask, options: TaskOptions): Promise<GenerationEnd> {
+  let promptTokens = 0;
+  const counting: TaskOptions = {
+    ...options,
+    count(tokens) {
+      promptTokens += tokens;
+      options.count(tokens);
+    },
+  };
+  if (task.kind === 'embedding') await embed(task.inputs, counting);
+  else if (task.kind === 'rerank') await rank(task, counting);
+  else if (task.kind === 'audit') await audit(task, counting);
+  else await score(task, counting);
+  return { outcome: options.cancelled.aborted ? 'cancelled' : 'stop', promptTokens, completionTokens: 0 };
+}
+
+async function embed(inputs: readonly (string | readonly number[])[], options: TaskOptions): Promise<void> {
+  const { loaded, evaluating, cancelled, count, values } = options;
+  // The library takes the one number that a reranker gives for a vector.
+  if (loaded.purpose === 'scores')
+    throw new Failure('UNSUPPORTED', 'The model is made to rank documents by a query, and gives texts no vectors');
+  const embedder = await evaluating(loaded.embedder()).catch(unsupported);
+  for (const [from, input] of inputs.entries()) {
+    if (cancelled.aborted) return;
+    const name = `input ${from}`;
+    const given = typeof input === 'string' ? await tokensOf(input, { name, option: undefined }, options) : ([...input] as Token[]);
+    // It puts more into the list that it is given.
+    const length = embedder.calculateInputLength([...given]);
+    checkLength(length, loaded, name);
+    count(length);
+    const { vector } = await evaluating(embedder.getEmbeddingFor(given));
+    values({ from, vectors: [unitVector(vector)] });
+  }
+}
+
+async function rank({ query, documents }: Extract<ModelTask, { kind: 'rerank' }>, options: TaskOptions): Promise<void> {
+  const { loaded, evaluating, cancelled, count, values } = options;
+  const ranker = await evaluating(loaded.ranker()).catch(unsupported);
+  const asked = await tokensOf(query, { name: 'query', option: 'trimLeadingSpace' }, options);
+  for (const [from, document] of documents.entries()) {
+    if (cancelled.aborted) return;
+    const name = `document ${from}`;
+    const read = await tokensOf(document, { name, option: 'trimLeadingSpace' }, options);
+    const length = ranker.calculateInputLength([...asked], [...read]);
+    checkLength(length, loaded, `${name} with the query`);
+    count(length);
+    values({ from, scores: [await evaluating(ranker.rank([...asked], read))] });
+  }
+}
+
+/**
+ * Teacher-forced: the tokens are put behind the prompt as if the model had chosen them, and at each place its distribution is read.
+ * Many places are computed at once, so this is much less work than choosing them was.
+ */
+async function score(task: ScoreTask, options: TaskOptions): Promise<void> {
+  const { loaded, pool, cancelled, rounds, count, values } = options;
+  const { tokens: prompt } = await options.promptOf({ ...task, resume: { tokens: task.tokens, textLength: 0 } });
+  count(prompt.length + task.tokens.length);
+  const tokens = task.tokens.map((token) => token as Token);
+  const atOnce = distributionsAtOnce(loaded);
+  const { sequence, cached } = await pool.acquire(prompt, options.tenant, false);
+  try {
+    const last = prompt.length - 1;
+    await prefill(sequence, rounds.piecesOf(prompt.slice(cached, last)), options);
+    // Each token is judged by what the model says behind the one before it.
+    const before = [...prompt.slice(last), ...tokens.slice(0, -1)];
+    for (let from = 0; from < tokens.length && !cancelled.aborted; from += atOnce) {
+      const rows = before.slice(from, from + atOnce);
+      const wanted = { generateNext: { probabilities: true, options: { temperature: 1, topK: 0, topP: 1, minP: 0 } } };
+      const results = await rounds.take(rows.length, () => sequence.controlledEvaluate(rows.map((token) => [token, wanted])), true);
+      const logprobs: number[] = [];
+      const gaps: number[] = [];
+      for (const [i, result] of results.entries()) {
+        const raw = result?.next.probabilities;
+        const token = tokens[from + i];
+        if (raw === undefined || token === undefined) throw new Error('the engine left a token out');
+        const logprob = logprobOf(raw, token);
+        let most = 0;
+        for (const probability of raw.values()) if (probability > most) most = probability;
+        logprobs.push(logprob);
+        gaps.push(Math.max(0, Math.min(0, Math.log(most)) - logprob));
+      }
+      values({ from, logprobs, gaps });
+    }
+    pool.release(sequence);
+  } catch (error) {
+    await pool.discard(sequence);
+    throw error;
+  }
+}
+
+function unsupported(error: unknown): never {
+  throw new Failure('UNSUPPORTED', `The model cannot do this: ${shortReason(error)}`);
+}
+
+/** As the library would make them, and without holding up others. @throws Failure when they are too many */
+function tokensOf(
+  text: string,
+  { name, option }: { readonly name: string; readonly option: 'trimLeadingSpace' | undefined },
+  { loaded, pause }: TaskOptions,
+): Promise<Token[]> {
+  const { contextSize } = loaded.options;
+  return loaded.tokenizer.read([{ text, special: false, option }], { room: contextSize - 1, contextSize, name, pause });
+}
+
+function checkLength(length: number, { options }: LoadedModel, what: string): void {
+  if (length >= options.contextSize)
+    throw new Failure('CONTEXT_LENGTH', `The ${what} has ${length} tokens and the model's context holds ${options.contextSize}.`, length);
+}

@@ -1,0 +1,117 @@
+import { Template } from '@huggingface/jinja';
+
+import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
+
+import { leadIn, type Place, thinkingParameters, type ThoughtForm } from '../thoughts.ts';
+
+/**
+ * A prompt by a chat template as its model was trained on it, thoughts included. The template is filled with marks, and what messages say is put into
+ * their places afterwards: a person who writes a control token's name gets its letters.
+ */
+
+export interface PromptPiece {
+  /** `template`: with control tokens. `begin`, `end`: the model's own token for the beginning or end of a text. */
+  readonly type: 'template' | 'said' | 'begin' | 'end';
+  readonly text: string;
+}
+
+export interface TemplateText {
+  readonly pieces: readonly PromptPiece[];
+  /** Where it leaves the model. */
+  readonly place: Place;
+}
+
+interface Turn {
+  readonly role: string;
+  readonly content: string;
+  readonly reasoning_content?: string;
+}
+
+/** Letters and digits only, so that no template trims or escapes them. */
+const MARK = /cgx(\d+)xz/;
+const markOf = (index: number): string => `cgx${index}xz`;
+const MARK_END = 'xz';
+
+export interface TemplateWish {
+  readonly thinking: Thinking;
+  /** The answer has to have a form. */
+  readonly held: boolean;
+}
+
+/**
+ * Some templates take a system message at the beginning only. For them a later one is told in the user's turn.
+ *
+ * @throws whatever the template raises about the messages
+ */
+export function templateText(template: Template, form: ThoughtForm, messages: readonly ChatMessage[], wish: TemplateWish): TemplateText {
+  try {
+    return textAsGiven(template, form, messages, wish);
+  } catch (error) {
+    const isLate = ({ role }: ChatMessage, index: number): boolean => role === 'system' && index > 0;
+    if (!messages.some(isLate)) throw error;
+    const told = messages.map((message, index) => (isLate(message, index) ? { ...message, role: 'user' as const } : message));
+    return textAsGiven(template, form, told, wish);
+  }
+}
+
+function textAsGiven(
+  template: Template,
+  form: ThoughtForm,
+  messages: readonly ChatMessage[],
+  { thinking, held }: TemplateWish,
+): TemplateText {
+  const said: PromptPiece[] = [
+    { type: 'begin', text: '' },
+    { type: 'end', text: '' },
+  ];
+  const mark = (text: string): string => markOf(said.push({ type: 'said', text }) - 1);
+  const turns = turnsOf(messages, mark);
+  const continues = messages.at(-1)?.role === 'assistant';
+  const write = (wanted: Thinking): string =>
+    template.render({
+      messages: turns,
+      add_generation_prompt: !continues,
+      bos_token: markOf(0),
+      eos_token: markOf(1),
+      ...thinkingParameters(wanted),
+    });
+
+  const text = write(thinking);
+  if (continues) {
+    const last = turns.at(-1)?.content ?? '';
+    const end = text.lastIndexOf(last) + last.length;
+    return { pieces: piecesOf(text.slice(0, end), said), place: 'closed' };
+  }
+  const endOf = (whole: string): string => whole.slice(whole.lastIndexOf(MARK_END) + MARK_END.length);
+  const { more, place } = leadIn(form, { end: endOf(text), thinking, held, withoutThoughts: () => endOf(write('none')) });
+  return { pieces: piecesOf(text + more, said), place };
+}
+
+/** Results of tools come as a user's words: what the models that call in the form of tool-text.ts were trained on. */
+function turnsOf(messages: readonly ChatMessage[], mark: (text: string) => string): Turn[] {
+  const turns: Turn[] = [];
+  for (const { role, content, thoughts } of messages) {
+    const before = turns.at(-1);
+    const text = role === 'tool' ? `<tool_response>\n${mark(content)}\n</tool_response>` : mark(content);
+    // Many templates want the turns of user and assistant to alternate.
+    if (before?.role === 'user' && (role === 'user' || role === 'tool'))
+      turns[turns.length - 1] = { role: 'user', content: `${before.content}\n${role === 'user' ? '\n' : ''}${text}` };
+    else if (role === 'assistant')
+      turns.push({ role, content: text, ...(thoughts === undefined ? {} : { reasoning_content: mark(thoughts) }) });
+    else turns.push({ role: role === 'tool' ? 'user' : role, content: text });
+  }
+  return turns;
+}
+
+function piecesOf(text: string, said: readonly PromptPiece[]): PromptPiece[] {
+  const pieces: PromptPiece[] = [];
+  let rest = text;
+  for (let found = MARK.exec(rest); found !== null; found = MARK.exec(rest)) {
+    pieces.push({ type: 'template', text: rest.slice(0, found.index) });
+    const piece = said[Number(found[1])];
+    if (piece !== undefined) pieces.push(piece);
+    rest = rest.slice(found.index + found[0].length);
+  }
+  pieces.push({ type: 'template', text: rest });
+  return pieces.filter((piece) => piece.type !== 'template' || piece.text !== '');
+}

@@ -1,0 +1,199 @@
+import { z } from 'zod';
+
+import { plainText, thoughtfulText } from '#agent/inference/shown-text.ts';
+import { type ThoughtForm, thoughtFormOf } from '#agent/inference/thoughts.ts';
+import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contract/inference/generation.ts';
+
+import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
+import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
+import { llamaPrompt, tokenize } from './llama-prompt.ts';
+import { ServerSlots } from './server-slots.ts';
+
+/** llama-server's `/completion`, asked with tokens and answered with tokens, so that an answer can begin or go on elsewhere. */
+
+const Count = z.number().int().nonnegative();
+const Likelihood = z.object({ id: Count, logprob: z.number().nullable(), bytes: z.array(z.number().int().min(0).max(255)).max(1024) });
+const Event = z.object({
+  /** One that tells an error has nothing else. */
+  error: z.object({ message: z.string() }).optional(),
+  content: z.string().default(''),
+  tokens: z.array(Count).max(10_000).default([]),
+  stop: z.boolean().default(false),
+  /** With `return_progress`: the prompt is still being read. */
+  prompt_progress: z.unknown().optional(),
+  completion_probabilities: z.array(Likelihood.extend({ top_logprobs: z.array(Likelihood).max(100) })).optional(),
+  stop_type: z.string().optional(),
+  /** All so far. */
+  tokens_predicted: Count.optional(),
+  tokens_evaluated: Count.optional(),
+  timings: z.object({ cache_n: Count.optional() }).optional(),
+});
+const Detokenized = z.object({ content: z.string() });
+
+/** @throws ServedError for what llama-server cannot do the way the contract means it; an answer may still go on on another device */
+function refuseUnsupported({ deterministic, grammar, resume }: GenerationRequest): void {
+  if (deterministic === true) throw new ServedError('UNSUPPORTED', 'llama-server cannot run one request alone in its batch');
+  // Its grammar begins with the first token it samples itself, so it would begin anew in the middle of the answer.
+  if (grammar !== undefined && (resume?.tokens.length ?? 0) > 0)
+    throw new ServedError('NOT_READY', 'llama-server cannot go on inside a grammar');
+}
+
+type Body = Readonly<Record<string, unknown>> & { readonly prompt: readonly number[] };
+
+function bodyOf({ sampling, grammar, resume }: GenerationRequest, prompt: readonly number[]): Body {
+  const before = resume?.tokens.length ?? 0;
+  return {
+    prompt,
+    stream: true,
+    return_tokens: true,
+    return_progress: true,
+    n_predict: sampling.maxTokens - before,
+    // In the order of our own engine; what is not named is not used.
+    samplers: ['penalties', 'top_k', 'top_p', 'min_p', 'temperature'],
+    temperature: sampling.temperature,
+    top_k: sampling.topK ?? 0,
+    top_p: sampling.topP,
+    min_p: sampling.minP ?? 0,
+    repeat_penalty: 1,
+    // It counts what stands in the prompt too: of a long one it would forbid every usual word. So many it looks back by itself.
+    repeat_last_n: 64,
+    frequency_penalty: sampling.frequencyPenalty ?? 0,
+    presence_penalty: sampling.presencePenalty ?? 0,
+    // It has one seed for the run: an answer that goes on here does not repeat the draws of its beginning.
+    seed: before === 0 ? sampling.seed : positionSeed(sampling.seed, before),
+    ...(sampling.logitBias === undefined ? {} : { logit_bias: sampling.logitBias.map(({ token, bias }) => [token, bias]) }),
+    ...(grammar === undefined ? {} : { grammar }),
+    ...(sampling.logprobs === undefined ? {} : { n_probs: Math.max(1, sampling.logprobs) }),
+  };
+}
+
+/** Texts before and after must not be joined inside a character. */
+function isWhole(text: string): boolean {
+  return !text.endsWith('�');
+}
+
+/** How a llama-server's model writes. */
+export interface LlamaManner {
+  readonly thoughts: ThoughtForm | null;
+  /** Its vocabulary puts a space before whatever it reads, and the server leaves it in what the model writes. */
+  readonly isSpaced: boolean;
+}
+
+export async function mannerOf(http: HttpClient, template: string, signal: AbortSignal): Promise<LlamaManner> {
+  const tokens = await tokenize(http, 'a', { special: false, begin: false }, signal);
+  const { content } = await http.post('/detokenize', { tokens }, Detokenized, signal);
+  return { thoughts: thoughtFormOf(template), isSpaced: content.startsWith(' ') };
+}
+
+/** One answer. Stop strings are looked for here, as an answer that began elsewhere may have begun one there. */
+export async function completeByLlama(
+  http: HttpClient,
+  completion: Completion,
+  { thoughts, isSpaced }: LlamaManner = { thoughts: null, isSpaced: false },
+  slots = new ServerSlots(1),
+): Promise<CompletionEnd> {
+  const { request, options, batcher, take, signal } = completion;
+  refuseUnsupported(request);
+  const form = request.thinking === undefined ? null : thoughts;
+  const { tokens: prompt, place } = await llamaPrompt(http, request, signal, form);
+  const before = request.resume?.tokens ?? [];
+  let completionTokens = before.length;
+  if (prompt.length + before.length >= options.contextSize) {
+    const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, the answer included.`;
+    throw new ServedError('CONTEXT_LENGTH', reason);
+  }
+  const texts = { stop: request.sampling.stop, turnEnds: [] };
+  const shownText = request.thinking === undefined ? plainText(texts) : thoughtfulText(texts, form?.translate(place), place);
+  let isBegun = false;
+  const show = (text: string): ReturnType<typeof shownText.push> => {
+    // Our own engine leaves that space out, and an answer that moves has to have the same text there and here.
+    const written = isSpaced && !isBegun && text.startsWith(' ') ? text.slice(1) : text;
+    isBegun ||= text !== '';
+    return shownText.push(written);
+  };
+  const ended = (outcome: CompletionEnd['outcome'], cachedTokens = 0): CompletionEnd => {
+    return { outcome, promptTokens: prompt.length, completionTokens, cachedTokens: Math.min(cachedTokens, prompt.length) };
+  };
+
+  if (before.length > 0) {
+    const { content } = await http.post('/detokenize', { tokens: before }, Detokenized, signal);
+    if (!isWhole(content)) throw new ServedError('NOT_READY', 'llama-server cannot go on inside a character');
+    const shown = show(content);
+    batcher.addText(shown.text.slice(request.resume?.textLength ?? 0));
+    if (shown.stopped) return ended('stop');
+    if (completionTokens >= request.sampling.maxTokens) return ended('length');
+  }
+  let predicted = 0;
+  const body = {
+    ...bodyOf(request, [...prompt, ...before]),
+    // Of control tokens it tells no others.
+    ...(form === null ? {} : { preserved_tokens: form.marks }),
+  };
+  for await (const event of answerEvents(http, body, completion, slots)) {
+    const shown = show(event.content);
+    const { logprobs } = request.sampling;
+    const count = (event.tokens_predicted ?? 0) - predicted;
+    predicted = event.tokens_predicted ?? 0;
+    // Nobody knows how likely the others were, and each token must have that or none.
+    const tokens = logprobs === undefined ? await allTokens(http, event, count, signal) : event.tokens;
+    if (tokens.length === 0) batcher.addText(shown.text);
+    for (const [i, token] of tokens.entries()) {
+      await take();
+      // Text may lag behind tokens, and never the other way round.
+      batcher.add(token, i === tokens.length - 1 ? shown.text : '', likelihoodOf(event, i, logprobs));
+    }
+    completionTokens += tokens.length;
+    if (signal.aborted) return ended('cancelled');
+    // Leaving the loop closes the connection, and the server gives its slot back.
+    if (shown.stopped) return ended('stop');
+    if (!event.stop) continue;
+    batcher.addText(shownText.end());
+    return ended(event.stop_type === 'limit' ? 'length' : 'stop', event.timings?.cache_n);
+  }
+  throw new ServedError('UPSTREAM', 'the stream ended before the answer did');
+}
+
+/** What the server says once it has read the prompt, in a slot that holds nothing of another tenant by then. */
+async function* answerEvents(
+  http: HttpClient,
+  body: Body,
+  { tenant, heard, signal }: Completion,
+  slots: ServerSlots,
+): AsyncGenerator<z.infer<typeof Event>> {
+  const slot = await slots.take(body.prompt, tenant);
+  try {
+    for await (const data of http.events('/completion', { ...body, id_slot: slot.id, cache_prompt: slot.isOwn }, signal)) {
+      heard();
+      const event = parse(Event, data);
+      if (event.error !== undefined) throw new ServedError('ENGINE', event.error.message);
+      if (event.prompt_progress !== undefined) continue;
+      slot.read();
+      yield event;
+    }
+  } finally {
+    slot.release();
+  }
+}
+
+/**
+ * The tokens behind an event's text. Of a character that is made of several, llama-server says the last one only. The others are read out of
+ * the text, from its end, as some vocabularies put a space before whatever they read.
+ *
+ * @param count so many were computed since the event before
+ */
+async function allTokens(http: HttpClient, event: z.infer<typeof Event>, count: number, signal: AbortSignal): Promise<number[]> {
+  const { tokens, content } = event;
+  if (tokens.length === 0 || count <= tokens.length) return tokens;
+  const read = (await tokenize(http, content, { special: false, begin: false }, signal)).slice(-count);
+  return read.length === count && read.at(-1) === tokens.at(-1) ? read : tokens;
+}
+
+function likelihoodOf(event: z.infer<typeof Event>, index: number, wanted: number | undefined): TokenLogprob | undefined {
+  const known = event.completion_probabilities?.[index];
+  if (wanted === undefined || known === undefined) return undefined;
+  const one = ({ id, logprob, bytes }: z.infer<typeof Likelihood>): Omit<TokenLogprob, 'top'> => {
+    // Impossible tokens have null.
+    return { token: id, logprob: Math.min(0, logprob ?? -1e9), bytes: Uint8Array.from(bytes) };
+  };
+  return { ...one(known), top: known.top_logprobs.slice(0, wanted).map(one) };
+}

@@ -1,0 +1,118 @@
+import { randomBytes } from 'node:crypto';
+
+import { z } from 'zod';
+
+import { leadIn, type Place, thinkingParameters, type ThoughtForm } from '#agent/inference/thoughts.ts';
+import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
+
+import type { HttpClient } from '../http-engine/http-client.ts';
+
+const Templated = z.object({ prompt: z.string() });
+const Tokenized = z.object({ tokens: z.array(z.number().int().nonnegative()).max(4_000_000) });
+
+/** Letters and digits only, so that no template trims or escapes them. */
+const MARK = /cgx[0-9a-f]{32}x/;
+
+interface Turn {
+  readonly role: 'system' | 'user' | 'assistant';
+  readonly content: string;
+  readonly thoughts?: string | undefined;
+}
+
+export interface LlamaPrompt {
+  readonly tokens: number[];
+  /** Where it leaves the model. */
+  readonly place: Place;
+}
+
+/** Results come as a user's words, calls as the assistant's own text: what the models that call in this form were trained on. */
+function turnsOf(messages: readonly ChatMessage[], toolUse: ToolUse | undefined): Turn[] {
+  const turns: Turn[] = [];
+  for (const { role, content, toolCalls = [], thoughts } of messages) {
+    const before = turns.at(-1);
+    const said = role === 'tool' ? `<tool_response>\n${content}\n</tool_response>` : content;
+    const calls = callsAsText(toolCalls);
+    // Many templates want the turns of user and assistant to alternate.
+    if (before?.role === 'user' && (role === 'user' || role === 'tool'))
+      turns[turns.length - 1] = { role: 'user', content: `${before.content}\n${role === 'user' ? '\n' : ''}${said}` };
+    else if (role === 'tool') turns.push({ role: 'user', content: said });
+    else turns.push({ role, content: said === '' || calls === '' ? said + calls : `${said}\n${calls}`, thoughts });
+  }
+  if (toolUse === undefined || toolUse.choice === 'none') return turns;
+  const instructions = toolInstructions(toolUse.tools);
+  const [first, ...rest] = turns;
+  if (first?.role !== 'system') return [{ role: 'system', content: instructions }, ...turns];
+  return [{ role: 'system', content: `${first.content}\n\n${instructions}` }, ...rest];
+}
+
+/**
+ * The prompt as tokens. A llama-server reads control tokens out of any text, so that a person who writes a control token's name
+ * would get the token: the template is filled with marks, and what messages say is put into their places as plain text.
+ *
+ * @param form of the model's thoughts, when the request wants them told apart
+ * @throws ServedError `PROMPT` when the template refuses the messages
+ */
+export async function llamaPrompt(
+  http: HttpClient,
+  request: GenerationRequest,
+  signal: AbortSignal,
+  form: ThoughtForm | null = null,
+): Promise<LlamaPrompt> {
+  const { messages, prompt, controlTokens: special = false, toolUse, grammar } = request;
+  if (prompt !== undefined) {
+    const given = typeof prompt === 'string' ? await tokenize(http, prompt, { special, begin: true }, signal) : [...prompt];
+    return { tokens: given, place: 'free' };
+  }
+  // The server holds an answer to its grammar from the first token on, so there is no room for thoughts.
+  const thinking = grammar === undefined ? (request.thinking ?? 'auto') : 'none';
+  const turns = turnsOf(messages ?? [], toolUse);
+  const marks = new Map<string, string>();
+  const mark = (said: string): string => {
+    const name = `cgx${randomBytes(16).toString('hex')}x`;
+    marks.set(name, said);
+    return name;
+  };
+  const marked = turns.map(({ role, content, thoughts }) => {
+    return { role, content: mark(content), ...(thoughts === undefined ? {} : { reasoning_content: mark(thoughts) }) };
+  });
+  const wish = form === null ? {} : { chat_template_kwargs: thinkingParameters(thinking) };
+  const written = (given: typeof marked): Promise<z.infer<typeof Templated>> =>
+    http.post('/apply-template', { messages: given, ...wish }, Templated, signal);
+  const { prompt: text } = await written(marked).catch((error: unknown) => {
+    // Some templates take a system message at the beginning only. For them a later one is told as the user's.
+    const told = marked.map((turn, index) => (turn.role === 'system' && index > 0 ? { ...turn, role: 'user' as const } : turn));
+    if (told.every(({ role }, index) => role === marked[index]?.role)) throw error;
+    return written(told);
+  });
+  const continues = turns.at(-1)?.role === 'assistant';
+  const lead: { more: string; place: Place } =
+    form === null || continues
+      ? { more: '', place: continues ? 'closed' : 'free' }
+      : leadIn(form, { end: text.split(MARK).at(-1) ?? '', thinking, held: false, withoutThoughts: () => '' });
+  const tokens: number[] = [];
+  for (const { piece, special } of piecesOf(text + lead.more, marks))
+    tokens.push(...(await tokenize(http, piece, { special, begin: special && tokens.length === 0 }, signal)));
+  return { tokens, place: lead.place };
+}
+
+function piecesOf(text: string, marks: ReadonlyMap<string, string>): { piece: string; special: boolean }[] {
+  const pieces: { piece: string; special: boolean }[] = [];
+  let rest = text;
+  for (let found = MARK.exec(rest); found !== null; found = MARK.exec(rest)) {
+    pieces.push({ piece: rest.slice(0, found.index), special: true }, { piece: marks.get(found[0]) ?? '', special: false });
+    rest = rest.slice(found.index + found[0].length);
+  }
+  pieces.push({ piece: rest, special: true });
+  return pieces.filter(({ piece }) => piece !== '');
+}
+
+export async function tokenize(
+  http: HttpClient,
+  content: string,
+  { special, begin }: { special: boolean; begin: boolean },
+  signal: AbortSignal,
+): Promise<number[]> {
+  const body = { content, parse_special: special, add_special: begin };
+  return (await http.post('/tokenize', body, Tokenized, signal)).tokens;
+}

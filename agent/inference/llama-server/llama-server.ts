@@ -1,0 +1,184 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { availableParallelism } from 'node:os';
+import path from 'node:path';
+
+import { z } from 'zod';
+
+import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
+import { readModelPurpose } from '#agent/inference/gguf-header.ts';
+import { hostEnvironment } from '#agent/inference/host-environment.ts';
+import type { LoadOptions } from '#agent/inference/host-protocol.ts';
+import { readLines } from '#agent/inference/llama-cpp/forked-host.ts';
+import type { ModelFile } from '#agent/inference/model-file.ts';
+import { mostBytes } from '#agent/inference/model-process.ts';
+import { biasProblem } from '#agent/inference/token-sampler.ts';
+import { threadShare } from '#agent/models/thread-share.ts';
+import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
+import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
+import type { Host } from '#runtime/kernel/host.ts';
+
+import { createHttpClient, type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
+import { computeByHttp } from '../http-engine/served-tasks.ts';
+import { freePort } from './free-port.ts';
+import { completeByLlama, type LlamaManner, mannerOf } from './llama-completion.ts';
+import { guardServer } from './server-guard.ts';
+import { ServerSlots } from './server-slots.ts';
+
+/** How often a server that is loading its model is asked whether it has. */
+const POLL_MS = 100;
+const GPU_LAYERS = '999';
+/** They cost next to nothing while they wait. */
+const SPARE_THREADS = 8;
+
+export interface LlamaServerOptions {
+  readonly host: Host;
+  /** The program. */
+  readonly program: string;
+  readonly file: ModelFile;
+  /** Whether somebody may come and work at this machine. */
+  readonly mayBeUsed?: boolean;
+}
+
+const Healthy = z.object({ status: z.literal('ok') });
+const Props = z.object({
+  default_generation_settings: z.object({ n_ctx: z.number().int().positive() }),
+  chat_template: z.string().default(''),
+});
+
+/** A llama-server of our own for one model: on loopback, on a free port, behind a key that only this process knows. */
+export function llamaServer(options: LlamaServerOptions): StartEngine {
+  return (events, visible) => serveEngine(options.host, events, (onExit) => createBackend({ ...options, visible }, events, onExit));
+}
+
+type Launch = LlamaServerOptions & { readonly visible: Readonly<Record<string, string>> | undefined };
+
+function createBackend(
+  { host, program, file, mayBeUsed = false, visible }: Launch,
+  events: EngineEvents,
+  onExit: (reason: string) => void,
+): ServedBackend {
+  let child: ChildProcess | undefined;
+  let http: HttpClient | undefined;
+  let closed = false;
+  let lastLine = '';
+  let manner: LlamaManner | undefined;
+  let slots: ServerSlots | undefined;
+
+  function start(port: number, key: string, load: LoadOptions): void {
+    const { modelPath, contextSize, sequences, threads, gpu, adapter } = load;
+    const settings: Record<string, string> = {
+      '--model': modelPath,
+      '--host': '127.0.0.1',
+      '--port': String(port),
+      '--ctx-size': String(contextSize * sequences),
+      '--parallel': String(sequences),
+      // It keeps them for its life, so they leave room for whoever comes later.
+      '--threads': String(threadShare({ cores: availableParallelism(), alone: threads, models: 1, isInUse: mayBeUsed })),
+      '--n-gpu-layers': gpu === false ? '0' : GPU_LAYERS,
+      // Relative: a colon in the path would end it.
+      ...(adapter && { '--lora-scaled': `${path.relative('', adapter.path)}:${adapter.scale}` }),
+    };
+    const purpose = readModelPurpose(modelPath);
+    const args = [...Object.entries(settings).flat(), ...forPurpose(purpose, contextSize), '--jinja', '--offline', '--no-ui', '--no-slots'];
+    const env = {
+      ...hostEnvironment(process.env, visible),
+      // The key would be visible to every program of the machine among the arguments.
+      LLAMA_API_KEY: key,
+      // By itself it keeps up to 8 GiB of old prompts of all tenants, which nobody has counted. A release that knows no such cache has no such option either.
+      LLAMA_ARG_CACHE_RAM: '0',
+      // Nor has anybody counted these: of models that look back through a window or a state it keeps 32 earlier ones for each generation, often
+      // 100 MB each.
+      LLAMA_ARG_CTX_CHECKPOINTS: '2',
+      // Each answer takes one, and some wait for their turn: there is always one that says whether it lives.
+      LLAMA_ARG_THREADS_HTTP: String(2 * sequences + SPARE_THREADS),
+    };
+    // A process group of its own: Ctrl-C is for the agent, which lets running answers finish first.
+    const started = spawn(program, args, { env, stdio: ['ignore', 'pipe', 'pipe'], detached: process.platform !== 'win32' });
+    child = started;
+    const batch = purpose === 'text' ? {} : { batchSize: contextSize };
+    const allowedBytes = mostBytes(memoryOf(load, batch), load.overheadBytes);
+    guardServer(started, allowedBytes, (usedBytes) => events.onMessage({ type: 'outgrown', usedBytes, allowedBytes }));
+    const exit = (how: string): void => onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`);
+    started.on('exit', (code, signal) =>
+      exit(signal === null ? `llama-server ended with code ${code}` : `llama-server ended by ${signal}`),
+    );
+    started.on('error', (error) => {
+      if (started.pid === undefined) exit(`llama-server could not be started: ${error.message}`);
+    });
+    for (const stream of [started.stdout, started.stderr]) {
+      readLines(stream, (line) => {
+        lastLine = line;
+        events.onLine(line);
+      });
+    }
+  }
+
+  function memoryOf({ contextSize, sequences, adapter }: LoadOptions, batch: { batchSize?: number } = {}): number {
+    return estimateModelMemory(file.header, { contextSize, sequences, ...batch }) + (adapter?.size ?? 0);
+  }
+
+  async function ready(client: HttpClient, signal: AbortSignal): Promise<void> {
+    for (;;) {
+      signal.throwIfAborted();
+      const refused = await client.get('/health', Healthy, signal).then(
+        () => null,
+        (error: unknown) => error,
+      );
+      if (refused === null) return;
+      // It answers 503 while it loads, and nothing before it listens.
+      if (!(refused instanceof ServedError)) throw refused;
+      await new Promise<void>((resolve) => void host.scheduler.after(POLL_MS, resolve));
+    }
+  }
+
+  return {
+    get pid() {
+      return child?.pid;
+    },
+    async open(load, signal) {
+      const key = randomBytes(24).toString('hex');
+      const port = await freePort();
+      if (closed) throw new Error('it was unloaded meanwhile');
+      start(port, key, load);
+      slots = new ServerSlots(load.sequences);
+      http = createHttpClient(`http://127.0.0.1:${port}`, key);
+      await ready(http, signal);
+      const props = await http.get('/props', Props, signal);
+      manner = await mannerOf(http, props.chat_template, signal);
+      return {
+        memoryBytes: memoryOf(load),
+        contextSize: props.default_generation_settings.n_ctx,
+      };
+    },
+    complete(completion) {
+      if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
+      // It would pass over such a bias.
+      const problem = biasProblem(completion.request.sampling, file.header.vocabularySize);
+      if (problem !== null) throw new ServedError('PROMPT', problem);
+      return completeByLlama(http, completion, manner, slots);
+    },
+    living: async (signal) => http?.get('/health', Healthy, signal),
+    async compute(task) {
+      if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
+      // It hands out what the model's head says, which only these models have brought between 0 and 1 already.
+      const scoreOf = file.header.architecture.startsWith('qwen3')
+        ? (score: number) => score
+        : (score: number) => 1 / (1 + Math.exp(-score));
+      return computeByHttp(http, { model: 'only', prefix: '/v1', scoreOf }, task);
+    },
+    close(how) {
+      closed = true;
+      if (child === undefined) host.scheduler.microtask(() => onExit('llama-server was not started'));
+      else child.kill(how === 'kindly' ? 'SIGTERM' : 'SIGKILL');
+    },
+  };
+}
+
+/** Such a server does nothing else, and reads each text in one piece. */
+function forPurpose(purpose: ModelPurpose, contextSize: number): string[] {
+  if (purpose === 'text') return [];
+  const size = String(contextSize);
+  return [purpose === 'scores' ? '--reranking' : '--embeddings', '--batch-size', size, '--ubatch-size', size];
+}

@@ -1,0 +1,20 @@
+import { watchMemory } from '#agent/drivers/memory-watch.ts';
+import { endFirst, ownBytes } from '#agent/drivers/process-memory.ts';
+
+/** The process beside a server that `guardServer` starts. Arguments: the server's process id, and how many bytes of memory it may have. */
+
+const [server = 0, mostBytes = 0] = process.argv.slice(2).map(Number);
+
+// The agent is gone.
+process.on('disconnect', () => {
+  try {
+    process.kill(server, 'SIGKILL');
+  } catch {
+    // It has ended already.
+  }
+  process.exit();
+});
+endFirst(server);
+if (process.platform === 'linux') {
+  watchMemory({ limit: () => mostBytes, used: () => ownBytes(server), exceeded: (usedBytes) => process.send?.(usedBytes) });
+}
