@@ -1,23 +1,23 @@
 import { Command, CommanderError } from 'commander';
 
-import { EXIT, exitCodeOf, printError } from './client/print.ts';
-import { adminCommands } from './commands/admin-commands.ts';
-import { objectCommands } from './commands/object-commands.ts';
-import { logsCommand } from './commands/logs-command.ts';
-import { dbCommands } from './commands/db-commands.ts';
-import { doctorCommand } from './commands/doctor-command.ts';
-import { tenantCommands } from './commands/tenant-commands.ts';
-import { modelCommands } from './commands/model-commands.ts';
-import { batchCommands } from './commands/batch-commands.ts';
-import { agentCommand } from './commands/agent-command.ts';
-import { deviceCommands } from './commands/device-commands.ts';
-import { jobCommands } from './commands/job-commands.ts';
-import { version } from './commands/settings.ts';
-import { usageCommand } from './commands/usage-commands.ts';
-import { upCommand } from './commands/up-command.ts';
 import { actorsCommand } from './commands/actors-command.ts';
+import { adminCommands } from './commands/admin-commands.ts';
+import { agentCommand } from './commands/agent-command.ts';
+import { batchCommands } from './commands/batch-commands.ts';
+import { dbCommands } from './commands/db-commands.ts';
+import { deviceCommands } from './commands/device-commands.ts';
+import { doctorCommand } from './commands/doctor-command.ts';
+import { jobCommands } from './commands/job-commands.ts';
 import { logCommand } from './commands/log-command.ts';
+import { logsCommand } from './commands/logs-command.ts';
+import { modelCommands } from './commands/model-commands.ts';
+import { objectCommands } from './commands/object-commands.ts';
+import { version } from './commands/settings.ts';
+import { tenantCommands } from './commands/tenant-commands.ts';
+import { upCommand } from './commands/up-command.ts';
+import { usageCommand } from './commands/usage-commands.ts';
 import { verifyCommand } from './commands/verify-command.ts';
+import { EXIT, exitCodeOf, printError } from './terminal/print.ts';
 
 /** The help shows them in this order. */
 const GROUPS: readonly (readonly [heading: string, commands: readonly ((program: Command) => void)[]])[] = [
@@ -32,7 +32,7 @@ const GROUPS: readonly (readonly [heading: string, commands: readonly ((program:
 /** npm runs our scripts in the clone, from whichever folder of it: the files and folders that people name count from where they are. */
 function goToCaller(): void {
   const { INIT_CWD: folder, npm_lifecycle_script: script } = process.env;
-  if (folder === undefined || script?.startsWith('node scripts/with-node.js bin/corpgrid.ts') !== true) return;
+  if (folder === undefined || script?.startsWith('node bin/launcher/with-node.js bin/corpgrid.ts') !== true) return;
   process.chdir(folder);
   // An agent that we start is told whole paths, and starts also when that folder is gone.
   delete process.env['INIT_CWD'];

@@ -51,6 +51,7 @@ const CHECKS: readonly Check[] = [
           'gateway',
           'coordinator',
           'agent',
+          'sdk',
           'bin',
           'scripts',
           'ui/src',

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { say, sayJson, sayTable } from '#bin/client/print.ts';
+import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
 import type { ActorReport, Examination } from '#runtime/kernel/inspect.ts';
 
 import { withGrid } from './job-commands.ts';

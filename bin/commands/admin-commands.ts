@@ -2,11 +2,11 @@ import type { Command } from 'commander';
 
 import { isEnrolmentToken, secretHash, tokenIdOf } from '#actors/tenant/key.ts';
 import type { TokenSummary } from '#actors/tenant/tenant.protocol.ts';
-import { findKey } from '#bin/client/find-one.ts';
-import { say, sayJson, sayTable } from '#bin/client/print.ts';
-import { urlForOthers } from '#bin/client/url-for-others.ts';
-import { sha256 } from '#runtime/identity/digest.ts';
+import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { GridError } from '#runtime/errors.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+import { findKey } from '#sdk/client/find-one.ts';
 
 import { withGrid } from './job-commands.ts';
 import type { RecoverOptions } from './run-recover.ts';

@@ -5,11 +5,12 @@ import { createInterface } from 'node:readline';
 
 import type { Command } from 'commander';
 
-import { follow } from '#bin/client/follow-job.ts';
-import { bytesOf, type GridClient } from '#bin/client/grid-client.ts';
-import { EXIT, say, sayJson, sayTable } from '#bin/client/print.ts';
-import { saveFile } from '#bin/client/save-file.ts';
+import { EXIT, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { showFollowing } from '#bin/terminal/progress.ts';
 import { GridError } from '#runtime/errors.ts';
+import { follow } from '#sdk/client/follow.ts';
+import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
+import { saveFile } from '#sdk/client/save-file.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from './settings.ts';
@@ -101,7 +102,8 @@ async function run(file: string, options: RunOptions): Promise<void> {
   const begun = (await client.post('/v1/batches', order)) as Batch;
   if (!options.wait) return sayBatch(begun, options);
   const look = async (): Promise<Batch> => (await client.get(`/v1/batches/${begun.id}`)) as Batch;
-  await finish(client, await follow(look, { isOver: ({ status }) => ENDS.has(status), lineOf }), options);
+  const ended = await showFollowing(lineOf, (listener) => follow(look, ({ status }) => ENDS.has(status), listener));
+  await finish(client, ended, options);
 }
 
 /** The address in the first line. What is wrong with that is said of the batch, as of all lines. */

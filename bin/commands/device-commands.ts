@@ -1,13 +1,13 @@
 import type { Command } from 'commander';
 
 import { GRACE_SECONDS } from '#actors/device/draining.ts';
-import { findDevice } from '#bin/client/find-one.ts';
-import type { GridClient } from '#bin/client/grid-client.ts';
-import { pauseWords } from '#bin/client/pause-words.ts';
-import { say, sayJson, sayTable } from '#bin/client/print.ts';
+import { pauseWords } from '#bin/terminal/pause-words.ts';
+import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { gpusInSum } from '#contract/api/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
+import { findDevice } from '#sdk/client/find-one.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';

@@ -1,4 +1,4 @@
-import { printError } from '#bin/client/print.ts';
+import { printError } from '#bin/terminal/print.ts';
 import { Refusal } from '#runtime/kernel/errors.ts';
 
 import { untilStopped } from './until-stopped.ts';

@@ -3,13 +3,15 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import { CONTROLLED, findJob, newest, newestCutShort, newestDone } from '#bin/client/find-one.ts';
-import { decidedWord, followJob, whyStill } from '#bin/client/follow-job.ts';
-import { EXIT, say, sayJson, sayTable } from '#bin/client/print.ts';
-import { fetchResults } from '#bin/client/results-folder.ts';
+import { decidedWord, showJobProgress } from '#bin/terminal/job-progress.ts';
+import { withProgress } from '#bin/terminal/progress.ts';
+import { EXIT, say, sayJson, sayTable } from '#bin/terminal/print.ts';
 import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
+import { CONTROLLED, findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
+import { whyWaiting } from '#sdk/client/follow-job.ts';
+import { fetchResults } from '#sdk/client/results-folder.ts';
 
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
@@ -57,14 +59,27 @@ export function jobCommands(program: Command): void {
     .option('--root <dir>', 'another folder of input files than the job file’s')
     .option('--no-wait', 'answer as soon as the grid has it')
     .action(async (file: string, options: SubmitOptions) => {
-      const { submitJobFile } = await import('#bin/client/submit-job.ts');
+      const { submitJobFile } = await import('#sdk/client/submit-job.ts');
       const client = clientOf(options);
       const quorum = options.quorum === undefined ? {} : { quorum: parseWhole(options.quorum, '--quorum', 1, 9) };
       const name = options.name === undefined ? {} : { name: options.name };
       const root = options.root === undefined ? {} : { root: path.resolve(options.root) };
-      const submitted = await submitJobFile(client, file, { ...name, ...quorum, ...root });
+      const submitted = await withProgress((progress) =>
+        submitJobFile(
+          client,
+          file,
+          { ...name, ...quorum, ...root },
+          {
+            onUpload: (done, total) => progress.update(`uploading ${done} of ${total} objects`),
+            onUploaded({ leftOut }) {
+              progress.end();
+              for (const { path, reason } of leftOut) process.stderr.write(`left out: ${path} ${reason}\n`);
+            },
+          },
+        ),
+      );
       const summaries: JobSummary[] = [];
-      for (const job of submitted) summaries.push(options.wait ? await followJob(client, job.id) : job);
+      for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);
       if (options.json) sayJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
       else for (const summary of summaries) sayJob(summary);
       const result = summaries.at(-1);
@@ -92,7 +107,7 @@ export function jobCommands(program: Command): void {
       if (id !== undefined) {
         const job = await client.job(await findJob(client, id, newest));
         if (options.json) return sayJson(job);
-        return sayJob(job, await whyStill(client, job));
+        return sayJob(job, await whyWaiting(client, job));
       }
       const jobs = await client.jobs(parseWhole(options.limit, '--limit', 1, 1_000));
       if (options.json) return sayJson(jobs);
@@ -114,7 +129,12 @@ export function jobCommands(program: Command): void {
     .action(async (id: string, options: GridOptions & { out: string; partial?: boolean }) => {
       const client = clientOf(options);
       const job = await findJob(client, id, options.partial === true ? newestCutShort : newestDone);
-      const written = await fetchResults(client, job, path.resolve(options.out), options.partial === true ? 'partial' : 'whole');
+      const written = await withProgress((progress) =>
+        fetchResults(client, job, path.resolve(options.out), {
+          partial: options.partial === true,
+          onOutput: (number, total) => progress.update(`fetching output ${number} of ${total}`),
+        }),
+      );
       if (options.json) return sayJson(written);
       if (written.missing === undefined) return say(`${written.outputs} outputs and ${written.receipts} receipts in ${written.folder}`);
       say(`PARTIAL: ${written.outputs} outputs in ${written.folder}; ${written.missing} are missing (partial.json names them)`);
@@ -128,7 +148,7 @@ export function jobCommands(program: Command): void {
     .action(async (id: string, options: GridOptions & { wait: boolean }) => {
       const client = clientOf(options);
       const submitted = await client.retry(await findJob(client, id, newestCutShort), randomUUID());
-      const job = options.wait ? await followJob(client, submitted.id) : submitted;
+      const job = options.wait ? await showJobProgress(client, submitted.id) : submitted;
       if (options.json) sayJson(job);
       else sayJob(job);
       if (!options.json && job.state === 'done') say(`  results: corpgrid results ${job.id} --out ./results`);

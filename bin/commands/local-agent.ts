@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Coordinator } from '#coordinator/coordinator.ts';
 
-import { nodeFlags } from '../../scripts/node-flags.js';
+import { nodeFlags } from '../launcher/node-flags.js';
 import { ROOT } from './settings.ts';
 
 /** An agent that keeps dying is started again after this long, doubling up to the second figure. */

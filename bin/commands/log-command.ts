@@ -2,13 +2,13 @@ import { readFile } from 'node:fs/promises';
 
 import type { Command } from 'commander';
 
-import { EXIT, say, sayJson } from '#bin/client/print.ts';
-import { saveFile } from '#bin/client/save-file.ts';
+import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
 import { SignedKeyList } from '#contract/receipts/former-keys.ts';
 import { growthProblem, headProblem, LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
+import { saveFile } from '#sdk/client/save-file.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions } from './settings.ts';

@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
 
-import { findJob, newest } from '#bin/client/find-one.ts';
-import { whyStill } from '#bin/client/follow-job.ts';
-import { say, sayJson } from '#bin/client/print.ts';
+import { say, sayJson } from '#bin/terminal/print.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
+import { findJob, newest } from '#sdk/client/find-one.ts';
+import { whyWaiting } from '#sdk/client/follow-job.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
@@ -33,7 +33,7 @@ export function logsCommand(program: Command): void {
       if (options.trouble === true && entries.length === 0) return say('nothing went wrong so far');
       for (const entry of entries) say(lineOf(entry));
       if (options.trouble === true) return;
-      const why = await whyStill(client, await client.job(job));
+      const why = await whyWaiting(client, await client.job(job));
       if (why !== null) say(`${entries.length === 0 ? 'nothing has run so far' : 'nothing runs now'}: ${why}`);
       else if (entries.length === 0) say('nothing happened so far');
     });

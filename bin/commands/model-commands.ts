@@ -4,15 +4,17 @@ import path from 'node:path';
 import type { Command } from 'commander';
 
 import { readGgufHeader } from '#agent/inference/gguf-header.ts';
-import { follow } from '#bin/client/follow-job.ts';
-import type { GridClient } from '#bin/client/grid-client.ts';
-import { createProgress, say, sayJson, sayTable } from '#bin/client/print.ts';
-import { type CutFile, cutFile, uploadParts } from '#bin/client/upload-parts.ts';
+import { createProgress } from '#bin/terminal/progress.ts';
+import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { showFollowing } from '#bin/terminal/progress.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { ModelName, type ModelReport, type PullReport } from '#contract/inference/models.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { follow } from '#sdk/client/follow.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { type CutFile, cutFile, uploadParts } from '#sdk/client/upload-parts.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from './settings.ts';
@@ -130,10 +132,11 @@ async function pullRemote(client: GridClient, source: string, { name, sha256, co
 
 /** Says how far it is until it is over. */
 async function untilThere(client: GridClient, { id }: PullReport, doing: string): Promise<string> {
-  const report = await follow(async () => (await client.get(`/api/models/pulls/${encodeURIComponent(id)}`)) as PullReport, {
-    isOver: ({ state }) => state === 'done' || state === 'failed',
-    lineOf: (pull) => pullLine(pull, doing),
-  });
+  const poll = async (): Promise<PullReport> => (await client.get(`/api/models/pulls/${encodeURIComponent(id)}`)) as PullReport;
+  const report = await showFollowing(
+    (pull: PullReport) => pullLine(pull, doing),
+    (listener) => follow(poll, ({ state }) => state === 'done' || state === 'failed', listener),
+  );
   if (report.state === 'failed') {
     throw new GridError('MODEL_FAILED', report.reason ?? 'the model could not be pulled', report.fix === null ? {} : { fix: report.fix });
   }

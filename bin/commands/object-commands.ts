@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { say, sayJson } from '#bin/client/print.ts';
+import { say, sayJson } from '#bin/terminal/print.ts';
 import type { SweepReport } from '#contract/api/sweep-report.ts';
 
 import { withGrid } from './job-commands.ts';

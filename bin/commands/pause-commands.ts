@@ -6,8 +6,8 @@ import type { Command } from 'commander';
 import { readMembership } from '#agent/session/enrol.ts';
 import { endPause, readPause, writePause } from '#agent/session/pause.ts';
 import { agentIn } from '#agent/session/state-folder.ts';
-import { pauseWords } from '#bin/client/pause-words.ts';
-import { say, sayJson } from '#bin/client/print.ts';
+import { pauseWords } from '#bin/terminal/pause-words.ts';
+import { say, sayJson } from '#bin/terminal/print.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';
 

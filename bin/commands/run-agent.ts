@@ -4,11 +4,11 @@ import { z } from 'zod';
 
 import { startAgent } from '#agent/agent.ts';
 import type { GpuWish } from '#agent/inference/gpu-plan.ts';
-import { checkGridUrls } from '#bin/client/grid-client.ts';
-import { EXIT, say } from '#bin/client/print.ts';
-import { logFor } from '#bin/client/terminal-log.ts';
+import { EXIT, say } from '#bin/terminal/print.ts';
+import { logFor } from '#bin/terminal/terminal-log.ts';
 import { RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
+import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 import type { AgentOptions } from './agent-command.ts';
 import { bringBubblewrap } from './bring-bubblewrap.ts';

@@ -1,7 +1,5 @@
 import path from 'node:path';
 
-import { checkGridUrls } from '#bin/client/grid-client.ts';
-import { EXIT, say, sayJson } from '#bin/client/print.ts';
 import { look, type Finding } from '#bin/doctor/finding.ts';
 import { judgeNode } from '#bin/doctor/judgements.ts';
 import {
@@ -15,6 +13,8 @@ import {
   lookAtSandbox,
 } from '#bin/doctor/machine.ts';
 import { lookAtDatabase, lookAtDatabaseClock, lookAtGrid, lookAtObjects, lookAtRedis } from '#bin/doctor/servers.ts';
+import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
+import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 import { bringBubblewrap } from './bring-bubblewrap.ts';
 import type { DoctorOptions } from './doctor-command.ts';

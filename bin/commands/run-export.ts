@@ -2,7 +2,8 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { createProgress, say, sayJson } from '#bin/client/print.ts';
+import { createProgress } from '#bin/terminal/progress.ts';
+import { say, sayJson } from '#bin/terminal/print.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';

@@ -2,7 +2,8 @@ import { createPrivateKey } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { createProgress, say, sayJson } from '#bin/client/print.ts';
+import { createProgress } from '#bin/terminal/progress.ts';
+import { say, sayJson } from '#bin/terminal/print.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
 import { openObjects } from '#coordinator/open-objects.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';

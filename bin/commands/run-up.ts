@@ -1,14 +1,14 @@
 import path from 'node:path';
 
-import { checkGridUrl } from '#bin/client/grid-client.ts';
-import { EXIT, say, sayJson } from '#bin/client/print.ts';
-import { logFor } from '#bin/client/terminal-log.ts';
+import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
+import { logFor } from '#bin/terminal/terminal-log.ts';
 import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
 import { GridError } from '#runtime/errors.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
+import { checkGridUrl } from '#sdk/client/grid-client.ts';
 
-import { ensureUiBuilt } from '../../scripts/build-ui.ts';
+import { ensureUiBuilt } from '../launcher/build-ui.ts';
 import { startLocalAgent } from './local-agent.ts';
 import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
 import { beginIn } from './start-folder.ts';

@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import path from 'node:path';
 
-import { createGridClient, type GridClient } from '#bin/client/grid-client.ts';
 import { GridError } from '#runtime/errors.ts';
 import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log.ts';
+import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
 export const ROOT = path.dirname(path.dirname(path.dirname(fileURLToPath(import.meta.url))));
 /** Where coordinator and agent keep what they have, unless somebody says where: in the clone, or each folder would get a grid of its own. */

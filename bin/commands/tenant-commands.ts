@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
 
-import type { GridClient } from '#bin/client/grid-client.ts';
-import { sayJson, sayTable } from '#bin/client/print.ts';
+import { sayJson, sayTable } from '#bin/terminal/print.ts';
 import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';

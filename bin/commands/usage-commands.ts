@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
 
-import { findKey } from '#bin/client/find-one.ts';
-import { say, sayJson, sayTable } from '#bin/client/print.ts';
+import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
 import { type UsageReport, userOf } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
+import { findKey } from '#sdk/client/find-one.ts';
 import type { KeyLimits } from '#store/rows.ts';
 
 import { withGrid } from './job-commands.ts';

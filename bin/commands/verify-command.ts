@@ -2,8 +2,7 @@ import { open, readFile, stat } from 'node:fs/promises';
 
 import type { Command } from 'commander';
 
-import { EXIT, say, sayJson } from '#bin/client/print.ts';
-import { checkOutput, receiptsIn, unprovenOutputs } from '#bin/client/results-folder.ts';
+import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
 import { PublicKey } from '#contract/primitives.ts';
 import { SignedKeyList } from '#contract/receipts/former-keys.ts';
 import { type ReceiptVerdict, verifyReceipt } from '#contract/receipts/receipt.ts';
@@ -11,6 +10,7 @@ import { isAnswerReceipt, verifyAnswerReceipt } from '#contract/receipts/verify-
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
+import { checkOutput, receiptsIn, unprovenOutputs } from '#sdk/client/results-folder.ts';
 
 const RECEIPT_LIMIT = 256 * 1024 * 1024;
 

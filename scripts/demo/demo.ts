@@ -2,10 +2,10 @@ import { copyFile, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { EXIT } from '#bin/client/print.ts';
 import { untilStopped } from '#bin/commands/until-stopped.ts';
-import { startGrid, type Grid } from '#tests/support/grid.ts';
+import { EXIT } from '#bin/terminal/print.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { chatWith, type ChatReport } from './chat.ts';
 import { differenceFromTiles } from './render-check.ts';

@@ -1,10 +1,10 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { followJob } from '#bin/client/follow-job.ts';
-import { submitJobFile } from '#bin/client/submit-job.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
+import { followJob } from '#sdk/client/follow-job.ts';
+import { submitJobFile } from '#sdk/client/submit-job.ts';
 import type { Grid } from '#tests/support/grid.ts';
 
 /** What the demo reports of one job. */
@@ -32,9 +32,11 @@ export interface FinishedJob {
 export async function runJob(grid: Grid, file: string, root: string | undefined, note: (text: string) => void): Promise<FinishedJob> {
   const started = performance.now();
   let files = '';
-  const [submitted] = await submitJobFile(grid.client, file, root === undefined ? {} : { root }, (text) => void (files = text));
+  const [submitted] = await submitJobFile(grid.client, file, root === undefined ? {} : { root }, {
+    onUploaded: (packed) => void (files = `${packed.files} files, ${packed.bytes} bytes, ${packed.objects} objects`),
+  });
   if (submitted === undefined) throw new Error(`${file} has no job`);
-  const summary = await followJob(grid.client, submitted.id, () => {});
+  const summary = await followJob(grid.client, submitted.id);
   const seconds = (performance.now() - started) / 1000;
   if (summary.state !== 'done')
     throw new Error(`job ${summary.name} is ${summary.state}: ${summary.reasons.map((r) => r.reason).join('; ')}`);

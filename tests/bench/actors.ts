@@ -4,9 +4,10 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
+import { nodeFlags } from '#bin/launcher/node-flags.js';
+
 import type { ProgramName } from './actors/bare.mjs';
 import type { PeerName } from './actors/peers.ts';
-import { nodeFlags } from '../../scripts/node-flags.js';
 import { type Benchmark, median, rounded, type Target } from './benchmark.ts';
 
 const run = promisify(execFile);

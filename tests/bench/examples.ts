@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { GridClient } from '#bin/client/grid-client.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 
 const WORD_COUNT = path.join(import.meta.dirname, '..', '..', 'examples', 'word-count', 'word-count.wasm');
 

@@ -3,20 +3,20 @@ import { once } from 'node:events';
 
 import { WebSocket } from 'ws';
 
+import { nodeFlags } from '#bin/launcher/node-flags.js';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient, type LinkClient } from '#runtime/link/client.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 
-import { nodeFlags } from '../../scripts/node-flags.js';
 import { type Findings, median, rounded } from './benchmark.ts';
+import type { Order } from './link-peer.ts';
 import { type BareEnd, createBareEnd } from './link/bare-bodies.ts';
 import { bareReceive, bareSend } from './link/bare-codec.ts';
 import { counted, createEnd, type End, laneOf } from './link/end.ts';
 import { cpuSince, type Message } from './link/envelope.ts';
 import { settle } from './link/settle.ts';
-import type { Order } from './link-peer.ts';
 
 /** The client's process of `npm run bench -- link`: measures, and tells its parent what it found. */
 

@@ -1,6 +1,7 @@
 import { fork } from 'node:child_process';
 
-import { nodeFlags } from '../../scripts/node-flags.js';
+import { nodeFlags } from '#bin/launcher/node-flags.js';
+
 import type { Benchmark, Findings } from './benchmark.ts';
 
 /** Both ends are processes of their own, started as an agent and a coordinator are: `link-client.ts` and `link-peer.ts`. */

@@ -4,12 +4,11 @@ import path from 'node:path';
 import type { Browser } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { followJob } from '#bin/client/follow-job.ts';
-import { submitJobFile } from '#bin/client/submit-job.ts';
+import { ensureUiBuilt } from '#bin/launcher/build-ui.ts';
+import { followJob } from '#sdk/client/follow-job.ts';
+import { submitJobFile } from '#sdk/client/submit-job.ts';
 import { accessibilityViolations, findBrowser, startBrowser, visit } from '#tests/support/browser.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
-
-import { ensureUiBuilt } from '../../scripts/build-ui.ts';
 
 /** The web UI of a real grid in a real browser: a person signs in, watches the picture appear, and checks a shard's votes. */
 
@@ -68,7 +67,7 @@ describe.skipIf(findBrowser() === null)(TITLE, () => {
     if (job === undefined) throw new Error('the file has no job');
     await page.getByRole('link', { name: 'lighthouse' }).click();
     await page.waitForURL(`**/jobs/${job.id}`);
-    await followJob(grid.client, job.id, () => {});
+    await followJob(grid.client, job.id);
 
     // Pushed by the grid, without a reload.
     await page.getByText('17 of 17').first().waitFor();

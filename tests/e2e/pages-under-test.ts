@@ -3,10 +3,10 @@ import path from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect } from 'vitest';
 
+import { ensureUiBuilt } from '#bin/launcher/build-ui.ts';
 import { findBrowser, startBrowser, visit, type Visit } from '#tests/support/browser.ts';
 import { startFakeGrid, type FakeGrid, type FakeGridOptions } from '#tests/support/fake-grid.ts';
 
-import { ensureUiBuilt } from '../../scripts/build-ui.ts';
 import { devices } from './ui-scenes.ts';
 
 const PAGES = path.resolve(import.meta.dirname, '../../ui/dist');

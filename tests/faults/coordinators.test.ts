@@ -5,9 +5,9 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { createGridClient } from '#bin/client/grid-client.ts';
 import { openDatabase, type Database } from '#runtime/database/open-database.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
+import { createGridClient } from '#sdk/client/grid-client.ts';
 import { partitionOf } from '#store/partition.ts';
 import { paintAlone, submitPicture, untilMidJob, type Painted, type Picture } from '#tests/support/fault-job.ts';
 import type { Grid } from '#tests/support/grid.ts';

@@ -1,12 +1,13 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
+
 import { expect, it, onTestFinished } from 'vitest';
 
-import { createGridClient } from '#bin/client/grid-client.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
 import { isAlive } from '#runtime/identity/processes.ts';
+import { createGridClient } from '#sdk/client/grid-client.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { startTestGrid } from './grid-under-test.ts';

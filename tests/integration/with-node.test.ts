@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-const SCRIPTS = path.join(import.meta.dirname, '../../scripts');
+const LAUNCHER = path.join(import.meta.dirname, '../../bin/launcher');
 /** Does what `npm ci` does to the tree, and takes as long as the test wants. */
 const NPM = `#!/bin/sh
 echo installed >> installs
@@ -23,10 +23,9 @@ async function makeTree() {
   const file = (name: string): string => path.join(root, name);
   const lockfile = (version: string) =>
     writeFile(file('package-lock.json'), JSON.stringify({ packages: { 'node_modules/a': { version, integrity: version } } }));
-  await mkdir(file('scripts'));
-  await mkdir(file('bin'));
-  for (const name of ['with-node.js', 'node-flags.js']) await copyFile(path.join(SCRIPTS, name), file(`scripts/${name}`));
-  await cp(path.join(SCRIPTS, '../runtime/programs'), file('runtime/programs'), { recursive: true });
+  await mkdir(file('bin/launcher'), { recursive: true });
+  for (const name of ['with-node.js', 'node-flags.js']) await copyFile(path.join(LAUNCHER, name), file(`bin/launcher/${name}`));
+  await cp(path.join(LAUNCHER, '../../runtime/programs'), file('runtime/programs'), { recursive: true });
   await writeFile(file('package.json'), '{ "type": "module" }');
   await writeFile(file('bin/npm'), NPM, { mode: 0o755 });
   await writeFile(file('hello.js'), "console.log('hello'); if (process.argv[2] === 'stay') process.stdin.resume();");
@@ -35,7 +34,7 @@ async function makeTree() {
   /** `words` of the shell come first, in the process that then becomes the command. */
   const startBehind = (words: string, ...args: string[]) => {
     const env = { ...process.env, PATH: `${file('bin')}${path.delimiter}${process.env['PATH']}` };
-    const command = [process.execPath, file('scripts/with-node.js'), 'hello.js', ...args];
+    const command = [process.execPath, file('bin/launcher/with-node.js'), 'hello.js', ...args];
     const child = spawn('sh', ['-c', `${words}\nexec "$@"`, 'sh', ...command], { cwd: root, env, stdio: 'pipe' });
     let said = '';
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => void (said += chunk.toString()));

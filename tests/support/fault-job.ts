@@ -4,13 +4,13 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
-import { isOver } from '#bin/client/follow-job.ts';
-import type { GridClient } from '#bin/client/grid-client.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { argumentsOf, JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { isOver } from '#sdk/client/follow-job.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 /** A picture small enough for a test, in tiles slow enough that a fault hits in the middle of one. */

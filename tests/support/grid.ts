@@ -3,9 +3,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { createGridClient, type GridClient } from '#bin/client/grid-client.ts';
+import { nodeFlags } from '#bin/launcher/node-flags.js';
+import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
-import { nodeFlags } from '../../scripts/node-flags.js';
 import { type Ended, runCorpgrid } from './run-corpgrid.ts';
 
 const ROOT = path.dirname(path.dirname(import.meta.dirname));

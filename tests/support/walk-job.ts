@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 
-import type { GridClient } from '#bin/client/grid-client.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { exampleModule, runModule } from './run-module.ts';
 

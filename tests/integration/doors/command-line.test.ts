@@ -194,7 +194,7 @@ describe('the command line', () => {
 
   it('a job file in a folder of the clone was looked for in the clone itself, where npm runs the command', async () => {
     await jobFile('version: 1\nname: mine\nmodule: ./none.wasm\nshards: { count: 1 }\n');
-    const script = 'node scripts/with-node.js bin/corpgrid.ts';
+    const script = 'node bin/launcher/with-node.js bin/corpgrid.ts';
     const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, npm_lifecycle_script: script, INIT_CWD: desk };
     const { stderr } = await runCorpgrid(['submit', 'job.yaml'], env, file('tmp'));
     expect(stderr).toContain(`${file('none.wasm')} cannot be read`);

@@ -66,7 +66,7 @@ it('whoever ended npm left the grid running: npm tells its shell alone', async (
 });
 
 it('a demo that was interrupted left its grid’s folder behind', async () => {
-  const demo = [path.join(ROOT, 'scripts', 'with-node.js'), 'scripts/demo/demo.ts'];
+  const demo = [path.join(ROOT, 'bin/launcher/with-node.js'), 'scripts/demo/demo.ts'];
   const child = spawn(process.execPath, demo, { cwd: ROOT, stdio: ['ignore', 'pipe', 'inherit'], env: { ...process.env, TMPDIR: folder } });
   let said = '';
   child.stdout.on('data', (chunk: Buffer) => void (said += chunk.toString()));

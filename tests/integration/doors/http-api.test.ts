@@ -5,9 +5,9 @@ import { json } from 'node:stream/consumers';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { followJob } from '#bin/client/follow-job.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
+import { followJob } from '#sdk/client/follow-job.ts';
 import { endWithoutLeak, startAgents } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -245,7 +245,7 @@ describe('the HTTP API', () => {
   it('shows a job of quorum 1 as unverified, with one signed vote', async () => {
     const submission = await wordCount(grid.client, ['a b a'], 1);
     await submit(submission);
-    const job = await followJob(grid.client, submission.id, () => undefined);
+    const job = await followJob(grid.client, submission.id);
     expect(job).toMatchObject({ state: 'done', quorum: 1, verified: false, votes: 1, counts: { sealed: 1 } });
     const [receipt] = await grid.client.receipts(submission.id);
     expect(receipt?.leaf.votes).toHaveLength(1);
@@ -266,7 +266,7 @@ describe('the HTTP API', () => {
     const { id, spec } = await wordCount(grid.client, ['a b a'], 1);
     const capitals = id.toUpperCase();
     expect(await submit({ id: capitals, spec })).toMatchObject({ status: 201, body: { id } });
-    expect(await followJob(grid.client, capitals, () => undefined)).toMatchObject({ id, state: 'done' });
+    expect(await followJob(grid.client, capitals)).toMatchObject({ id, state: 'done' });
   });
 
   it('lets a key in until it is revoked, and shows its secret once', async () => {

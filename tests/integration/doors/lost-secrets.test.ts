@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { createGridClient } from '#bin/client/grid-client.ts';
+import { createGridClient } from '#sdk/client/grid-client.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { startGrid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

@@ -5,8 +5,8 @@ import path from 'node:path';
 import OpenAI from 'openai';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { createGridClient } from '#bin/client/grid-client.ts';
 import { openDatabase, type Database } from '#runtime/database/open-database.ts';
+import { createGridClient } from '#sdk/client/grid-client.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { type Asked, startScriptedAgent, type ScriptedAgent } from '#tests/support/scripted-agent.ts';

@@ -2,10 +2,10 @@ import { createHash, randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { GridClient } from '#bin/client/grid-client.ts';
 import type { ProblemJson } from '#contract/api/live.ts';
 import { JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { Grid } from '#tests/support/grid.ts';
 
 /** Who comes to a grid's doors, and with what. */

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { expect, it, vi } from 'vitest';
 
-import { exitCodeOf, printError } from '#bin/client/print.ts';
+import { exitCodeOf, printError } from '#bin/terminal/print.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 it('a file in the place of a data folder was shown as a defect, with a stack trace', async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { createProgress } from '#bin/client/print.ts';
+import { createProgress } from '#bin/terminal/progress.ts';
 
 function recorded(isTTY: boolean): { written: string[]; stream: Parameters<typeof createProgress>[0] } {
   const written: string[] = [];

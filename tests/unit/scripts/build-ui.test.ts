@@ -3,9 +3,8 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { exchange } from '#bin/launcher/build-ui.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
-
-import { exchange } from '../../../scripts/build-ui.ts';
 
 it('the pages of before were deleted for new ones that could not take their place', async () => {
   const folder = await temporaryFolder('pages');

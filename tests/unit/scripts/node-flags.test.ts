@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 
 import { expect, it } from 'vitest';
 
-import { nodeFlags, simulationFlags } from '../../../scripts/node-flags.js';
+import { nodeFlags, simulationFlags } from '#bin/launcher/node-flags.js';
 
 it.each(['up', 'agent'])('this Node starts with the flags of `corpgrid %s`', (command) => {
   expect(spawnSync(process.execPath, [...nodeFlags([command]), '--eval', ''], { encoding: 'utf8' })).toMatchObject({

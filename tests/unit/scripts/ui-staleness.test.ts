@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { parseRecord, recordOf, staleness } from '../../../scripts/ui-staleness.ts';
+import { parseRecord, recordOf, staleness } from '#bin/launcher/ui-staleness.ts';
 
 const hash = (letter: string): string => letter.repeat(64);
 const current = new Map([

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { chooseJob, CONTROLLED, findJob, findOne, newest, newestDone } from '#bin/client/find-one.ts';
-import type { GridClient } from '#bin/client/grid-client.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { chooseJob, CONTROLLED, findJob, findOne, newest, newestDone } from '#sdk/client/find-one.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 import { inventJob } from '#tests/support/invented-jobs.ts';
 
 const jobs = [

@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 
-import { progressLine, whyStill } from '#bin/client/follow-job.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
+import { progressLine } from '#bin/terminal/job-progress.ts';
+import { whyWaiting } from '#sdk/client/follow-job.ts';
 import { inventJob } from '#tests/support/invented-jobs.ts';
 
 it('a job’s progress says settled where one trusted device decided alone: it said that devices agreed', () => {
@@ -33,6 +34,6 @@ it('a job whose second votes nobody could give was followed in silence', async (
     reasons: [],
   };
   const job = { ...summary, state: 'running' } as const;
-  expect(await whyStill({ why: async () => ({ ...answer, shard: 0 }) }, job)).toBe(answer.text);
-  expect(await whyStill({ why: async () => ({ ...answer, shard: null }) }, job), 'their other attempts run').toBeNull();
+  expect(await whyWaiting({ why: async () => ({ ...answer, shard: 0 }) }, job)).toBe(answer.text);
+  expect(await whyWaiting({ why: async () => ({ ...answer, shard: null }) }, job), 'their other attempts run').toBeNull();
 });

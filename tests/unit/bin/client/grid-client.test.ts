@@ -2,8 +2,8 @@ import type { ServerResponse } from 'node:http';
 
 import { expect, it } from 'vitest';
 
-import { bytesOf, createGridClient, type GridClient } from '#bin/client/grid-client.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
+import { bytesOf, createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 

@@ -4,9 +4,9 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { packJobs, type PackedJob, type PackOverrides } from '#bin/client/pack-job.ts';
 import { MAX_INLINE_SHARDS } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { packJobs, type PackedJob, type PackOverrides } from '#sdk/client/pack-job.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http';
 
 import { expect, it } from 'vitest';
 
-import { patientFetch } from '#bin/client/patient-fetch.ts';
+import { patientFetch } from '#sdk/client/patient-fetch.ts';
 import { scriptedHttp } from '#tests/support/scripted-http.ts';
 
 it('a connection that was reset in the middle of an answer ended the process, whoever read the answer', async () => {

@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { createGridClient } from '#bin/client/grid-client.ts';
-import { exitCodeOf } from '#bin/client/print.ts';
-import { checkOutput, fetchResults, receiptsIn } from '#bin/client/results-folder.ts';
+import { exitCodeOf } from '#bin/terminal/print.ts';
+import { createGridClient } from '#sdk/client/grid-client.ts';
+import { checkOutput, fetchResults, receiptsIn } from '#sdk/client/results-folder.ts';
 import { inventDevice, inventJob, type InventedJob, outputOf, receiptOf } from '#tests/support/invented-jobs.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
@@ -131,7 +131,7 @@ it('the good outputs of a job that failed were lost: `--partial` fetches them, a
     code: 'CONFLICT',
     fix: expect.stringMatching(/retry.*--partial/),
   });
-  expect(await fetchResults(client, failed.summary.id, folder, 'partial')).toEqual({ folder, outputs: 1, receipts: 0, missing: 3 });
+  expect(await fetchResults(client, failed.summary.id, folder, { partial: true })).toEqual({ folder, outputs: 1, receipts: 0, missing: 3 });
   expect((await readdir(folder)).sort()).toEqual(['partial.json', 'shard-000002']);
   expect(JSON.parse(await readFile(path.join(folder, 'partial.json'), 'utf8'))).toMatchObject({
     state: 'failed',

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { saveFile } from '#bin/client/save-file.ts';
+import { saveFile } from '#sdk/client/save-file.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 it('makes the folder, and leaves what was there when the content breaks off', async () => {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { terminalLog } from '#bin/client/terminal-log.ts';
+import { terminalLog } from '#bin/terminal/terminal-log.ts';
 
 it('lets nobody steer the terminal or make up lines: strangers choose some of its words', () => {
   const lines: string[] = [];

@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import type { ObjectSource } from '#bin/client/grid-client.ts';
-import { cutFile, uploadParts } from '#bin/client/upload-parts.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import type { ObjectSource } from '#sdk/client/grid-client.ts';
+import { cutFile, uploadParts } from '#sdk/client/upload-parts.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 it('a file that is larger than an object goes up in parts, which are the file again when put together', async () => {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { urlForOthers } from '#bin/client/url-for-others.ts';
+import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 
 const here = ['10.0.0.5', '192.168.1.7'];
 

@@ -12,7 +12,7 @@ import { recordOf, staleness, type Inputs } from './ui-staleness.ts';
  * start, which builds only when a source has changed.
  */
 
-const ROOT = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
+const ROOT = path.resolve(import.meta.dirname, '../..');
 const OUTPUT = 'ui/dist';
 /** The output, and what stands beside it while it is built and exchanged. */
 const BUILT = /^ui\/dist(\.\d+(\.old)?)?\//;

@@ -37,7 +37,7 @@ export function printError(error: unknown): void {
 }
 
 /** Names and reasons come from machines and people that nobody has to trust: none of them may steer the terminal of whoever reads them. */
-function shown(text: string): string {
+export function shown(text: string): string {
   return text.replaceAll(/[^\P{Cc}\n\t]/gu, '\ufffd');
 }
 
@@ -70,38 +70,4 @@ export function sayTable(columns: readonly string[], rows: readonly (readonly (s
       .trimEnd();
   say(line(columns));
   for (const row of cells) say(line(row));
-}
-
-/** Without a terminal: how often progress may write a line. */
-const LINE_EVERY_MS = 1000;
-
-/** Progress of long work: one line that is rewritten on a terminal; without one at most a line a second, and always the last. */
-export function createProgress(
-  stream: Pick<NodeJS.WriteStream, 'write' | 'isTTY' | 'columns'> = process.stderr,
-  now: () => number = () => performance.now(),
-): { update(text: string): void; end(): void } {
-  let last = '';
-  let open = false;
-  let writtenAt = Number.NEGATIVE_INFINITY;
-  const line = (): void => {
-    stream.write(`${last}\n`);
-    open = false;
-    writtenAt = now();
-  };
-  return {
-    update(given) {
-      const text = shown(given);
-      if (text === last) return;
-      last = text;
-      open = true;
-      if (stream.isTTY) stream.write(`\r\x1b[2K${text.slice(0, Math.max(20, (stream.columns || 80) - 1))}`);
-      else if (now() - writtenAt >= LINE_EVERY_MS) line();
-    },
-    end() {
-      if (!open) return;
-      if (!stream.isTTY) return line();
-      stream.write('\n');
-      open = false;
-    },
-  };
 }

@@ -5,10 +5,25 @@ import type { JobSummary } from '#contract/api/live.ts';
 import type { GridClient } from './grid-client.ts';
 import { packJobs, type PackOverrides } from './pack-job.ts';
 import type { PackedObject } from './pack-shards.ts';
-import { createProgress } from './print.ts';
 
 /** Uploads at once: enough to hide the store's fsync, few enough for a laptop. */
 const UPLOADS = 4;
+
+/** What a job file was packed into. */
+export interface Uploaded {
+  readonly files: number;
+  readonly bytes: number;
+  readonly objects: number;
+  /** Input files that are not part of any job, each with the reason. */
+  readonly leftOut: readonly { readonly path: string; readonly reason: string }[];
+}
+
+export interface SubmitListener {
+  /** Called after each object that was uploaded, or that the grid already had. */
+  readonly onUpload?: (done: number, total: number) => void;
+  /** Called once, after the last upload and before the first submission. */
+  readonly onUploaded?: (uploaded: Uploaded) => void;
+}
 
 /**
  * Packs a job file, uploads what the grid does not have, and submits its jobs, each after those that it needs. A repeated call
@@ -18,21 +33,24 @@ export async function submitJobFile(
   client: GridClient,
   file: string,
   overrides: PackOverrides,
-  onPacked?: (text: string) => void,
+  { onUpload, onUploaded }: SubmitListener = {},
 ): Promise<readonly JobSummary[]> {
   const packed = await packJobs(file, randomUUID, overrides);
   const objects = new Map(packed.flatMap((job) => job.objects).map((object) => [object.ref.sha256, object]));
-  await uploadAll(client, [...objects.values()], onPacked === undefined);
-  for (const { path, reason } of packed.flatMap((job) => job.leftOut)) process.stderr.write(`left out: ${path} ${reason}\n`);
+  await uploadAll(client, [...objects.values()], onUpload);
   const sum = (of: (job: (typeof packed)[number]) => number): number => packed.reduce((total, job) => total + of(job), 0);
-  onPacked?.(`${sum((job) => job.files)} files, ${sum((job) => job.bytes)} bytes, ${objects.size} objects`);
+  onUploaded?.({
+    files: sum((job) => job.files),
+    bytes: sum((job) => job.bytes),
+    objects: objects.size,
+    leftOut: packed.flatMap((job) => job.leftOut),
+  });
   const submitted: JobSummary[] = [];
   for (const { id, spec } of packed) submitted.push(await client.submit({ id, spec }));
   return submitted;
 }
 
-async function uploadAll(client: GridClient, objects: readonly PackedObject[], shown: boolean): Promise<void> {
-  const progress = createProgress();
+async function uploadAll(client: GridClient, objects: readonly PackedObject[], onUpload: SubmitListener['onUpload']): Promise<void> {
   const failure = new AbortController();
   try {
     const queue = [...objects];
@@ -41,7 +59,7 @@ async function uploadAll(client: GridClient, objects: readonly PackedObject[], s
       for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
         await client.upload(next.ref, next, failure.signal);
         done += 1;
-        if (shown) progress.update(`uploading ${done} of ${objects.length} objects`);
+        onUpload?.(done, objects.length);
       }
     };
     await Promise.all(Array.from({ length: UPLOADS }, worker));
@@ -49,7 +67,5 @@ async function uploadAll(client: GridClient, objects: readonly PackedObject[], s
     // Nobody waits for the others any more.
     failure.abort();
     throw error;
-  } finally {
-    progress.end();
   }
 }

@@ -7,8 +7,8 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { ROOT, startOf, stillRuns, takeLock, textOf } from '../runtime/programs/install-lock.js';
-import { bringProgram, pathOfNode } from '../runtime/programs/programs.js';
+import { ROOT, startOf, stillRuns, takeLock, textOf } from '../../runtime/programs/install-lock.js';
+import { bringProgram, pathOfNode } from '../../runtime/programs/programs.js';
 import { nodeFlags, simulationFlags } from './node-flags.js';
 
 const modules = path.join(ROOT, 'node_modules');
@@ -87,7 +87,7 @@ function nodeBinary() {
 
 const [file, ...rest] = process.argv.slice(2);
 if (file === undefined) {
-  process.stderr.write('usage: node scripts/with-node.js FILE [ARGUMENT ...]\n');
+  process.stderr.write('usage: node bin/launcher/with-node.js FILE [ARGUMENT ...]\n');
   process.exit(2);
 }
 installIfNeeded();

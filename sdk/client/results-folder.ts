@@ -7,7 +7,6 @@ import { Receipt, type ReceiptCheck } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { bytesOf, type GridClient } from './grid-client.ts';
-import { createProgress } from './print.ts';
 import { saveFile } from './save-file.ts';
 import { cutFile } from './upload-parts.ts';
 
@@ -63,21 +62,22 @@ export interface FetchedResults {
   readonly missing?: number;
 }
 
+export interface FetchOptions {
+  /** Also accept a job that failed or was cancelled, and download the outputs that it has. */
+  readonly partial?: boolean;
+  /** Called before each download. `number` counts from 1. */
+  readonly onOutput?: (number: number, total: number) => void;
+}
+
 /**
  * Takes the place of another job's results that an earlier call wrote there; whatever else is in the folder stays.
  *
- * @param extent `partial`: also of a job that failed or was cancelled, as far as it got
  * @throws GridError CONFLICT while the job is not done, UNREACHABLE, and BAD_REQUEST when the folder cannot be written
  */
-export async function fetchResults(
-  client: GridClient,
-  id: string,
-  folder: string,
-  extent: 'whole' | 'partial' = 'whole',
-): Promise<FetchedResults> {
+export async function fetchResults(client: GridClient, id: string, folder: string, options: FetchOptions = {}): Promise<FetchedResults> {
   const job = await client.job(id);
   const hasEnded = job.state === 'failed' || job.state === 'cancelled';
-  if (job.state !== 'done' && !(extent === 'partial' && hasEnded)) {
+  if (job.state !== 'done' && !(options.partial === true && hasEnded)) {
     throw new GridError('CONFLICT', `job ${id} is ${job.state}: results are final once it is done`, {
       fix: hasEnded
         ? '`corpgrid retry ID` runs it again; `--partial` fetches the outputs that it had'
@@ -86,16 +86,11 @@ export async function fetchResults(
   }
   const outputs = await client.outputs(id);
   const written = new Set<string>();
-  const progress = createProgress();
-  try {
-    for (const { index } of outputs) {
-      const name = outputName(index, job.hasMerge && index === job.shards - 1);
-      progress.update(`fetching output ${written.size + 1} of ${outputs.length}`);
-      await saveFile(path.join(folder, name), bytesOf(await client.output(id, index)), '--out');
-      written.add(name);
-    }
-  } finally {
-    progress.end();
+  for (const { index } of outputs) {
+    const name = outputName(index, job.hasMerge && index === job.shards - 1);
+    options.onOutput?.(written.size + 1, outputs.length);
+    await saveFile(path.join(folder, name), bytesOf(await client.output(id, index)), '--out');
+    written.add(name);
   }
   const receipts = hasEnded ? null : await client.receipts(id);
   // Before what tells of them is written over.

@@ -1,0 +1,66 @@
+import type { FollowListener } from '#sdk/client/follow.ts';
+
+import { shown } from './print.ts';
+
+export interface Progress {
+  update(text: string): void;
+  /** Finishes the line. A later update starts a new one. */
+  end(): void;
+}
+
+/** Without a terminal: how often progress may write a line. */
+const LINE_EVERY_MS = 1000;
+
+/** Progress of long work: one line that is rewritten on a terminal; without one at most a line a second, and always the last. */
+export function createProgress(
+  stream: Pick<NodeJS.WriteStream, 'write' | 'isTTY' | 'columns'> = process.stderr,
+  now: () => number = () => performance.now(),
+): Progress {
+  let last = '';
+  let open = false;
+  let writtenAt = Number.NEGATIVE_INFINITY;
+  const line = (): void => {
+    stream.write(`${last}\n`);
+    open = false;
+    writtenAt = now();
+  };
+  return {
+    update(given) {
+      const text = shown(given);
+      if (text === last) return;
+      last = text;
+      open = true;
+      if (stream.isTTY) stream.write(`\r\x1b[2K${text.slice(0, Math.max(20, (stream.columns || 80) - 1))}`);
+      else if (now() - writtenAt >= LINE_EVERY_MS) line();
+    },
+    end() {
+      if (!open) return;
+      if (!stream.isTTY) return line();
+      stream.write('\n');
+      open = false;
+    },
+  };
+}
+
+/** Runs `work` with a progress line on stderr, and finishes the line however the work ends. */
+export async function withProgress<T>(work: (progress: Progress) => Promise<T>): Promise<T> {
+  const progress = createProgress();
+  try {
+    return await work(progress);
+  } finally {
+    progress.end();
+  }
+}
+
+/** Runs one of the client's `follow` functions and shows each state that it reports as a progress line. */
+export function showFollowing<State, Result = State>(
+  lineOf: (state: State) => string,
+  start: (listener: FollowListener<State>) => Promise<Result>,
+): Promise<Result> {
+  return withProgress((progress) =>
+    start({
+      onProgress: (state) => progress.update(lineOf(state)),
+      onUnreachable: () => progress.update('the grid does not answer, trying again ...'),
+    }),
+  );
+}

@@ -1,0 +1,38 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { GridError } from '#runtime/errors.ts';
+
+const FIRST_POLL_MS = 100;
+const LONGEST_POLL_MS = 1_000;
+/** How long the grid may be unreachable before polling fails. A coordinator that restarts is back within seconds. */
+const MAX_OUTAGE_MS = 60_000;
+
+export interface FollowListener<T> {
+  /** Receives the result of every poll, including the last one. */
+  readonly onProgress?: (state: T) => void;
+  /** Called after each poll that the grid did not answer and that will be repeated. */
+  readonly onUnreachable?: () => void;
+}
+
+/**
+ * Polls long-running work until it is over, and returns its last state. A restart of the coordinator does not end the polling.
+ *
+ * @throws what `poll` throws; a server error only after a minute without a successful poll
+ */
+export async function follow<T>(poll: () => Promise<T>, isOver: (state: T) => boolean, listener: FollowListener<T> = {}): Promise<T> {
+  let lostAt: number | null = null;
+  for (let pause = FIRST_POLL_MS; ; pause = Math.min(pause * 1.5, LONGEST_POLL_MS)) {
+    try {
+      const state = await poll();
+      lostAt = null;
+      listener.onProgress?.(state);
+      if (isOver(state)) return state;
+    } catch (error) {
+      if (!(error instanceof GridError) || error.status < 500) throw error;
+      lostAt ??= Date.now();
+      if (Date.now() - lostAt > MAX_OUTAGE_MS) throw error;
+      listener.onUnreachable?.();
+    }
+    await sleep(pause);
+  }
+}
