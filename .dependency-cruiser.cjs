@@ -13,9 +13,9 @@ module.exports = {
     {
       name: 'kernel-imports-nothing',
       severity: 'error',
-      comment: 'runtime/kernel imports nothing.',
-      from: { path: '^runtime/kernel/' },
-      to: { pathNot: '^runtime/kernel/' },
+      comment: 'runtime/actor imports nothing.',
+      from: { path: '^runtime/actor/' },
+      to: { pathNot: '^runtime/actor/' },
     },
     {
       name: 'runtime-knows-no-grid',

@@ -1,5 +1,5 @@
-import type { Protocol } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 /** What the grid's actors need to know of the other coordinators. */
 export interface GridCluster {

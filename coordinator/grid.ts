@@ -28,9 +28,9 @@ import { shardActor } from '#actors/shard/shard.actor.ts';
 import { KnownKeys } from '#actors/tenant/known-keys.ts';
 import { tenantActor } from '#actors/tenant/tenant.actor.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
-import type { ActorRef } from '#runtime/kernel/ref.ts';
-import type { System } from '#runtime/kernel/system.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
+import type { ActorRef } from '#runtime/actor/ref.ts';
+import type { System } from '#runtime/actor/system.ts';
 
 /** The control plane's actors, without doors. The coordinator puts doors in front of them; the simulation puts itself there. */
 export interface GridRefs {

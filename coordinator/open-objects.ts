@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import path from 'node:path';
 
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 
 import { IDLE_LEASE_MS } from '#actors/device/device.state.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
 import { type NodePresence, type NodePresenceOptions, watchNodes } from '#runtime/presence/node-presence.ts';

@@ -1,7 +1,7 @@
 import type { Services } from '#actors/services.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import { backoffMs, pause } from '#runtime/database/backoff.ts';
 import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
-import type { Host } from '#runtime/kernel/host.ts';
 import { isStoreAway } from '#runtime/objects/s3-errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 

@@ -15,8 +15,8 @@ import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { KnownKeys } from '#actors/tenant/known-keys.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import type { System } from '#runtime/kernel/system.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import type { System } from '#runtime/actor/system.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
 /** The actors, services and settings that the routes and sockets work with. */

@@ -6,8 +6,8 @@ import { fastify, type FastifyInstance, type FastifyRequest } from 'fastify';
 
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import type { Revive } from '#actors/generation/revive.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 
 import type { GatewayArgs } from './context.ts';
 import { openAiError } from './dialects/openai/errors.ts';

@@ -1,4 +1,4 @@
-import { Refusal, type RefusalDetail } from '#runtime/kernel/errors.ts';
+import { Refusal, type RefusalDetail } from '#runtime/actor/errors.ts';
 
 /**
  * Every failure that CorpGrid shows to people or programs, in one table: stable code, HTTP status, what it means.

@@ -1,7 +1,7 @@
 // Node's global of this name is a getter, which takes as long as the clock itself.
 import { performance } from 'node:perf_hooks';
 
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 /** The longest delay that Node's timers take; a longer one would fire at once. */
 const LONGEST_MS = 2 ** 31 - 1;

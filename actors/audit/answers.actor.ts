@@ -3,12 +3,12 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
 import type { AuditFinding } from '#contract/receipts/answer-receipt.ts';
+import { defineActor, type Settled } from '#runtime/actor/actor.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
-import { defineActor, type Settled } from '#runtime/kernel/actor.ts';
 import type { AnswerRow } from '#store/answer-verbs.ts';
+import type { Lesson } from '#store/changes.ts';
 import { isOwner } from '#store/principal.ts';
 import type { DeviceRow } from '#store/rows.ts';
-import type { Lesson } from '#store/changes.ts';
 
 import { falsehoodOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';

@@ -1,8 +1,8 @@
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 

@@ -10,7 +10,7 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 import type { AttemptRow, Session } from '#store/rows.ts';
 

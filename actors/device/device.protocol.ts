@@ -5,8 +5,8 @@ import type { FromAgent, ModelDelivery, RunCommand } from '#contract/agent/agent
 import type { DeviceSummary } from '#contract/api/live.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import type { Fence, SignedRequest } from '#contract/primitives.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 
 export interface LoadOrder {

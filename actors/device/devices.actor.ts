@@ -4,8 +4,8 @@ import type { JobsRef } from '#actors/job/jobs.protocol.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import { deviceSummary } from './device-view.ts';

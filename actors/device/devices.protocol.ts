@@ -4,8 +4,8 @@ import type { AgentHello } from '#contract/agent/agent-link.ts';
 import type { ClusterReport } from '#contract/api/cluster-report.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
 import type { Fence } from '#contract/primitives.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import type { PresenceEntry } from '#runtime/presence/presence.ts';
 
 /** The devices of this coordinator: opens a DeviceActor for each agent session. */

@@ -1,6 +1,6 @@
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 
 import { FeedProtocol, type FeedRef } from './feed.protocol.ts';
 

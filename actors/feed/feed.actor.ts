@@ -1,5 +1,5 @@
 import type { DeviceSummary, JobDelta, JobSummary } from '#contract/api/live.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 
 import { FeedProtocol } from './feed.protocol.ts';
 

@@ -1,6 +1,6 @@
 import type { DeviceSummary, JobDelta } from '#contract/api/live.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 /** What people watch: collects changes and hands them to the doors a few times per second, never once per vote. */
 export const FeedProtocol = protocol('feed', {

@@ -1,4 +1,4 @@
-import type { Timer } from '#runtime/kernel/actor.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
 
 /** So often at least the timer looks. No usual wait is shorter, so one timer does for a whole answer. */
 const LOOK_MS = 15_000;

@@ -4,9 +4,9 @@ import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import type { AnyRef } from '#runtime/actor/ref.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import type { AnyRef } from '#runtime/kernel/ref.ts';
 
 import { AnswerSoFar } from './answer-so-far.ts';
 import { type Attempt, newAttempt } from './attempt.ts';

@@ -1,9 +1,9 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
+import type { AnyRef, Ref } from '#runtime/actor/ref.ts';
 import type { GridError } from '#runtime/errors.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { AnyRef, Ref } from '#runtime/kernel/ref.ts';
 
 type Message<T extends FromAgent['type']> = Omit<Extract<FromAgent, { type: T }>, 'type'>;
 

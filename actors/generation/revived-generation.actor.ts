@@ -1,6 +1,6 @@
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
 
 import { generationActor, type GenerationArgs } from './generation.actor.ts';
 

@@ -1,6 +1,6 @@
 import type { Services } from '#actors/services.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
 
 import { UsageEntries } from './usage-entries.ts';
 import { UsageProtocol } from './usage.protocol.ts';

@@ -1,5 +1,5 @@
+import type { Handlers } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Handlers } from '#runtime/kernel/actor.ts';
 
 import type { JobProtocol } from './job.protocol.ts';
 

@@ -12,11 +12,11 @@ import { objectOfOtherBytes } from '#contract/agent/grid-fault.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { mapShardCount, needsOf } from '#contract/jobs/job-spec.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
+import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
-import { isStaleEpoch } from '#store/stale-epoch.ts';
-import type { JobRow, ShardRange } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
+import type { JobRow, ShardRange } from '#store/rows.ts';
+import { isStaleEpoch } from '#store/stale-epoch.ts';
 
 import { withCheckpoint } from './checkpoints.ts';
 import { deleteDamaged } from './damaged-object.ts';

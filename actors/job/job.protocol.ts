@@ -9,8 +9,8 @@ import type {
 } from '#actors/job/jobs.protocol.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 /** One job: its state, progress, sealing and manifest. The job's QuorumActor and ShardActor are its children. */
 export const JobProtocol = protocol('job', {

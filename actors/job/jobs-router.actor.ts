@@ -1,6 +1,6 @@
 import type { GridCluster } from '#actors/grid-cluster.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
 
 import type { JobRef } from './job.protocol.ts';
 import { JobsProtocol, type JobsRef } from './jobs.protocol.ts';

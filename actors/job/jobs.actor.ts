@@ -1,8 +1,8 @@
 import { RefusalQuota } from '#actors/quorum/refusal-quota.ts';
 import type { createTrustBook } from '#actors/quorum/trust-book.ts';
+import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { isRetryable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
 import type { OpenJob } from '#store/open-work.ts';
 import { partitionOf } from '#store/partition.ts';
 import type { JobRow, VoteRow } from '#store/rows.ts';

@@ -7,11 +7,11 @@ import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
+import type { Lease } from '#store/claims.ts';
 import type { HistoryQuery } from '#store/history.ts';
 import type { AttemptRow } from '#store/rows.ts';
-import type { Lease } from '#store/claims.ts';
 
 /** A lease that is durable, and the session that shall run it. */
 export interface PlacedLease {

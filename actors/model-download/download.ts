@@ -6,9 +6,9 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { Sha256 } from '#contract/primitives.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import { backoffMs } from '#runtime/kernel/backoff.ts';
-import type { Cancellable } from '#runtime/kernel/host.ts';
 
 export interface Download {
   readonly url: string;

@@ -6,11 +6,11 @@ import { deleteAll } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
-import type { Host } from '#runtime/kernel/host.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 

@@ -1,6 +1,6 @@
 import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
-import { ask, protocol } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 /** The grid's own model files: fetched from outside once, checked, kept in the object store, known by name. */

@@ -1,5 +1,5 @@
-import type { Context } from '#runtime/kernel/actor.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
+import type { Context } from '#runtime/actor/actor.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
 
 /**
  * Answers an ask once its work is done, out of what that brought. Other messages are handled meanwhile: the work may wait for a coordinator

@@ -1,7 +1,7 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 

@@ -1,5 +1,5 @@
 import type { GridCluster } from '#actors/grid-cluster.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 
 import { answerWhenDone } from './answer-when-done.ts';
 import { childId } from './child-id.ts';

@@ -1,6 +1,6 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
 
 import { answerWhenDone } from './answer-when-done.ts';

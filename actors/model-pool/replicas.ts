@@ -1,7 +1,7 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import type { Context } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Context } from '#runtime/kernel/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 

@@ -1,6 +1,6 @@
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 
 import { type Blocks, PlacementProtocol, type PlacementRef } from './placement.protocol.ts';
 

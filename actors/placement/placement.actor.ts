@@ -4,9 +4,9 @@ import type { Services } from '#actors/services.ts';
 import type { MachineClasses } from '#contract/jobs/machine-class.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
-import { defineActor, type Settled } from '#runtime/kernel/actor.ts';
-import type { QuotaRoom } from '#store/quota.ts';
+import { defineActor, type Settled } from '#runtime/actor/actor.ts';
 import type { Candidate, Lease } from '#store/claims.ts';
+import type { QuotaRoom } from '#store/quota.ts';
 
 import { demandOf } from './demand.ts';
 import { fleetNode, promisedSince, readLoad, readTaken, readVitals, type FleetNode, type MemoryShare } from './fleet-node.ts';

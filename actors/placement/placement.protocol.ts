@@ -4,8 +4,8 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import type { MemoryShare } from './fleet-node.ts';

@@ -5,7 +5,7 @@ import type { Comparable } from '#contract/jobs/comparator.ts';
 import { comparatorOf, maxErrorOf, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { fenceText, MIB, type Fence, type ObjectRef } from '#contract/primitives.ts';
 import type { BatchPlace } from '#contract/receipts/vote-batch.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import type { Change, Lesson, Outcome } from '#store/changes.ts';
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import { isHandedOver } from '#store/stale-epoch.ts';

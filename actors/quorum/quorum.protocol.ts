@@ -1,7 +1,7 @@
 import type { IncomingVote, IncomingVotes, OutputOffer } from '#actors/job/jobs.protocol.ts';
 import type { GrowingTree } from '#contract/receipts/merkle.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import type { AttemptRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 /** The evidence of some of a job's provisional shards, or of all. */

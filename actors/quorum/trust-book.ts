@@ -1,9 +1,9 @@
 import { takesShards } from '#contract/agent/agent-link.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
-import { PRIOR_A, PRIOR_B } from '#store/standing-rules.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import type { DeviceRow, StandingRow } from '#store/rows.ts';
+import { PRIOR_A, PRIOR_B } from '#store/standing-rules.ts';
 import type { Store } from '#store/store.ts';
 
 import type { Machines } from './lessons.ts';

@@ -1,8 +1,8 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { SweepReport } from '#contract/api/sweep-report.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { RetentionProtocol } from './retention.protocol.ts';

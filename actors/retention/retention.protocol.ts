@@ -1,6 +1,6 @@
 import type { SweepOrder, SweepReport } from '#contract/api/sweep-report.ts';
-import { ask, protocol } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 /** Keeps house: objects that nobody wants are deleted when it is due, by one coordinator. */
 export const RetentionProtocol = protocol('keeper', {

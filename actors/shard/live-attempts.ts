@@ -1,6 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
-import type { Timer } from '#runtime/kernel/actor.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
 
 import type { LiveAttempt } from './shard.state.ts';
 

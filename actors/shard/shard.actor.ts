@@ -4,12 +4,12 @@ import type { PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { resultPatienceMs, type RunCommand } from '#contract/agent/agent-link.ts';
 import { type Fence, fenceText } from '#contract/primitives.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import type { Lease } from '#store/claims.ts';
 import { NOT_NEEDED } from '#store/history.ts';
+import type { JobRow } from '#store/rows.ts';
 import { OPEN_SHARD_STATES } from '#store/shard-rules.ts';
 import { isHandedOver, isStaleEpoch } from '#store/stale-epoch.ts';
-import type { JobRow } from '#store/rows.ts';
-import type { Lease } from '#store/claims.ts';
 
 import { createCheckpointBook, MOST_REFUSALS, type CheckpointBook } from './checkpoint-book.ts';
 import { LiveAttempts } from './live-attempts.ts';

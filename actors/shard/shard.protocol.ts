@@ -1,8 +1,8 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { AttemptEvent, CheckpointEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Fence } from '#contract/primitives.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 /** Attempts of a job's shards, from the first lease of each shard to its provisional result. */
 export const ShardProtocol = protocol('shard', {

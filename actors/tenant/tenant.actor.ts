@@ -1,9 +1,9 @@
 import type { Services } from '#actors/services.ts';
+import { defineActor, type Reply } from '#runtime/actor/actor.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
-import { defineActor, type Reply } from '#runtime/kernel/actor.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
 
 import { makeApiKey, makeEnrolmentToken, parseApiKey, RECOVERED, tokenIdOf } from './key.ts';

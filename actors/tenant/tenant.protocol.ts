@@ -1,5 +1,5 @@
-import { ask, protocol } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import type { ApiKeyRow, EnrolmentTokenRow } from '#store/rows.ts';
 
 /** Who asks: the answer of every door's first question. */

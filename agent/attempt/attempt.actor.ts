@@ -12,7 +12,7 @@ import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
 import { INLINE_LIMIT, fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
-import { defineActor, type Timer } from '#runtime/kernel/actor.ts';
+import { defineActor, type Timer } from '#runtime/actor/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt } from './attempt.protocol.ts';

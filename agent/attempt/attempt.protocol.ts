@@ -1,7 +1,7 @@
 import type { CheckpointMessage, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { Fence, SignedRequest } from '#contract/primitives.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 /** One execution of one shard on this machine. */
 export const AttemptProtocol = protocol('attempt', {

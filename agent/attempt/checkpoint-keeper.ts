@@ -4,7 +4,7 @@ import { hashFile, uploadFile } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import { type Fence, OBJECT_LIMIT, type ObjectRef, type SignedRequest } from '#contract/primitives.ts';
-import type { Settled } from '#runtime/kernel/actor.ts';
+import type { Settled } from '#runtime/actor/actor.ts';
 
 export interface KeeperOptions {
   readonly fence: Fence;

@@ -1,6 +1,6 @@
 import { storeAnswered } from '#contract/agent/grid-fault.ts';
-import { backoffMs } from '#runtime/kernel/backoff.ts';
-import type { Cancellable } from '#runtime/kernel/host.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 
 /** How an agent reaches objects: addresses may be relative to its grid. */
 export interface Transfer {

@@ -2,12 +2,12 @@ import type { ChildProcess } from 'node:child_process';
 import { constants } from 'node:os';
 
 import type { ConfinedProgram, Sandbox } from '#agent/sandbox/sandbox.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { sessionGivesWay } from '#runtime/os/priority.ts';
+import { signalGroup } from '#runtime/os/process-group.ts';
 
 import type { ExecutorRequest } from './executor.ts';
-import { sessionGivesWay } from './give-way.ts';
 import { pausing } from './pausing.ts';
-import { signalGroup } from './process-group.ts';
 
 /** What an executor takes from the machine: the time of an attempt and its end. */
 export type ExecutorHost = Pick<Host, 'clock' | 'scheduler'>;

@@ -1,4 +1,4 @@
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { JobExecutor } from './executor.ts';

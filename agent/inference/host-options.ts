@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import type { StartEngine } from './engine.ts';
 import type { LoadedAdapter, ModelFile } from './model-file.ts';

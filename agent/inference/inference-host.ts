@@ -1,6 +1,6 @@
 import type { GenerationFailure, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Cancellable } from '#runtime/kernel/host.ts';
 
 import { type ComputeDevice, PROCESSOR } from './compute-device.ts';
 import type { EngineProcess, StartEngine } from './engine.ts';

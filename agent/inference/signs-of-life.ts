@@ -1,4 +1,4 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 /** How often those who wait for an answer hear that the engine computes: one batch may take longer than they wait for a word. */
 const EVERY_MS = 5_000;

@@ -1,5 +1,5 @@
 import type { TokenLogprob } from '#contract/inference/generation.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 /** Tokens on their way to the consumer: `from` is the position of the first of `ids` in the generation. */
 export interface TokenBatch {

@@ -1,4 +1,4 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 /**
  * Fires when something that owes signs of life has given none for `silenceMs`. Asleep until `arm`; `feed` counts as a sign

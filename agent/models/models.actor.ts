@@ -8,8 +8,8 @@ import { createInferenceHost, type GenerationHandle, type InferenceHost } from '
 import type { ModelFile } from '#agent/inference/model-file.ts';
 import type { GenerationOutcome, GenerationSink } from '#agent/inference/running-generations.ts';
 import type { FromAgent, ModelDelivery } from '#contract/agent/agent-link.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { type AnswerSigner, createAnswerSigner, type Signatory } from './answer-signer.ts';

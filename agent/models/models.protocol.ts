@@ -2,8 +2,8 @@ import type { z } from 'zod';
 
 import type { ModelDelivery } from '#contract/agent/agent-link.ts';
 import type { GenerateMessage, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 export interface LoadOrder {
   readonly model: string;

@@ -1,6 +1,6 @@
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 type Tokens = Extract<FromAgent, { type: 'tokens' }>;
 

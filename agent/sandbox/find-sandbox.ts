@@ -8,7 +8,8 @@ import { fileURLToPath } from 'node:url';
 
 import { z } from 'zod';
 
-import { signalGroup } from '../drivers/process-group.ts';
+import { signalGroup } from '#runtime/os/process-group.ts';
+
 import { createBubblewrap } from './bubblewrap/bubblewrap.ts';
 import { bareProcess, type ConfinedProgram, type Sandbox } from './sandbox.ts';
 

@@ -1,8 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
-
-import { giveWay } from '../drivers/give-way.ts';
+import { giveWay } from '#runtime/os/priority.ts';
 
 /** A program that runs code which nobody trusts. All paths are absolute. */
 export interface ConfinedProgram {

@@ -1,4 +1,4 @@
-import type { Timer } from '#runtime/kernel/actor.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
 
 /** The last part of the grace, at most half of it: what still runs then is asked where it stands, so that another machine can go on there. */
 const CLOSING_MS = 10_000;

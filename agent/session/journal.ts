@@ -5,7 +5,7 @@ import { pack, unpack } from 'msgpackr';
 
 import { VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { openAcknowledged } from './acknowledged.ts';

@@ -1,7 +1,7 @@
 import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
-import type { Settled, Timer } from '#runtime/kernel/actor.ts';
+import type { Settled, Timer } from '#runtime/actor/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { Journal } from './journal.ts';

@@ -1,7 +1,7 @@
 import type { FinishedAttempt } from '#agent/attempt/attempt.protocol.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
-import type { Settled } from '#runtime/kernel/actor.ts';
+import type { Settled } from '#runtime/actor/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { Journal } from './journal.ts';

@@ -20,8 +20,8 @@ import {
 import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
 import { isTooHot, isWantedBack, type Disturbance, type Vitals } from '#contract/agent/vitals.ts';
 import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
+import { defineActor, type ActorDefinition, type Settled } from '#runtime/actor/actor.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
-import { defineActor, type ActorDefinition, type Settled } from '#runtime/kernel/actor.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkClient, LinkClientOptions } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';

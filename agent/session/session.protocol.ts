@@ -2,8 +2,8 @@ import type { FinishedAttempt } from '#agent/attempt/attempt.protocol.ts';
 import type { CheckpointMessage, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Fence } from '#contract/primitives.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 export interface SessionReport {
   readonly connected: boolean;

@@ -2,7 +2,7 @@ import { mkdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { GridError } from '#runtime/errors.ts';
-import { claimFolder, folderOwner } from '#runtime/identity/folder-owner.ts';
+import { claimFolder, folderOwner } from '#runtime/os/folder-owner.ts';
 
 /** Where one agent keeps what must outlive it. */
 export interface StateFolder {

@@ -1,4 +1,4 @@
-import type { Timer } from '#runtime/kernel/actor.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
 
 /**
  * So long an attempt may stand still in all because somebody wants the machine, and at a time because it is too hot. Windows lets nobody hold

@@ -1,4 +1,4 @@
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 
 /**
  * Where a reading starts a program, that costs more than all else that is read: it is taken anew only when the last one is too old.

@@ -2,7 +2,7 @@ import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Vitals } from '#contract/agent/vitals.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 
 import { holdReading } from './held-reading.ts';
 import { run } from './run.ts';

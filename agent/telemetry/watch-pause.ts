@@ -1,5 +1,5 @@
 import type { Pause, Vitals } from '#contract/agent/vitals.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import { readAgain } from './watch-vitals.ts';
 

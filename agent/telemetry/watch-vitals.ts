@@ -1,5 +1,5 @@
 import type { Vitals } from '#contract/agent/vitals.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 /** Whoever comes back to his machine has it within a second: the rest of that is for telling the grid, and for its answer. */
 const EVERY_MS = 750;

@@ -1,5 +1,5 @@
 import type { Vitals } from '#contract/agent/vitals.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 
 import { RunningProgram } from './running-program.ts';
 

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
-import type { ActorReport, Examination } from '#runtime/kernel/inspect.ts';
+import type { ActorReport, Examination } from '#runtime/actor/inspect.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions } from './settings.ts';

@@ -1,5 +1,5 @@
 import { printError } from '#bin/terminal/print.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 
 import { untilStopped } from './until-stopped.ts';
 

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { clusterFolder } from '#runtime/database/embedded/cluster-folder.ts';
 import { recallCluster } from '#runtime/database/embedded/cluster-memory.ts';
 import { GridError } from '#runtime/errors.ts';
-import { claimFolder, folderOwner } from '#runtime/identity/folder-owner.ts';
+import { claimFolder, folderOwner } from '#runtime/os/folder-owner.ts';
 
 /** A data folder while a grid is started or imported in it. One of the two ends it. */
 export interface StartFolder {

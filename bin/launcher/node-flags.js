@@ -13,7 +13,7 @@ const COORDINATOR = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--
 
 /**
  * For either end of a link. What a socket reads lies outside of V8's heap, and V8 answers every 32 MiB of that with a collection of everything,
- * which each control message then waits for. With these, collections of the young space free it first (docs/kernel.md). Only for the Node
+ * which each control message then waits for. With these, collections of the young space free it first (docs/actor-runtime.md). Only for the Node
  * that they were measured with: one that does not know a flag does not start.
  */
 const LINKED = { major: 24, flags: ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=128'] };

@@ -1,6 +1,6 @@
 import { constants } from 'node:os';
 
-import { Refusal } from '#runtime/kernel/errors.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 
 /** How commands talk: results on stdout, everything else on stderr. */
 

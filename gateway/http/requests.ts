@@ -6,9 +6,9 @@ import type { z } from 'zod';
 import type { Principal, TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { ProblemJson } from '#contract/api/live.ts';
 import { explainIssues } from '#contract/explain.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 import { asRefusal } from '#runtime/database/connection-errors.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 

@@ -1,6 +1,6 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
 import type { Store } from '#store/store.ts';
 
 import { KeyMeter, untilNextMonth, type Admission } from './key-limits.ts';

@@ -1,6 +1,6 @@
 import type { FastifyReply } from 'fastify';
 
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import { SSE_KEEP_ALIVE, sseEvent } from '../dialects/openai/chunks.ts';
 import { sendError, writeHead } from '../dialects/openai/endpoint.ts';

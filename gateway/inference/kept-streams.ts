@@ -1,6 +1,6 @@
 import type { FastifyRequest } from 'fastify';
 
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 /**
  * Streams that outlive their client's connection, and with the help of agents their coordinator. A client that asked for it finds the events it

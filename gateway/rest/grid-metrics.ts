@@ -1,5 +1,5 @@
 import { DeviceState, SHARD_STATES } from '#contract/jobs/job-states.ts';
-import type { ActorReport } from '#runtime/kernel/inspect.ts';
+import type { ActorReport } from '#runtime/actor/inspect.ts';
 import { PARTITIONS } from '#store/store.ts';
 
 import type { GatewayArgs } from '../context.ts';

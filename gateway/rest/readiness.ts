@@ -1,5 +1,5 @@
 import type { Services } from '#actors/services.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 /** What a coordinator needs that is not there. */
 export interface MissingPart {

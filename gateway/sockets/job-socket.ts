@@ -8,7 +8,7 @@ import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { JOBS_AT_ONCE, JobsBefore, type Answer } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, parse, problemOf, tenantScope } from '../http/requests.ts';

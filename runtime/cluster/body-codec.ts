@@ -1,8 +1,8 @@
 import { Packr } from 'msgpackr';
 
+import { Refusal, type RefusalDetail } from '#runtime/actor/errors.ts';
+import { ActorRef } from '#runtime/actor/ref.ts';
 import { GridError, isListed } from '#runtime/errors.ts';
-import { Refusal, type RefusalDetail } from '#runtime/kernel/errors.ts';
-import { ActorRef } from '#runtime/kernel/ref.ts';
 
 /** How an actor's address travels: who holds the actor, and under what name it knows it. */
 export interface RemoteAddress {

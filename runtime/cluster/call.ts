@@ -1,5 +1,5 @@
-import type { Protocol } from '#runtime/kernel/protocol.ts';
-import type { ActorRef, Admission, AskOptions } from '#runtime/kernel/ref.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
+import type { ActorRef, Admission, AskOptions } from '#runtime/actor/ref.ts';
 
 /** A ref whose messages are called by name: names come from other nodes, so they are looked up in the protocol first. */
 type Stubs = Readonly<Record<string, (payload: unknown, options?: AskOptions) => unknown>>;

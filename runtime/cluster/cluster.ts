@@ -1,8 +1,8 @@
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
+import type { System } from '#runtime/actor/system.ts';
 import { pause } from '#runtime/database/backoff.ts';
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
-import type { Admission } from '#runtime/kernel/ref.ts';
-import type { System } from '#runtime/kernel/system.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -1,8 +1,8 @@
-import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
-import { ActorClosed, MailboxFull } from '#runtime/kernel/errors.ts';
-import { protocol, tell, type Protocol } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
-import type { System } from '#runtime/kernel/system.ts';
+import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
+import { ActorClosed, MailboxFull } from '#runtime/actor/errors.ts';
+import { protocol, tell, type Protocol } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
+import type { System } from '#runtime/actor/system.ts';
 
 import { partitionOfEntity } from './assignment.ts';
 import { askByName, checkName, tellByName } from './call.ts';

@@ -1,4 +1,4 @@
-import type { Admission } from '#runtime/kernel/ref.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
 
 /** Who takes the messages of one kind of entities on this node, for the partitions that it owns. */
 export interface EntityHost {

@@ -1,4 +1,4 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 /**
  * This node's lease, as seen from within. States:

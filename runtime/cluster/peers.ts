@@ -1,5 +1,5 @@
-import type { Host } from '#runtime/kernel/host.ts';
-import type { Admission } from '#runtime/kernel/ref.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import { createLinkClient, type LinkClient } from '#runtime/link/client.ts';

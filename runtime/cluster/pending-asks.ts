@@ -1,5 +1,5 @@
-import { Refusal } from '#runtime/kernel/errors.ts';
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 /** Questions that wait for another node's answer. Each ends: with the answer, a refusal, its deadline, or its node. */
 export interface PendingAsks {

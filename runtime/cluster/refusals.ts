@@ -1,4 +1,4 @@
-import { Refusal } from '#runtime/kernel/errors.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 
 import { LONGEST_TEXT, type NodeMessage } from './node-message.ts';
 

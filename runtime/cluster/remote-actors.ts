@@ -1,16 +1,16 @@
-import { defineActor, type ActorDefinition, type Reply } from '#runtime/kernel/actor.ts';
-import { ActorClosed, MailboxFull } from '#runtime/kernel/errors.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import { protocol, tell, type Protocol } from '#runtime/kernel/protocol.ts';
-import type { ActorRef, Ref } from '#runtime/kernel/ref.ts';
-import type { System } from '#runtime/kernel/system.ts';
+import { defineActor, type ActorDefinition, type Reply } from '#runtime/actor/actor.ts';
+import { ActorClosed, MailboxFull } from '#runtime/actor/errors.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { protocol, tell, type Protocol } from '#runtime/actor/protocol.ts';
+import type { ActorRef, Ref } from '#runtime/actor/ref.ts';
+import type { System } from '#runtime/actor/system.ts';
 import { contextOf, currentContext, traceparentOf, within } from '#runtime/observe/trace-context.ts';
 
 import { createBodyCodec, type BodyCodec, type RemoteAddress } from './body-codec.ts';
 import { askByName, tellByName } from './call.ts';
 import type { NodeMessage } from './node-message.ts';
-import type { PendingAsks } from './pending-asks.ts';
 import type { Peers } from './peers.ts';
+import type { PendingAsks } from './pending-asks.ts';
 import { refusalOf } from './refusals.ts';
 
 /**

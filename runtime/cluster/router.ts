@@ -1,12 +1,12 @@
-import type { Admission } from '#runtime/kernel/ref.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
 import { contextOf, currentContext, traceparentOf, within } from '#runtime/observe/trace-context.ts';
 
 import { partitionOfEntity } from './assignment.ts';
 import type { BodyCodec } from './body-codec.ts';
 import type { EntityHost } from './entity-host.ts';
 import type { EntityMessage, NodeMessage } from './node-message.ts';
-import type { PendingAsks } from './pending-asks.ts';
 import type { Peers } from './peers.ts';
+import type { PendingAsks } from './pending-asks.ts';
 import { errorOf, refusalOf } from './refusals.ts';
 
 /**

@@ -1,4 +1,4 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 /** A host for an actor system, and the place to hang something on the start of each of the dispatcher's slices. */
 export interface SlicedHost {

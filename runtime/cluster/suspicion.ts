@@ -1,4 +1,4 @@
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 
 import type { NodeLife } from './cluster-store.ts';
 

@@ -1,4 +1,4 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import type { DueTimer, EntityKey, TimerStore } from './cluster-store.ts';
 import type { EntityHost } from './entity-host.ts';

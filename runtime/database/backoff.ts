@@ -1,4 +1,4 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 /** Exponential waits: `minMs`, twice that, … up to `maxMs`; each is varied by ± `jitter` (0 … 1) so that many do not come back at once. */
 export interface Backoff {

@@ -1,6 +1,7 @@
+import { Refusal } from '#runtime/actor/errors.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
+
 import { type Backoff, backoffMs, pause } from './backoff.ts';
 
 /**

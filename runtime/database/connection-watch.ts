@@ -1,4 +1,5 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
+
 import { type Backoff, backoffMs } from './backoff.ts';
 import type { SqlClient } from './sql-client.ts';
 

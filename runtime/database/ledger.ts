@@ -1,5 +1,6 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+
 import type { Backoff } from './backoff.ts';
 import { isRetryable, withDatabaseRetry } from './connection-errors.ts';
 

@@ -1,5 +1,6 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import { realHost } from '#runtime/host.ts';
+
 import { type ConnectionWatch, watchConnection } from './connection-watch.ts';
 import type { DatabaseLog } from './database-log.ts';
 import { startEmbedded } from './embedded/embedded-server.ts';

@@ -1,6 +1,7 @@
+import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Host } from '#runtime/kernel/host.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
+
 import type { Receiver } from './greeting.ts';
 import {
   freshNonce,

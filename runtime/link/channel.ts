@@ -1,10 +1,11 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
+
 import { createFrameBuffers } from './frame-buffers.ts';
 import { frameLayout, isHandshakeFrame, KIND, MAX_HEADER_BYTES, NO_BODY, type FrameKind, type FrameLayout, type Header } from './frame.ts';
 import type { Inbox } from './inbox.ts';
-import type { Lane, PerLane } from './lane.ts';
 import { createLaneReader, type Arrived, type LaneReader } from './lane-reader.ts';
 import { BATCH_SLACK, createLaneWriter, type LaneWriter, type Piece } from './lane-writer.ts';
+import type { Lane, PerLane } from './lane.ts';
 import { DEFAULT_LIMITS, type LinkLimits } from './limits.ts';
 import type { Outbox } from './outbox.ts';
 import { CLOSE, type SocketLike } from './socket.ts';

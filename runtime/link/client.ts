@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto';
 
-import { backoffMs } from '#runtime/kernel/backoff.ts';
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
-import type { Admission } from '#runtime/kernel/ref.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
+
 import { createAttempt, type Attempt } from './attempt.ts';
 import type { Channel, Down } from './channel.ts';
 import { createConversation, windowsOf } from './conversation.ts';

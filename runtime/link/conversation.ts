@@ -1,9 +1,10 @@
-import type { Host } from '#runtime/kernel/host.ts';
-import type { Admission } from '#runtime/kernel/ref.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
+
 import { createChannel, type Channel, type ChannelPort, type Down } from './channel.ts';
 import { Inbox } from './inbox.ts';
-import { LANES, type Lane, type LanePosition, type LaneWindow, type PerLane } from './lane.ts';
 import type { Arrived } from './lane-reader.ts';
+import { LANES, type Lane, type LanePosition, type LaneWindow, type PerLane } from './lane.ts';
 import type { LinkLimits } from './limits.ts';
 import { messageSize } from './message-size.ts';
 import { Outbox } from './outbox.ts';

@@ -1,5 +1,6 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
+
 import {
   freshNonce,
   readPayload,

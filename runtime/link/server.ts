@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto';
 
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
-import { createGreeting, sendRefusal, type Authenticate, type Greeted, type Greeting, type Receiver } from './greeting.ts';
+
 import { windowsOf } from './conversation.ts';
+import { createGreeting, sendRefusal, type Authenticate, type Greeted, type Greeting, type Receiver } from './greeting.ts';
 import { freshId, type Entropy } from './handshake.ts';
 import { writeReception } from './introduction.ts';
 import { BEGINNING, type Lane } from './lane.ts';

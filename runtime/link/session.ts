@@ -1,5 +1,6 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
-import type { Admission } from '#runtime/kernel/ref.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
+
 import type { Channel } from './channel.ts';
 import { createConversation, type Terms } from './conversation.ts';
 import type { Introduction } from './introduction.ts';

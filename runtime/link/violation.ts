@@ -1,4 +1,4 @@
-import { Refusal } from '#runtime/kernel/errors.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 
 /**
  * The peer broke the link's protocol: bytes that are no frame, numbers that cannot be, sizes over the limit.

@@ -4,8 +4,8 @@ import { link, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/pr
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { dirname, join } from 'node:path';
 
+import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
 
 import { diskReader, isMissing, objectFile, openToRead } from './disk-reader.ts';
 import { checkExpectation, checkPromise, tooLarge } from './expectation.ts';

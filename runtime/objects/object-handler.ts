@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 
+import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 
 import { parseRange } from './byte-range.ts';
 import type { ObjectRef, Objects } from './objects.ts';

@@ -1,5 +1,5 @@
+import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 
 import type { S3Settings } from './s3-settings.ts';
 

@@ -1,7 +1,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 
+import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
 
 import { checkRef, checkTtl } from './expectation.ts';
 import { objectKey, type ObjectRef, type SignedRequest } from './objects.ts';

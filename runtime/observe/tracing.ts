@@ -14,8 +14,8 @@ import {
   type TracerProvider,
 } from '@opentelemetry/api';
 
+import type { MessageName, Tracing } from '#runtime/actor/tracing.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { MessageName, Tracing } from '#runtime/kernel/tracing.ts';
 
 /** Tracing that is bound to OpenTelemetry. */
 export interface OtelTracing extends Tracing {

@@ -1,6 +1,6 @@
 import type { Redis } from 'ioredis';
 
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { SERVER_TIME } from './redis-scripts.ts';
 

@@ -1,6 +1,6 @@
 import type { Redis } from 'ioredis';
 
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { Presence, PresenceEntry, PresenceRenewal } from './presence.ts';

@@ -1,4 +1,4 @@
-import type { Cancellable } from '#runtime/kernel/host.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 
 /** A timer of a virtual host. */
 export interface VirtualTimer extends Cancellable {

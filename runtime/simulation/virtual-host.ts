@@ -1,4 +1,4 @@
-import type { Host, Scheduler } from '#runtime/kernel/host.ts';
+import type { Host, Scheduler } from '#runtime/actor/host.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { TimerQueue, type VirtualTimer } from '#runtime/simulation/timer-queue.ts';
 

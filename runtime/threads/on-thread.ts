@@ -1,8 +1,8 @@
 import { Worker } from 'node:worker_threads';
 
-import { defineActor, type ActorDefinition, type Handlers, type MailboxOptions } from '#runtime/kernel/actor.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
+import { defineActor, type ActorDefinition, type Handlers, type MailboxOptions } from '#runtime/actor/actor.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
 
 import { StandIn } from './stand-in.ts';
 import type { Placement } from './wire.ts';

@@ -1,9 +1,9 @@
 import type { Worker } from 'node:worker_threads';
 
-import type { Reply } from '#runtime/kernel/actor.ts';
-import { ActorClosed, Refusal } from '#runtime/kernel/errors.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
+import type { Reply } from '#runtime/actor/actor.ts';
+import { ActorClosed, Refusal } from '#runtime/actor/errors.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
 import { currentContext, traceparentOf } from '#runtime/observe/trace-context.ts';
 
 import { type FromThread, type Letter, type ToThread, WINDOW } from './wire.ts';

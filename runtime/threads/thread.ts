@@ -1,11 +1,11 @@
 import { parentPort, workerData, type MessagePort } from 'node:worker_threads';
 
+import { defineActor, type ActorDefinition, type Termination } from '#runtime/actor/actor.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import { protocol, type Protocol } from '#runtime/actor/protocol.ts';
+import type { ActorRef, AskOptions } from '#runtime/actor/ref.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
-import { defineActor, type ActorDefinition, type Termination } from '#runtime/kernel/actor.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
-import { protocol, type Protocol } from '#runtime/kernel/protocol.ts';
-import type { ActorRef, AskOptions } from '#runtime/kernel/ref.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import { contextOf, within } from '#runtime/observe/trace-context.ts';
 import { tracingOfProcess } from '#runtime/observe/tracing.ts';
 

@@ -9,9 +9,9 @@ import type { Submission } from '#contract/jobs/job-spec.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { SignedRequest, type ObjectRef } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import { ERRORS, GridError, type ErrorCode } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
-import type { Host } from '#runtime/kernel/host.ts';
 
 import { patientFetch } from './patient-fetch.ts';
 

@@ -1,8 +1,8 @@
 import { mkdir, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 
 /**
  * Writes a file that somebody wants, and its folder. It has its name only once all of it is there. Through a link, the file that it points to

@@ -1,5 +1,5 @@
+import type { Clock } from '#runtime/actor/host.ts';
 import type { ClusterStore, NodeLife, NodeRow, PartitionRow } from '#runtime/cluster/cluster-store.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
 
 import type { MemoryNode, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';

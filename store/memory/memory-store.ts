@@ -1,26 +1,27 @@
 import { randomBytes } from 'node:crypto';
 
+import type { Clock } from '#runtime/actor/host.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
+
 import type { Store } from '../store.ts';
 import { accessVerbs } from './access.ts';
+import { answerVerbs } from './answers.ts';
 import { checkpointVerbs } from './checkpoints.ts';
 import { claim } from './claim.ts';
 import { memoryClusterStore } from './cluster.ts';
 import { commit } from './commit.ts';
 import { deviceVerbs } from './devices.ts';
+import { historyVerbs } from './history.ts';
 import { jobVerbs } from './jobs.ts';
 import { modelVerbs } from './models.ts';
-import { historyVerbs } from './history.ts';
 import { objectVerbs } from './objects.ts';
 import { openWorkVerbs } from './open-work.ts';
 import { recordVerbs } from './records.ts';
 import { retentionVerbs } from './retention.ts';
 import { servingVerbs } from './serving.ts';
-import { tenantVerbs } from './tenants.ts';
-import { answerVerbs } from './answers.ts';
 import { standingVerbs } from './standings.ts';
 import { emptyTables, type Tables } from './tables.ts';
+import { tenantVerbs } from './tenants.ts';
 import { Connection, ConnectionLost, Engine, type Pace } from './transaction.ts';
 
 export interface MemoryStoreOptions {

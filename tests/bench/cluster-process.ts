@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { WebSocket, WebSocketServer } from 'ws';
 
+import { createSystem } from '#runtime/actor/system.ts';
 import { createCluster } from '#runtime/cluster/cluster.ts';
 import { hostEntities } from '#runtime/cluster/entities.ts';
 import type { EntityHost } from '#runtime/cluster/entity-host.ts';
@@ -17,7 +18,6 @@ import { sliceHost } from '#runtime/cluster/slices.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { BENCH_PARTITIONS } from '#tests/bench/bench-partitions.ts';

@@ -2,11 +2,11 @@ import fs from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
 
+import { defineActor } from '#runtime/actor/actor.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 
 import { bare, cpuMs } from './actors/bare.mjs';
 

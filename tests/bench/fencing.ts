@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { DummyDriver, Kysely, PostgresAdapter, PostgresIntrospector, PostgresQueryCompiler } from 'kysely';
 
+import { createSystem } from '#runtime/actor/system.ts';
 import { createCluster } from '#runtime/cluster/cluster.ts';
 import { createMemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
 import { createPostgresEntityStore } from '#runtime/cluster/postgres/entity-store.ts';
@@ -12,7 +13,6 @@ import { openDatabase } from '#runtime/database/open-database.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { connectSql, type SqlClient } from '#runtime/database/sql-client.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { entities } from '#store/entities.ts';

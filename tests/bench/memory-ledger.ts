@@ -9,9 +9,9 @@ import { charge, type FleetNode, readLoad, readTaken, readVitals, refund } from 
 import { roomBlock } from '#actors/placement/hard-filters.ts';
 import type { Services } from '#actors/services.ts';
 import { MIB } from '#contract/primitives.ts';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { logRecord } from '#tests/support/log-record.ts';

@@ -6,19 +6,19 @@ import { createTrustBook, type AppTrust, type TrustBook } from '#actors/quorum/t
 import type { Services } from '#actors/services.ts';
 import { JobSpec, type Trust } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
-import { partitionOf } from '#store/partition.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import type { Assignment, Candidate, Lease } from '#store/claims.ts';
+import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { partitionOf } from '#store/partition.ts';
 import type { Store } from '#store/store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 

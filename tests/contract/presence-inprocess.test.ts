@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
 import type { PresenceEntry } from '#runtime/presence/presence.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';

@@ -6,7 +6,7 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
-import { isAlive } from '#runtime/identity/processes.ts';
+import { isAlive } from '#runtime/os/processes.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 

@@ -1,8 +1,9 @@
 import path from 'node:path';
+
 import { beforeAll, describe, expect, it } from 'vitest';
 
 import { readPostmasterPid } from '#runtime/database/embedded/postmaster-pid.ts';
-import { isAlive } from '#runtime/identity/processes.ts';
+import { isAlive } from '#runtime/os/processes.ts';
 import { paintAlone, submitPicture, untilMidJob, type Painted, type Picture } from '#tests/support/fault-job.ts';
 import type { Grid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

@@ -1,7 +1,8 @@
 import { expect } from 'vitest';
-import type { CrashReport } from '#runtime/kernel/crash-report.ts';
-import type { DeadLetter } from '#runtime/kernel/dead-letters.ts';
-import { createSystem, type System } from '#runtime/kernel/system.ts';
+
+import type { CrashReport } from '#runtime/actor/crash-report.ts';
+import type { DeadLetter } from '#runtime/actor/dead-letters.ts';
+import { createSystem, type System } from '#runtime/actor/system.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 
 /** An actor system in virtual time, and what it reported. */

@@ -1,3 +1,5 @@
+import type { Host } from '#runtime/actor/host.ts';
+import { createSystem, type System } from '#runtime/actor/system.ts';
 import { createCluster, type Cluster, type ClusterTimes } from '#runtime/cluster/cluster.ts';
 import { hostEntities } from '#runtime/cluster/entities.ts';
 import type { EntityHost } from '#runtime/cluster/entity-host.ts';
@@ -6,8 +8,6 @@ import type { EntityDeadLetter } from '#runtime/cluster/router.ts';
 import { sliceHost } from '#runtime/cluster/slices.ts';
 import { runTimers, type TimerRunner } from '#runtime/cluster/timers.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import { createSystem, type System } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { virtualProcess } from '#runtime/simulation/virtual-process.ts';

@@ -1,9 +1,9 @@
+import { defineActor } from '#runtime/actor/actor.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import type { EntityArgs } from '#runtime/cluster/entities.ts';
 import type { TimerDue } from '#runtime/cluster/timers.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
 
 /** An entity that counts, durably: each answer was written before it was given. */
 export const CounterProtocol = protocol('counter', {

@@ -1,6 +1,6 @@
-import type { Restart, SupervisionOptions } from '#runtime/kernel/actor.ts';
-import type { ActorReport } from '#runtime/kernel/inspect.ts';
-import type { AnyRef } from '#runtime/kernel/ref.ts';
+import type { Restart, SupervisionOptions } from '#runtime/actor/actor.ts';
+import type { ActorReport } from '#runtime/actor/inspect.ts';
+import type { AnyRef } from '#runtime/actor/ref.ts';
 import type { Stage } from '#tests/support/actors.ts';
 import { probeActor, type Act, type ProbeRef } from '#tests/support/probe-actor.ts';
 

@@ -1,5 +1,5 @@
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { realHost } from '#runtime/host.ts';
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
 
 /** So much time at most goes at once: links and leases take many such steps without a word for silence. */
 const STEP_MS = 100;

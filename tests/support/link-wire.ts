@@ -1,4 +1,4 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
 /** How a simulated wire treats what is sent over it. */

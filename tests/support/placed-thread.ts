@@ -2,9 +2,9 @@ import { threadId } from 'node:worker_threads';
 
 import { context, trace } from '@opentelemetry/api';
 
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 
 /** Actors for tests of threads. They are loaded on both sides. */
 

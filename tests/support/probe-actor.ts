@@ -1,7 +1,7 @@
-import { defineActor, type ActorDefinition, type Context, type SupervisionOptions } from '#runtime/kernel/actor.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
-import { ask, protocol, tell, type Protocol } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { defineActor, type ActorDefinition, type Context, type SupervisionOptions } from '#runtime/actor/actor.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import { ask, protocol, tell, type Protocol } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 
 /** What an actor may do with its context. */
 export type Act = (context: Omit<Context<Protocol>, 'self'>) => void | Promise<void>;

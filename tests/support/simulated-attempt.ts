@@ -3,8 +3,8 @@ import { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
 import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, INLINE_LIMIT, type Fence, type ObjectRef, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
+import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
 
 export interface AttemptWorld {
   /** What this machine makes of the command: its output, or why it has none. */

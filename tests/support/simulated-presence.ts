@@ -1,4 +1,4 @@
-import type { Clock, Host } from '#runtime/kernel/host.ts';
+import type { Clock, Host } from '#runtime/actor/host.ts';
 import type { Presence, PresenceEntry, PresenceRenewal } from '#runtime/presence/presence.ts';
 
 /** As Redis is asked: own entries at once when they are due, those of others when nobody took them. */

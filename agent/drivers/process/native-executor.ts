@@ -2,12 +2,12 @@ import { chmod, open } from 'node:fs/promises';
 
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { MIB } from '#contract/primitives.ts';
-import type { Cancellable } from '#runtime/kernel/host.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
+import { signalGroup } from '#runtime/os/process-group.ts';
 
 import { completeOutput, type Outcome } from '../complete-output.ts';
 import type { Executor, ExecutorRequest } from '../executor.ts';
 import { oneLine } from '../one-line.ts';
-import { signalGroup } from '../process-group.ts';
 import { type Ended, type ExecutorHost, runConfined } from '../run-confined.ts';
 import { watchProgram } from './watch-program.ts';
 

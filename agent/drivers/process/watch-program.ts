@@ -1,8 +1,7 @@
 import { readFileSync } from 'node:fs';
 
-import type { Cancellable, Scheduler } from '#runtime/kernel/host.ts';
-
-import { endFirst, ownBytes } from '../process-memory.ts';
+import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';
+import { endFirst, ownBytes } from '#runtime/os/process-memory.ts';
 
 const LOOK_EVERY_MS = 100;
 /** Its stack, and what its loader and compilers wrote and then locked. */

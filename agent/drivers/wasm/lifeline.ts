@@ -2,8 +2,9 @@ import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { workerData } from 'node:worker_threads';
 
+import { watchMemory } from '#runtime/os/memory-watch.ts';
+
 import type { Verdict } from '../child-verdict.ts';
-import { watchMemory } from '../memory-watch.ts';
 import type { LifelineOrder } from './attempt-protocol.ts';
 
 /**

@@ -4,7 +4,7 @@ import { type GenerationEnd, type LoadOptions, shortReason, type ToHost } from '
 import { SignsOfLife } from '#agent/inference/signs-of-life.ts';
 import { createTokenBatcher, type TokenBatcher } from '#agent/inference/token-batcher.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import { ServedError } from './http-client.ts';
 import type { ServedTask } from './served-tasks.ts';

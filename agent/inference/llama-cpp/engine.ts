@@ -14,8 +14,8 @@ import {
 
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
-import type { Host } from '#runtime/kernel/host.ts';
 
 import { readModelPurpose } from '../gguf-header.ts';
 import type { LoadOptions } from '../host-protocol.ts';

@@ -2,8 +2,8 @@ import type { LlamaModel, Token } from 'node-llama-cpp';
 
 import type { SamplingOptions } from '#contract/inference/generation.ts';
 import { tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
-import type { Host } from '#runtime/kernel/host.ts';
 
 import { Credit } from '../credit.ts';
 import { type ComputeCommand, type FromHost, type GenerateCommand, type GenerationEnd, shortReason } from '../host-protocol.ts';

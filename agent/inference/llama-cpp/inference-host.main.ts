@@ -4,10 +4,10 @@ import { MessageChannel } from 'node:worker_threads';
 import { type Remote, wrap } from 'comlink';
 import { Piscina } from 'piscina';
 
-import { giveWay } from '#agent/drivers/give-way.ts';
-import { watchMemory } from '#agent/drivers/memory-watch.ts';
-import { endFirst, ownBytes } from '#agent/drivers/process-memory.ts';
 import { realHost } from '#runtime/host.ts';
+import { watchMemory } from '#runtime/os/memory-watch.ts';
+import { giveWay } from '#runtime/os/priority.ts';
+import { endFirst, ownBytes } from '#runtime/os/process-memory.ts';
 
 import { type FromHost, type LoadOptions, shortReason, type ToHost } from '../host-protocol.ts';
 import { mostBytes } from '../model-process.ts';

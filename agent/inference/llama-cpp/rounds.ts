@@ -1,4 +1,4 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import type { RowOrder } from './batch-order.ts';
 import type { Evaluating } from './evaluating.ts';

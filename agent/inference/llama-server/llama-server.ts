@@ -16,7 +16,7 @@ import { biasProblem } from '#agent/inference/token-sampler.ts';
 import { threadShare } from '#agent/models/thread-share.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import { createHttpClient, type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';

@@ -1,5 +1,5 @@
-import { watchMemory } from '#agent/drivers/memory-watch.ts';
-import { endFirst, ownBytes } from '#agent/drivers/process-memory.ts';
+import { watchMemory } from '#runtime/os/memory-watch.ts';
+import { endFirst, ownBytes } from '#runtime/os/process-memory.ts';
 
 /** The process beside a server that `guardServer` starts. Arguments: the server's process id, and how many bytes of memory it may have. */
 

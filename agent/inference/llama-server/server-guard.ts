@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
-import { giveWay } from '#agent/drivers/give-way.ts';
+import { giveWay } from '#runtime/os/priority.ts';
 
 const PROGRAM = fileURLToPath(new URL('./server-guard.main.ts', import.meta.url));
 

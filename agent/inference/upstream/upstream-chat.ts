@@ -11,7 +11,7 @@ import {
 } from '#contract/inference/generation.ts';
 import { THOUGHT_CLOSE, THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import { createHttpClient } from '../http-engine/http-client.ts';
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';

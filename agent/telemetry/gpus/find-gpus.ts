@@ -1,5 +1,5 @@
 import { run } from '#agent/telemetry/run.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 
 import { type FoundGpu, type GpuReading, UNREAD } from './found-gpu.ts';
 import { NVIDIA_QUERY, NvidiaReadings, parseNvidiaLine } from './nvidia-smi.ts';

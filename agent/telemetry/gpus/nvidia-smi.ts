@@ -1,5 +1,5 @@
 import { RunningProgram } from '#agent/telemetry/running-program.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 
 import { type FoundGpu, type GpuReading, MIB, UNREAD } from './found-gpu.ts';
 

@@ -1,8 +1,8 @@
 import type { Failure } from '#actors/generation/generation.state.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 import { asRefusal } from '#runtime/database/connection-errors.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 
 /**
  * Errors as OpenAI's clients know them: they choose their error class by the status and show `message`; programs look at

@@ -4,8 +4,8 @@ import { z } from 'zod';
 import { authenticate, bearerOf, parse, whenClosed } from '#gateway/http/requests.ts';
 import { KEEP_ALIVE_MS, MOST_UNREAD_BYTES } from '#gateway/inference/event-stream.ts';
 import type { KeptStream, KeptStreams } from '#gateway/inference/kept-streams.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Cancellable } from '#runtime/kernel/host.ts';
 
 import { SSE_KEEP_ALIVE } from './chunks.ts';
 import { type OpenAiContext, writeHead } from './endpoint.ts';

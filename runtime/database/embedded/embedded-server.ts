@@ -1,13 +1,15 @@
 import { mkdir } from 'node:fs/promises';
+
+import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import { claimFolder } from '#runtime/identity/folder-owner.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+import { claimFolder } from '#runtime/os/folder-owner.ts';
+
 import { type Backoff, backoffMs } from '../backoff.ts';
 import type { DatabaseLog } from '../database-log.ts';
 import type { SqlClient } from '../sql-client.ts';
-import { type Cluster, type ClusterOptions, prepareCluster } from './cluster.ts';
 import { clusterFolder } from './cluster-folder.ts';
 import { rememberCluster } from './cluster-memory.ts';
+import { type Cluster, type ClusterOptions, prepareCluster } from './cluster.ts';
 import { choosePort, isFree } from './free-port.ts';
 import { connectToOwn, serverUrl } from './identity.ts';
 import { parentDeathGuard } from './run-as.ts';

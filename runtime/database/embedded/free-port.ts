@@ -1,5 +1,6 @@
 import net from 'node:net';
-import type { Host } from '#runtime/kernel/host.ts';
+
+import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**

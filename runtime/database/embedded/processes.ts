@@ -1,6 +1,8 @@
 import { readdir, readFile, readlink, realpath } from 'node:fs/promises';
 import { uptime } from 'node:os';
-import { isAlive } from '#runtime/identity/processes.ts';
+
+import { isAlive } from '#runtime/os/processes.ts';
+
 import type { PostmasterPid } from './postmaster-pid.ts';
 
 /** The processes of PostgreSQL, which need not be our children. Only Linux answers. */

@@ -1,7 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import type { Host } from '#runtime/kernel/host.ts';
+
+import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import { isAlive } from '#runtime/identity/processes.ts';
+import { isAlive } from '#runtime/os/processes.ts';
+
 import { pause, settlesWithin } from '../backoff.ts';
 import type { Cluster } from './cluster.ts';
 import { readPostmasterPid } from './postmaster-pid.ts';

@@ -1,11 +1,11 @@
 import { context as contexts, ROOT_CONTEXT, trace, TraceFlags } from '@opentelemetry/api';
 import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
 
+import { defineActor, type Context } from '#runtime/actor/actor.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
+import { createSystem, type System, type SystemOptions } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
-import { defineActor, type Context } from '#runtime/kernel/actor.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
-import { createSystem, type System, type SystemOptions } from '#runtime/kernel/system.ts';
 import { otelTracing } from '#runtime/observe/tracing.ts';
 
 import { bare, cpuMs, type ProgramName, type Run } from './bare.mjs';

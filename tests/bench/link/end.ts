@@ -1,4 +1,4 @@
-import type { Admission } from '#runtime/kernel/ref.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
 import type { Lane } from '#runtime/link/lane.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 

@@ -1,15 +1,17 @@
 import { copyFile, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+
 import { expect, it, onTestFinished } from 'vitest';
+
 import { clusterFolder } from '#runtime/database/embedded/cluster-folder.ts';
 import { recallCluster } from '#runtime/database/embedded/cluster-memory.ts';
 import { startEmbedded } from '#runtime/database/embedded/embedded-server.ts';
 import { connectToOwn } from '#runtime/database/embedded/identity.ts';
 import { readPostmasterPid } from '#runtime/database/embedded/postmaster-pid.ts';
 import { postgresIn } from '#runtime/database/embedded/processes.ts';
-import { isAlive } from '#runtime/identity/processes.ts';
-import { realHost } from '#runtime/host.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
+import { realHost } from '#runtime/host.ts';
+import { isAlive } from '#runtime/os/processes.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { spawnDatabase } from '#tests/support/spawn-database.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

@@ -1,13 +1,15 @@
 import path from 'node:path';
+
 import { expect, it, onTestFinished } from 'vitest';
+
 import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
 import { readPostmasterPid } from '#runtime/database/embedded/postmaster-pid.ts';
 import { postgresIn } from '#runtime/database/embedded/processes.ts';
-import { isAlive } from '#runtime/identity/processes.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
 import { realHost } from '#runtime/host.ts';
+import { isAlive } from '#runtime/os/processes.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -1,6 +1,6 @@
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
-import type { System } from '#runtime/kernel/system.ts';
+import type { System } from '#runtime/actor/system.ts';
 import type { MemoryDatabase } from '#store/memory/memory-store.ts';
 import type { MemoryJob } from '#store/memory/tables.ts';
 import type { UnderWay } from '#store/memory/transaction.ts';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
+import { Refusal } from '#runtime/actor/errors.ts';
 import { statusOf } from '#runtime/errors.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 
 it.each(['ASK_TIMEOUT', 'ACTOR_CLOSED', 'MAILBOX_FULL', 'NODE_LOST'])(
   '%s passes by itself: a coordinator that died was called a defect',

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { ask, protocol } from '#runtime/kernel/protocol.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
+
+import { defineActor } from '#runtime/actor/actor.ts';
+import { ask, protocol } from '#runtime/actor/protocol.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 
 const Echo = protocol('echo', { echo: ask<string, string>(), later: ask<number, string>() });

@@ -23,7 +23,12 @@ const PROCESS_OVERHEAD_MIB = 768;
 
 const fromHere = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
 export const MAIN = fromHere('kernel.main.ts');
-const SOURCES = [MAIN, fromHere('../../memory-watch.ts'), fromHere('../../one-line.ts'), fromHere('../../../../package.json')];
+const SOURCES = [
+  MAIN,
+  fromHere('../../../../runtime/os/memory-watch.ts'),
+  fromHere('../../one-line.ts'),
+  fromHere('../../../../package.json'),
+];
 /** `npm ci --prefix agent/engines/webgpu` brings it: most machines have no use for it. */
 export const WEBGPU = path.join(fromHere('../../../engines'), 'webgpu', 'node_modules', 'webgpu');
 

@@ -3,8 +3,8 @@ import { closeSync, fstatSync, openSync, readFileSync, readSync, writeSync } fro
 import { createInterface } from 'node:readline';
 
 import type { Verdict } from '#agent/drivers/child-verdict.ts';
-import { watchMemory } from '#agent/drivers/memory-watch.ts';
 import { oneLine } from '#agent/drivers/one-line.ts';
+import { watchMemory } from '#runtime/os/memory-watch.ts';
 
 import type { KernelRequest } from './kernel-executor.ts';
 

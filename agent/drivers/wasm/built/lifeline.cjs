@@ -3,7 +3,7 @@
 let node_fs = require("node:fs");
 let node_net = require("node:net");
 let node_worker_threads = require("node:worker_threads");
-// agent/drivers/memory-watch.ts
+// runtime/os/memory-watch.ts
 var LOOK_EVERY_MS = 200;
 function watchMemory({ limit, used = () => process.memoryUsage.rss(), exceeded }) {
 	setInterval(() => {

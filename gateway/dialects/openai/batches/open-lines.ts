@@ -1,4 +1,4 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import type { BatchLine } from './batch-object.ts';
 

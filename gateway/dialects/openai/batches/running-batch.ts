@@ -1,4 +1,4 @@
-import type { Host } from '#runtime/kernel/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 import type { Whole } from '../endpoint.ts';
 import type { BatchObject } from './batch-object.ts';

@@ -1,4 +1,4 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { BadChatRequest } from '../errors.ts';
 import type { ConversationItem } from './schema-responses.ts';

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { OpenGenerations } from '#actors/device/open-generations.ts';
 import { GenerationProtocol, type GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { ModelPoolProtocol, type ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { withSystem } from '#tests/support/actors.ts';
 

@@ -4,7 +4,7 @@ import { feedRelayActor } from '#actors/feed/feed-relay.actor.ts';
 import { FeedProtocol, type FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 const summary = (id: string, running: number): DeviceSummary => ({ id, running }) as DeviceSummary;

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import type { AnswersRef, FinishedAnswer } from '#actors/audit/answers.protocol.ts';
 import { type Acquirer, ModelPoolProtocol } from '#actors/model-pool/model-pool.protocol.ts';
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { generateKeyPair, signedBy } from '../audit/signed-answers.ts';

@@ -8,7 +8,7 @@ import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { Stage } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';

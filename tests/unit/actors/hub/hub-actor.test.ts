@@ -9,10 +9,10 @@ import type { ModelDownloadRef } from '#actors/model-download/model-download.pro
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { PullReport } from '#contract/inference/models.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';

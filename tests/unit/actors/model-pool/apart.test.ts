@@ -8,7 +8,7 @@ import { modelsRouterActor } from '#actors/model-pool/models-router.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import type { Services } from '#actors/services.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';

@@ -5,8 +5,8 @@ import { GenerationProtocol, type GenerationRef } from '#actors/generation/gener
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelPoolRef, ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 
-import { TIMES } from '#actors/model-pool/autoscale.ts';
 import { DeviceProtocol } from '#actors/device/device.protocol.ts';
 import { GenerationProtocol, type GenerationRef } from '#actors/generation/generation.protocol.ts';
+import { TIMES } from '#actors/model-pool/autoscale.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

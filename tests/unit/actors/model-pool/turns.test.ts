@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { DeviceProtocol, type DeviceRef } from '#actors/device/device.protocol.ts';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 
 import { type End, heldDevice, REQUEST, setUp, uuid } from '../generation/scene.ts';

@@ -6,8 +6,8 @@ import { expect, it, onTestFinished } from 'vitest';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { inputRoom } from '#agent/bundle/disk-room.ts';
 import { type Body, fenceText } from '#contract/primitives.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

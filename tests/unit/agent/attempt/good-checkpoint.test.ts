@@ -10,9 +10,9 @@ import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import type { ExecutorResult } from '#agent/drivers/executor.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import type { Body } from '#contract/primitives.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -12,11 +12,11 @@ import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import type { AgentHello, FromAgent, RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import type { ActorReport } from '#runtime/kernel/inspect.ts';
+import type { ActorReport } from '#runtime/actor/inspect.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
 

@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
 
+import { MailboxFull } from '#runtime/actor/errors.ts';
 import { partitionOfEntity } from '#runtime/cluster/assignment.ts';
 import type { EntityStore } from '#runtime/cluster/cluster-store.ts';
 import { hostEntities } from '#runtime/cluster/entities.ts';
 import type { EntityHost } from '#runtime/cluster/entity-host.ts';
 import { createMemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
-import { MailboxFull } from '#runtime/kernel/errors.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { counterActor, type Note } from '#tests/support/counter-entity.ts';
 

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 
+import { defineActor } from '#runtime/actor/actor.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import type { NodeMessage } from '#runtime/cluster/node-message.ts';
 import { createPendingAsks } from '#runtime/cluster/pending-asks.ts';
 import { createRemoteActors } from '#runtime/cluster/remote-actors.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Admission } from '#runtime/kernel/ref.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const EchoProtocol = protocol('echo', { say: tell<string>(), repeat: ask<string, string>() });

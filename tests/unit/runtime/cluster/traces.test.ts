@@ -1,15 +1,15 @@
 import { context as contexts, type Context, ROOT_CONTEXT, trace, TraceFlags } from '@opentelemetry/api';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
+import { defineActor } from '#runtime/actor/actor.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { NodeMessage } from '#runtime/cluster/node-message.ts';
 import { createPeers, type Peers } from '#runtime/cluster/peers.ts';
 import { createPendingAsks } from '#runtime/cluster/pending-asks.ts';
 import { createRemoteActors } from '#runtime/cluster/remote-actors.ts';
 import { createRouter } from '#runtime/cluster/router.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import { otelTracing, type OtelTracing } from '#runtime/observe/tracing.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { seededEntropy } from '#tests/support/link-pair.ts';

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
+
+import { ActorCrashed } from '#runtime/actor/errors.ts';
 import { asRefusal, isConnectionLost, isRetryable, refuseWhileAway, withDatabaseRetry } from '#runtime/database/connection-errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
-import { ActorCrashed } from '#runtime/kernel/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 function failure(code: string, message = 'failed'): Error {

@@ -1,7 +1,9 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+
 import { beforeEach, describe, expect, it } from 'vitest';
-import { claimFolder } from '#runtime/identity/folder-owner.ts';
+
+import { claimFolder } from '#runtime/os/folder-owner.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 let folder: string;

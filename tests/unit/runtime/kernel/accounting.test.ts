@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
+
+import { createSystem } from '#runtime/actor/system.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { expectBalance, withSystem } from '#tests/support/actors.ts';
 import { probeActor, type Act, type ProbeRef } from '#tests/support/probe-actor.ts';

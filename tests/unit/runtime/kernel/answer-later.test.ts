@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { defineActor, type Reply } from '#runtime/kernel/actor.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { defineActor, type Reply } from '#runtime/actor/actor.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 
 const Oracle = protocol('oracle', { consult: ask<string, string>(), consultSlowly: ask<string, string>(), misuse: tell(), crash: tell() });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { ActorClosed, ActorCrashed, AskTimeout, MailboxFull, Refusal } from '#runtime/kernel/errors.ts';
-import { ActorRef } from '#runtime/kernel/ref.ts';
+
+import { ActorClosed, ActorCrashed, AskTimeout, MailboxFull, Refusal } from '#runtime/actor/errors.ts';
+import { ActorRef } from '#runtime/actor/ref.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { probeActor } from '#tests/support/probe-actor.ts';
 

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { backoffMs } from '#runtime/kernel/backoff.ts';
+
+import { backoffMs } from '#runtime/actor/backoff.ts';
 
 describe('backoff', () => {
   it.each([

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { Settled, Termination, Timer } from '#runtime/kernel/actor.ts';
-import { ActorRef } from '#runtime/kernel/ref.ts';
+
+import type { Settled, Termination, Timer } from '#runtime/actor/actor.ts';
+import { ActorRef } from '#runtime/actor/ref.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { probeActor } from '#tests/support/probe-actor.ts';
 

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { Dispatcher, type Runnable, type Timekeeper } from '#runtime/kernel/dispatcher.ts';
-import type { Host } from '#runtime/kernel/host.ts';
+
+import { Dispatcher, type Runnable, type Timekeeper } from '#runtime/actor/dispatcher.ts';
+import type { Host } from '#runtime/actor/host.ts';
 
 /** A host whose scheduling is done by hand. `goRound` is one round of its event loop. */
 function byHand(): { host: Host; time: { now: number; reads: number }; microtasks: (() => void)[]; goRound: () => void } {

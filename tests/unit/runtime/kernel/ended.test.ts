@@ -3,10 +3,10 @@ import { runInNewContext } from 'node:vm';
 
 import { expect, it } from 'vitest';
 
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
-import { ActorRef } from '#runtime/kernel/ref.ts';
-import { Watch } from '#runtime/kernel/watch.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
+import { ActorRef } from '#runtime/actor/ref.ts';
+import { Watch } from '#runtime/actor/watch.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 const holder = defineActor({

@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { SlowReport } from '#runtime/kernel/slow-report.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
+
+import { defineActor } from '#runtime/actor/actor.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
+import type { SlowReport } from '#runtime/actor/slow-report.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { probeActor, type ProbeRef } from '#tests/support/probe-actor.ts';

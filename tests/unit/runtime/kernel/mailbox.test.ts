@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { Flood } from '#runtime/kernel/flood.ts';
-import type { Kernel } from '#runtime/kernel/kernel.ts';
-import { Mailbox } from '#runtime/kernel/mailbox.ts';
+
+import type { Flood } from '#runtime/actor/flood.ts';
+import type { Kernel } from '#runtime/actor/kernel.ts';
+import { Mailbox } from '#runtime/actor/mailbox.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 
 /** A mailbox by itself asks nothing of it. */

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
+
+import { defineActor } from '#runtime/actor/actor.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { expectBalance, withSystem } from '#tests/support/actors.ts';
 import { probeActor } from '#tests/support/probe-actor.ts';

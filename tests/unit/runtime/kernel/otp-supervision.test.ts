@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { Restart, Strategy, SupervisionOptions } from '#runtime/kernel/actor.ts';
-import { ActorRef } from '#runtime/kernel/ref.ts';
+
+import type { Restart, Strategy, SupervisionOptions } from '#runtime/actor/actor.ts';
+import { ActorRef } from '#runtime/actor/ref.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { CALM, family, reportOf } from '#tests/support/family.ts';
 import { probeActor, type Act, type ProbeRef } from '#tests/support/probe-actor.ts';

@@ -1,9 +1,10 @@
 import { inspect } from 'node:util';
 
 import { describe, expect, it } from 'vitest';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Admission, AnyRef, Ref } from '#runtime/kernel/ref.ts';
+
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Admission, AnyRef, Ref } from '#runtime/actor/ref.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 const Account = protocol('account', { deposit: tell<number>(), touch: tell(), balance: ask<void, number>(), add: ask<number, string>() });

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { RestartWindow } from '#runtime/kernel/restart-window.ts';
+
+import { RestartWindow } from '#runtime/actor/restart-window.ts';
 
 interface Case {
   readonly name: string;

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { ActorRef } from '#runtime/kernel/ref.ts';
+
+import { ActorRef } from '#runtime/actor/ref.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { CALM, family, reportOf, type Family } from '#tests/support/family.ts';
 import { probeActor, type Act, type ProbeRef } from '#tests/support/probe-actor.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import { defineActor, type ActorDefinition } from '#runtime/kernel/actor.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
+import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 
 const Door = protocol('door', {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { ActorRef, type AnyRef } from '#runtime/kernel/ref.ts';
-import { createSystem } from '#runtime/kernel/system.ts';
+
+import { ActorRef, type AnyRef } from '#runtime/actor/ref.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { probeActor, type Act, type ProbeRef } from '#tests/support/probe-actor.ts';

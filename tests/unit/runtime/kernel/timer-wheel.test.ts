@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { TimerWheel, WheelTimer } from '#runtime/kernel/timer-wheel.ts';
+
+import { TimerWheel, WheelTimer } from '#runtime/actor/timer-wheel.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { defineActor, type Handlers } from '#runtime/kernel/actor.ts';
-import { protocol, tell } from '#runtime/kernel/protocol.ts';
+
+import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
+import { protocol, tell } from '#runtime/actor/protocol.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 const Meter = protocol('meter', { one: tell<number>(), two: tell<number>(), three: tell<number>(), four: tell<number>(), crash: tell() });

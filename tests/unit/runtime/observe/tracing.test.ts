@@ -1,10 +1,11 @@
 import { context as contexts, ROOT_CONTEXT, trace, TraceFlags, type Context } from '@opentelemetry/api';
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import { afterEach, describe, expect, it } from 'vitest';
-import { defineActor } from '#runtime/kernel/actor.ts';
-import { ask, protocol, tell } from '#runtime/kernel/protocol.ts';
-import type { Ref } from '#runtime/kernel/ref.ts';
-import { createSystem, type System } from '#runtime/kernel/system.ts';
+
+import { defineActor } from '#runtime/actor/actor.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
+import { createSystem, type System } from '#runtime/actor/system.ts';
 import { otelTracing, type OtelTracing, tracingOfProcess } from '#runtime/observe/tracing.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { expectBalance } from '#tests/support/actors.ts';

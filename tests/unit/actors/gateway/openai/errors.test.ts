@@ -6,8 +6,8 @@ import { describe, expect, it } from 'vitest';
 import type { GenerationFailure } from '#contract/inference/generation.ts';
 import { sseEvent } from '#gateway/dialects/openai/chunks.ts';
 import { BadChatRequest, generationRefused, modelNotFound, type OpenAiErrorReply, openAiError } from '#gateway/dialects/openai/errors.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
-import { Refusal } from '#runtime/kernel/errors.ts';
 
 async function asSeenByTheClient({ status, body }: OpenAiErrorReply): Promise<APIError> {
   const answer = async (): Promise<Response> =>

@@ -1,9 +1,9 @@
-import type { Ending } from '#runtime/kernel/cell.ts';
-import type { Delay } from '#runtime/kernel/delay.ts';
-import type { Recorder } from '#runtime/kernel/recorder.ts';
-import type { Turn } from '#runtime/kernel/runner.ts';
-import type { Supervisor } from '#runtime/kernel/supervisor.ts';
-import type { Watch } from '#runtime/kernel/watch.ts';
+import type { Ending } from './cell.ts';
+import type { Delay } from './delay.ts';
+import type { Recorder } from './recorder.ts';
+import type { Turn } from './runner.ts';
+import type { Supervisor } from './supervisor.ts';
+import type { Watch } from './watch.ts';
 
 /** What most actors never need. It is made when one does, which keeps the others small. */
 export interface Extras {

@@ -1,5 +1,5 @@
-import type { Deliver } from '#runtime/kernel/delivery.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
+import type { Deliver } from './delivery.ts';
+import type { Clock } from './host.ts';
 
 /** A message that an actor handled while it was looked at. Without its payload, which may be large or secret. */
 export interface RecordedMessage {

@@ -1,5 +1,5 @@
-import type { Termination } from '#runtime/kernel/actor.ts';
-import type { Cell } from '#runtime/kernel/cell.ts';
+import type { Termination } from './actor.ts';
+import type { Cell } from './cell.ts';
 
 /** Waits for the end of another actor. Tells it once, or never after it was ended itself. */
 export class Watch {

@@ -1,5 +1,5 @@
-import type { Cancellable, Host } from '#runtime/kernel/host.ts';
-import { vacant } from '#runtime/kernel/vacant.ts';
+import type { Cancellable, Host } from './host.ts';
+import { vacant } from './vacant.ts';
 
 const SLOTS = 1024;
 /** `tick & SLOT_BITS` is `tick % SLOTS`, for which V8 would call the C library: ticks are floating-point numbers to it. */

@@ -1,18 +1,18 @@
-import { defineActor, type ChildSpec } from '#runtime/kernel/actor.ts';
-import { Cell } from '#runtime/kernel/cell.ts';
-import type { CrashReport } from '#runtime/kernel/crash-report.ts';
-import { DeadLetters, type DeadLetter, type DeadLetterReason } from '#runtime/kernel/dead-letters.ts';
-import { Dispatcher } from '#runtime/kernel/dispatcher.ts';
-import { ActorClosed } from '#runtime/kernel/errors.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import { examineActor, inspectActor, type ActorReport, type Examination } from '#runtime/kernel/inspect.ts';
-import type { Kernel } from '#runtime/kernel/kernel.ts';
-import { protocol, type Protocol } from '#runtime/kernel/protocol.ts';
-import { ActorRef, type AnyRef, type AskOptions, type Ref } from '#runtime/kernel/ref.ts';
-import { slowReportOf, type SlowReport } from '#runtime/kernel/slow-report.ts';
-import { TimerWheel } from '#runtime/kernel/timer-wheel.ts';
-import { TracedCell } from '#runtime/kernel/traced-cell.ts';
-import type { Tracing } from '#runtime/kernel/tracing.ts';
+import { defineActor, type ChildSpec } from './actor.ts';
+import { Cell } from './cell.ts';
+import type { CrashReport } from './crash-report.ts';
+import { DeadLetters, type DeadLetter, type DeadLetterReason } from './dead-letters.ts';
+import { Dispatcher } from './dispatcher.ts';
+import { ActorClosed } from './errors.ts';
+import type { Host } from './host.ts';
+import { examineActor, inspectActor, type ActorReport, type Examination } from './inspect.ts';
+import type { Kernel } from './kernel.ts';
+import { protocol, type Protocol } from './protocol.ts';
+import { ActorRef, type AnyRef, type AskOptions, type Ref } from './ref.ts';
+import { slowReportOf, type SlowReport } from './slow-report.ts';
+import { TimerWheel } from './timer-wheel.ts';
+import { TracedCell } from './traced-cell.ts';
+import type { Tracing } from './tracing.ts';
 
 export interface SystemOptions {
   readonly name: string;

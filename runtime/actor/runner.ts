@@ -1,10 +1,10 @@
-import type { Activity } from '#runtime/kernel/crash-report.ts';
-import type { Runnable } from '#runtime/kernel/dispatcher.ts';
-import { Refusal, SetAside } from '#runtime/kernel/errors.ts';
-import { FLOODED, NONE, QUEUED } from '#runtime/kernel/hot-state.ts';
-import type { PendingAsk } from '#runtime/kernel/pending-ask.ts';
-import { Receiver } from '#runtime/kernel/receiver.ts';
-import type { Admission } from '#runtime/kernel/ref.ts';
+import type { Activity } from './crash-report.ts';
+import type { Runnable } from './dispatcher.ts';
+import { Refusal, SetAside } from './errors.ts';
+import { FLOODED, NONE, QUEUED } from './hot-state.ts';
+import type { PendingAsk } from './pending-ask.ts';
+import { Receiver } from './receiver.ts';
+import type { Admission } from './ref.ts';
 
 /** It stands in the run queue. */
 const SCHEDULED = 1;

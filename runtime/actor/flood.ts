@@ -1,5 +1,5 @@
-import { NONE } from '#runtime/kernel/hot-state.ts';
-import { vacant } from '#runtime/kernel/vacant.ts';
+import { NONE } from './hot-state.ts';
+import { vacant } from './vacant.ts';
 
 /** Instead of the one code that all messages of a block have: each brings its own. */
 const SEVERAL = NONE;
@@ -21,7 +21,7 @@ let spare = new WeakRef<unknown[][]>([]);
  *
  * They stand one behind the other in a block. One that is full is followed by a larger one, to which its last word leads, so nothing is
  * copied when a mailbox grows. A flood is mostly of one kind of message: a block has the code of its messages once, and only bodies besides.
- * That is half the new memory, which is most of what it costs a message to wait (docs/kernel.md). Where kinds alternate, each message brings
+ * That is half the new memory, which is most of what it costs a message to wait (docs/actor-runtime.md). Where kinds alternate, each message brings
  * its own. When the flood is over its largest blocks are for the next one, whichever actor has it.
  */
 export class Flood {

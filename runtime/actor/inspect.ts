@@ -1,7 +1,7 @@
-import type { Cell, Phase } from '#runtime/kernel/cell.ts';
-import { Delay } from '#runtime/kernel/delay.ts';
-import { ActorClosed } from '#runtime/kernel/errors.ts';
-import type { RecordedMessage } from '#runtime/kernel/recorder.ts';
+import type { Cell, Phase } from './cell.ts';
+import { Delay } from './delay.ts';
+import { ActorClosed } from './errors.ts';
+import type { RecordedMessage } from './recorder.ts';
 
 /** What an actor looks like from outside, and its children in start order. */
 export interface ActorReport {

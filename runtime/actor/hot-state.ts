@@ -1,6 +1,6 @@
-import type { Deliver } from '#runtime/kernel/delivery.ts';
-import type { Dispatcher, Runnable } from '#runtime/kernel/dispatcher.ts';
-import type { Kernel } from '#runtime/kernel/kernel.ts';
+import type { Deliver } from './delivery.ts';
+import type { Dispatcher, Runnable } from './dispatcher.ts';
+import type { Kernel } from './kernel.ts';
 
 /** No message. */
 export const NONE = 0x3fff_ffff;
@@ -15,7 +15,7 @@ export const NOBODY: (payload: unknown) => unknown = () => undefined;
 
 /**
  * What a message touches of an actor. These fields come first in the object, so they share two or three lines of the processor's cache. With
- * a hundred actors that take turns that is a seventh of what a message costs (docs/kernel.md). What is rarely needed stands behind them.
+ * a hundred actors that take turns that is a seventh of what a message costs (docs/actor-runtime.md). What is rarely needed stands behind them.
  */
 export abstract class HotState {
   protected flags = 0;

@@ -1,7 +1,7 @@
-import type { Deliver } from '#runtime/kernel/delivery.ts';
-import { NO_HANDLERS, NOBODY, NONE } from '#runtime/kernel/hot-state.ts';
-import { Mailbox } from '#runtime/kernel/mailbox.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
+import type { Deliver } from './delivery.ts';
+import { NO_HANDLERS, NOBODY, NONE } from './hot-state.ts';
+import { Mailbox } from './mailbox.ts';
+import type { Protocol } from './protocol.ts';
 
 /**
  * Brings the messages of an actor to its handlers.

@@ -1,12 +1,12 @@
-import type { AnyChildSpec } from '#runtime/kernel/actor.ts';
-import type { Cell } from '#runtime/kernel/cell.ts';
-import type { CrashReport } from '#runtime/kernel/crash-report.ts';
-import type { DeadLetters } from '#runtime/kernel/dead-letters.ts';
-import type { Dispatcher } from '#runtime/kernel/dispatcher.ts';
-import type { Host } from '#runtime/kernel/host.ts';
-import type { Runner } from '#runtime/kernel/runner.ts';
-import type { Tracing } from '#runtime/kernel/tracing.ts';
-import type { TimerWheel } from '#runtime/kernel/timer-wheel.ts';
+import type { AnyChildSpec } from './actor.ts';
+import type { Cell } from './cell.ts';
+import type { CrashReport } from './crash-report.ts';
+import type { DeadLetters } from './dead-letters.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import type { Host } from './host.ts';
+import type { Runner } from './runner.ts';
+import type { TimerWheel } from './timer-wheel.ts';
+import type { Tracing } from './tracing.ts';
 
 /** What all actors of one system share. */
 export interface Kernel {

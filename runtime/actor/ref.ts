@@ -1,5 +1,5 @@
-import type { Cell } from '#runtime/kernel/cell.ts';
-import type { Ask, Declaration, Declarations, MessagesOf, Protocol, Tell } from '#runtime/kernel/protocol.ts';
+import type { Cell } from './cell.ts';
+import type { Ask, Declaration, Declarations, MessagesOf, Protocol, Tell } from './protocol.ts';
 
 /** What became of a tell: it is in the mailbox, there was no room, or the actor has ended. */
 export type Admission = 'accepted' | 'full' | 'closed';

@@ -1,5 +1,5 @@
-import type { Host } from '#runtime/kernel/host.ts';
-import type { Kernel } from '#runtime/kernel/kernel.ts';
+import type { Host } from './host.ts';
+import type { Kernel } from './kernel.ts';
 
 const SLICE_MS = 2;
 /** Against a clock that stands still: at 15 ns for each message it is half of a slice. */
@@ -58,7 +58,7 @@ export interface Timekeeper {
  *
  * Whose turn a stretch interrupts goes on in the next one, for a quarter of a millisecond. Otherwise an actor could take fewer messages in
  * a turn than another one sends it in one, and its mailbox would grow until the other is done: to handle a message that has waited so long
- * costs five times as much, as no cache holds it any more (docs/kernel.md).
+ * costs five times as much, as no cache holds it any more (docs/actor-runtime.md).
  */
 export class Dispatcher {
   /** So many messages have come into the mailboxes. One count for all: a word less that each message touches of its actor. */

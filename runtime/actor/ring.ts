@@ -1,4 +1,4 @@
-import { HotState } from '#runtime/kernel/hot-state.ts';
+import { HotState } from './hot-state.ts';
 
 /** Words that a message takes: its code and its body. */
 const WORDS = 2;
@@ -11,7 +11,7 @@ const NO_PLACES = 1;
  * The few messages that wait in most mailboxes that have any: for each a code and a body, see `Mailbox`. It grows to 31 messages.
  *
  * Its places are the numbered properties of the actor itself. An array would be two objects more, one behind the other, on the way of each
- * message (docs/kernel.md).
+ * message (docs/actor-runtime.md).
  */
 export abstract class Ring extends HotState {
   [place: number]: unknown;

@@ -1,5 +1,5 @@
-import type { Cell } from '#runtime/kernel/cell.ts';
-import type { Activity } from '#runtime/kernel/crash-report.ts';
+import type { Cell } from './cell.ts';
+import type { Activity } from './crash-report.ts';
 
 /** Code of an actor held the thread for longer than 50 ms: nothing else ran meanwhile, no other actor, socket or timer. */
 export interface SlowReport {

@@ -1,7 +1,7 @@
-import type { Timer } from '#runtime/kernel/actor.ts';
-import type { Cell } from '#runtime/kernel/cell.ts';
-import type { Turn } from '#runtime/kernel/runner.ts';
-import { WheelTimer } from '#runtime/kernel/timer-wheel.ts';
+import type { Timer } from './actor.ts';
+import type { Cell } from './cell.ts';
+import type { Turn } from './runner.ts';
+import { WheelTimer } from './timer-wheel.ts';
 
 interface ActorTimerOptions {
   readonly ms: number;

@@ -1,15 +1,15 @@
-import { ActorTimer } from '#runtime/kernel/actor-timer.ts';
-import type { ChildSpec, Reply, Settled, Termination, Timer } from '#runtime/kernel/actor.ts';
-import type { Cell } from '#runtime/kernel/cell.ts';
-import type { Activity } from '#runtime/kernel/crash-report.ts';
-import { ActorClosed, LinkedCrash } from '#runtime/kernel/errors.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
-import { IdleWatch } from '#runtime/kernel/idle-watch.ts';
-import { LATER } from '#runtime/kernel/pending-ask.ts';
-import type { Protocol } from '#runtime/kernel/protocol.ts';
-import { ActorRef, type AnyRef, type Ref } from '#runtime/kernel/ref.ts';
-import type { Life } from '#runtime/kernel/runner.ts';
-import { Watch } from '#runtime/kernel/watch.ts';
+import { ActorTimer } from './actor-timer.ts';
+import type { ChildSpec, Reply, Settled, Termination, Timer } from './actor.ts';
+import type { Cell } from './cell.ts';
+import type { Activity } from './crash-report.ts';
+import { ActorClosed, LinkedCrash } from './errors.ts';
+import type { Clock } from './host.ts';
+import { IdleWatch } from './idle-watch.ts';
+import { LATER } from './pending-ask.ts';
+import type { Protocol } from './protocol.ts';
+import { ActorRef, type AnyRef, type Ref } from './ref.ts';
+import type { Life } from './runner.ts';
+import { Watch } from './watch.ts';
 
 /** What must end with an incarnation. */
 interface Ties {

@@ -1,6 +1,6 @@
-import type { Timer } from '#runtime/kernel/actor.ts';
-import type { Cell } from '#runtime/kernel/cell.ts';
-import type { Incarnation } from '#runtime/kernel/incarnation.ts';
+import type { Timer } from './actor.ts';
+import type { Cell } from './cell.ts';
+import type { Incarnation } from './incarnation.ts';
 
 /**
  * A receive timeout: calls back in the actor's turn when it has handled no message for `ms` milliseconds, once for each such pause.

@@ -1,5 +1,5 @@
-import { deliveryOf, type Delivery } from '#runtime/kernel/delivery.ts';
-import { refClass, type RefClass } from '#runtime/kernel/ref.ts';
+import { deliveryOf, type Delivery } from './delivery.ts';
+import { refClass, type RefClass } from './ref.ts';
 
 declare const signature: unique symbol;
 

@@ -1,9 +1,9 @@
-import type { AnyChildSpec, Strategy, SupervisionOptions } from '#runtime/kernel/actor.ts';
-import { backoffMs, type BackoffOptions } from '#runtime/kernel/backoff.ts';
-import type { Cell } from '#runtime/kernel/cell.ts';
-import type { CrashOutcome } from '#runtime/kernel/crash-report.ts';
-import { Delay } from '#runtime/kernel/delay.ts';
-import { RestartWindow } from '#runtime/kernel/restart-window.ts';
+import type { AnyChildSpec, Strategy, SupervisionOptions } from './actor.ts';
+import { backoffMs, type BackoffOptions } from './backoff.ts';
+import type { Cell } from './cell.ts';
+import type { CrashOutcome } from './crash-report.ts';
+import { Delay } from './delay.ts';
+import { RestartWindow } from './restart-window.ts';
 
 const DEFAULT_INTENSITY = 5;
 const DEFAULT_PERIOD_MS = 10_000;

@@ -1,4 +1,4 @@
-import { WheelTimer, type TimerWheel } from '#runtime/kernel/timer-wheel.ts';
+import { WheelTimer, type TimerWheel } from './timer-wheel.ts';
 
 /** Calls back once, unless cancelled before. For the kernel's own waiting. */
 export class Delay extends WheelTimer {

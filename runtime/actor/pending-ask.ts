@@ -1,6 +1,6 @@
-import type { Cell } from '#runtime/kernel/cell.ts';
-import { ActorClosed, AskTimeout } from '#runtime/kernel/errors.ts';
-import { WheelTimer } from '#runtime/kernel/timer-wheel.ts';
+import type { Cell } from './cell.ts';
+import { ActorClosed, AskTimeout } from './errors.ts';
+import { WheelTimer } from './timer-wheel.ts';
 
 interface Question {
   readonly cell: Cell;

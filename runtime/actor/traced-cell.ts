@@ -1,9 +1,9 @@
-import type { AnyChildSpec } from '#runtime/kernel/actor.ts';
-import { Cell } from '#runtime/kernel/cell.ts';
-import type { Kernel } from '#runtime/kernel/kernel.ts';
-import type { Admission } from '#runtime/kernel/ref.ts';
-import type { Turn } from '#runtime/kernel/runner.ts';
-import { Traced, type Tracing } from '#runtime/kernel/tracing.ts';
+import type { AnyChildSpec } from './actor.ts';
+import { Cell } from './cell.ts';
+import type { Kernel } from './kernel.ts';
+import type { Admission } from './ref.ts';
+import type { Turn } from './runner.ts';
+import { Traced, type Tracing } from './tracing.ts';
 
 /** Marks a code whose message brings a context of its own: its payload is `Traced`. No protocol has so many kinds. */
 const OWN = 1 << 16;

@@ -1,6 +1,6 @@
-import type { Clock } from '#runtime/kernel/host.ts';
-import type { Ask, Declaration, MessagesOf, Protocol, Tell } from '#runtime/kernel/protocol.ts';
-import type { AnyRef, Ref } from '#runtime/kernel/ref.ts';
+import type { Clock } from './host.ts';
+import type { Ask, Declaration, MessagesOf, Protocol, Tell } from './protocol.ts';
+import type { AnyRef, Ref } from './ref.ts';
 
 type Handler<M extends Declaration> =
   M extends Ask<infer P, infer R>

@@ -1,5 +1,5 @@
-import { ActorClosed, ActorCrashed, MailboxFull, type Refusal } from '#runtime/kernel/errors.ts';
-import type { Clock } from '#runtime/kernel/host.ts';
+import { ActorClosed, ActorCrashed, MailboxFull, type Refusal } from './errors.ts';
+import type { Clock } from './host.ts';
 
 /**
  * Why a message was not handled: the mailbox was full; the actor had ended; the actor ended with the message still queued; its handler

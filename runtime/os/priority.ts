@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { constants, setPriority } from 'node:os';
 
-import type { Cancellable, Scheduler } from '#runtime/kernel/host.ts';
+import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';
 
 const PRIORITY = constants.priority.PRIORITY_BELOW_NORMAL;
 const ASK_AGAIN_MS = 150;

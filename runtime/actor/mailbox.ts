@@ -1,6 +1,6 @@
-import { Flood } from '#runtime/kernel/flood.ts';
-import { FLOODED, NONE, QUEUED } from '#runtime/kernel/hot-state.ts';
-import { Ring } from '#runtime/kernel/ring.ts';
+import { Flood } from './flood.ts';
+import { FLOODED, NONE, QUEUED } from './hot-state.ts';
+import { Ring } from './ring.ts';
 
 /**
  * A bounded first-in-first-out queue of messages.
