@@ -1,7 +1,7 @@
 import path from 'node:path';
 
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
-import { newKey, newToken } from '#tests/integration/doors/visitors.ts';
+import { newKey, newToken } from '#tests/integration/gateway/visitors.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { startScriptedAgent, type Asked, type ScriptedAgent } from '#tests/support/scripted-agent.ts';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { z } from 'zod';
 
-import { call } from '#tests/integration/doors/visitors.ts';
+import { call } from '#tests/integration/gateway/visitors.ts';
 
 import { BABBLER, startConformanceGrid, type ConformanceGrid } from './conformance-grid.ts';
 

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { call } from '#tests/integration/doors/visitors.ts';
+import { call } from '#tests/integration/gateway/visitors.ts';
 
 import { BABBLER, startConformanceGrid, type ConformanceGrid } from './conformance-grid.ts';
 

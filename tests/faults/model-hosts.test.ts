@@ -6,7 +6,7 @@ import OpenAI, { APIError } from 'openai';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import type { ModelReport } from '#contract/inference/models.ts';
-import { newKey } from '#tests/integration/doors/visitors.ts';
+import { newKey } from '#tests/integration/gateway/visitors.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
 import { childrenOf, isAlive } from '#tests/support/process-list.ts';

@@ -6,7 +6,7 @@ import { expect, it } from 'vitest';
 
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { newKey } from '#tests/integration/doors/visitors.ts';
+import { newKey } from '#tests/integration/gateway/visitors.ts';
 import { untilOver } from '#tests/support/fault-job.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { childrenOf, stateOf } from '#tests/support/process-list.ts';

@@ -10,7 +10,7 @@ import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import { realHost } from '#runtime/host.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
-import { newKey } from '#tests/integration/doors/visitors.ts';
+import { newKey } from '#tests/integration/gateway/visitors.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
