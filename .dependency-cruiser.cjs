@@ -1,96 +1,113 @@
-// Who may import whom: the plan of ARCHITECTURE.md, section 2. The comment of a rule says what is allowed instead.
-const RUNTIME_ROOMS = 'programs|kernel|threads|link|cluster|presence|database|objects|identity|observe|simulation';
+// The import rules of ARCHITECTURE.md. `npm run check` enforces them; type-only imports count unless a rule says otherwise.
+
+/** The top-level modules of the product, and what each may import besides itself. */
+const MAY_IMPORT = {
+  runtime: [],
+  contract: ['runtime'],
+  store: ['contract', 'runtime'],
+  actors: ['store', 'contract', 'runtime'],
+  gateway: ['actors', 'store', 'contract', 'runtime'],
+  coordinator: ['gateway', 'actors', 'store', 'contract', 'runtime'],
+  agent: ['contract', 'runtime'],
+  sdk: ['contract', 'runtime'],
+  bin: ['coordinator', 'gateway', 'actors', 'store', 'agent', 'sdk', 'contract', 'runtime'],
+  ui: ['sdk', 'contract', 'runtime'],
+};
+/** Development code may import the product, and the product never imports it. */
+const DEVELOPMENT = ['scripts', 'tests', 'bench'];
+
+const inside = (folders) => `^(${folders.join('|')})/`;
+const PROTOCOL = '^actors/.*\\.protocol\\.ts$';
+
+const layers = Object.entries(MAY_IMPORT).map(([name, allowed]) => ({
+  name: `${name}-imports`,
+  comment: `${name}/ may import ${[name, ...allowed].join(', ')}.`,
+  from: { path: inside([name]) },
+  to: { path: inside([...Object.keys(MAY_IMPORT), ...DEVELOPMENT]), pathNot: inside([name, ...allowed]) },
+}));
+
+const rules = [
+  ...layers,
+  {
+    name: 'no-cycles',
+    comment: 'Move what both files need into a third file, or declare the narrow interface that one of them uses.',
+    from: {},
+    to: { circular: true, via: { pathNot: PROTOCOL } },
+  },
+  {
+    name: 'protocol-cycles-are-type-only',
+    comment: 'Actors that send each other their refs name each other’s protocol types. They import no values from each other.',
+    from: { path: PROTOCOL },
+    to: { circular: true, dependencyTypesNot: ['type-only'] },
+  },
+  {
+    name: 'no-unresolved-imports',
+    comment: 'The other rules cannot check an import that does not resolve.',
+    from: {},
+    to: { couldNotResolve: true, path: '^[#.]' },
+  },
+  {
+    name: 'actor-runtime-is-self-contained',
+    comment: 'runtime/actor imports nothing outside itself.',
+    from: { path: '^runtime/actor/' },
+    to: { pathNot: '^runtime/actor/' },
+  },
+  {
+    name: 'contract-is-browser-safe',
+    comment: 'contract/ may import only zod and runtime/identity/canonical.ts (docs/decisions/0001), and no Node module.',
+    from: { path: '^contract/' },
+    to: { pathNot: '^contract/|^runtime/identity/canonical\\.ts$|(^|/)node_modules/zod/' },
+  },
+  {
+    name: 'actors-use-protocols',
+    comment: 'An actor imports only the protocol and the types of another actor. The coordinator injects the definitions.',
+    from: { path: '^actors/([^/]+)/' },
+    to: {
+      path: '^actors/[^/]+/',
+      pathNot: [
+        '^actors/$1/',
+        PROTOCOL,
+        // Helpers that two actors share are kept beside their main user.
+        '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
+        '^actors/retention/(sweep|want-object)\\.ts$',
+      ],
+      dependencyTypesNot: ['type-only'],
+    },
+  },
+  {
+    name: 'sql-only-in-stores',
+    comment: 'SQL and its drivers belong in store/, runtime/database and runtime/cluster/postgres.',
+    from: { pathNot: `${inside(['store', 'runtime/database', 'runtime/cluster/postgres', 'tests', 'bench'])}|^mikro-orm\\.config\\.ts$` },
+    to: { path: '(^|/)node_modules/(kysely|@mikro-orm|pg)/' },
+  },
+  {
+    name: 'store-interface-only',
+    comment: 'Actors and the gateway use the Store interface. The coordinator chooses the implementation.',
+    from: { path: inside(['actors', 'gateway']) },
+    to: { path: '^store/(postgres|memory|entities|migrations)' },
+  },
+  {
+    name: 'agent-runtime-parts',
+    comment: 'The agent uses no database, cluster, presence or object store code.',
+    from: { path: '^agent/' },
+    to: { path: '^runtime/', pathNot: ['^runtime/(actor|link|identity|observe|os)/', '^runtime/(host|errors)\\.ts$'] },
+  },
+  {
+    name: 'ui-is-browser-safe',
+    comment: 'Of runtime/ and sdk/, the UI may import only signature verification and sdk/client.',
+    from: { path: '^ui/src/' },
+    to: { path: '^(runtime|sdk)/', pathNot: ['^sdk/client/', '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$'] },
+  },
+  {
+    name: 'composition-roots',
+    comment: 'Within the product, only bin/ starts a coordinator or an agent.',
+    from: { path: inside(['coordinator', 'agent']) },
+    to: { path: '^(coordinator/coordinator|agent/agent)\\.ts$' },
+  },
+];
 
 module.exports = {
-  forbidden: [
-    {
-      name: 'no-cycles',
-      severity: 'error',
-      comment: 'Two rooms that need each other are one room. Types may name each other.',
-      from: {},
-      to: { circular: true, viaOnly: { dependencyTypesNot: ['type-only'] } },
-    },
-    {
-      name: 'kernel-imports-nothing',
-      severity: 'error',
-      comment: 'runtime/actor imports nothing.',
-      from: { path: '^runtime/actor/' },
-      to: { pathNot: '^runtime/actor/' },
-    },
-    {
-      name: 'runtime-knows-no-grid',
-      severity: 'error',
-      comment: 'runtime/ may import runtime/ only.',
-      from: { path: `^runtime/(${RUNTIME_ROOMS})/` },
-      to: { path: '^(actors|agent|bin|ui|scripts|tests)/' },
-    },
-    {
-      name: 'contract-is-pure',
-      severity: 'error',
-      comment: 'contract may import zod and runtime/identity/canonical.ts only (docs/decisions/0001).',
-      from: { path: '^contract/' },
-      to: { pathNot: '^contract/|^runtime/identity/canonical\\.ts$|(^|/)node_modules/zod/' },
-    },
-    {
-      name: 'no-node-in-contract',
-      severity: 'error',
-      comment: 'contract is browser-safe: no Node modules.',
-      from: { path: '^contract/' },
-      to: { dependencyTypes: ['core'] },
-    },
-    {
-      name: 'actors-by-protocol',
-      severity: 'error',
-      comment: 'An actor knows another one by its *.protocol.ts only; definitions are injected by the composition root. Types are free.',
-      from: { path: '^actors/(job|shard|quorum|device|placement|model-pool|generation|audit|feed|tenant)/' },
-      to: {
-        path: '^actors/(job|shard|quorum|device|placement|model-pool|generation|audit|feed|tenant)/',
-        pathNot: ['^actors/$1/', '\\.protocol\\.ts$'],
-        dependencyTypesNot: ['type-only'],
-      },
-    },
-    {
-      name: 'sql-in-the-store-only',
-      severity: 'error',
-      comment: 'SQL and its drivers live in store, runtime/database and the store of runtime/cluster.',
-      from: { pathNot: '^(store|runtime/database|runtime/cluster/postgres|tests)/|^mikro-orm\\.config\\.ts$' },
-      to: { path: '(^|/)node_modules/(kysely|@mikro-orm|pg)/' },
-    },
-    {
-      name: 'store-verbs-only',
-      severity: 'error',
-      comment: 'Actors know store.ts; its implementations are wired by the composition root.',
-      from: { path: '^actors/', pathNot: '^actors/(store/|coordinator\\.ts$)' },
-      to: { path: '^store/(postgres|memory|entities|migrations)' },
-    },
-    {
-      name: 'agent-imports',
-      severity: 'error',
-      comment: 'agent/ may import runtime/{kernel,link,identity,observe,host,errors} and contract.',
-      from: { path: '^agent/' },
-      to: {
-        path: '^(actors|runtime|bin|ui|scripts|tests)/',
-        pathNot: ['^contract/', '^runtime/(kernel|link|identity|observe)/', '^runtime/(host|errors)\\.ts$'],
-      },
-    },
-    {
-      name: 'ui-imports',
-      severity: 'error',
-      comment: 'ui/ may import contract and the browser-safe files of runtime/identity.',
-      from: { path: '^ui/src/' },
-      to: {
-        path: '^(actors|runtime|agent|bin|scripts|tests)/',
-        pathNot: ['^contract/', '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$'],
-      },
-    },
-    {
-      name: 'nobody-imports-roots',
-      severity: 'error',
-      comment: 'Only bin/ starts the composition roots.',
-      from: { path: '^(runtime|actors|agent|ui)/' },
-      to: { path: '^(bin|scripts|tests)/|^actors/coordinator\\.ts$|^agent/agent\\.ts$' },
-    },
-  ],
+  forbidden: rules.map((rule) => ({ ...rule, severity: 'error' })),
   options: {
     doNotFollow: { path: 'node_modules' },
     exclude: { path: '(^|/)(ui/dist|examples)/' },

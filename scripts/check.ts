@@ -7,6 +7,7 @@ import { errorsTableDrift } from './errors-table.ts';
 
 const ROOT = path.dirname(import.meta.dirname);
 const BIN = path.join(ROOT, 'node_modules', '.bin');
+const MODULES = 'runtime contract store actors gateway coordinator agent sdk bin ui/src scripts tests bench';
 
 interface Check {
   readonly name: string;
@@ -38,26 +39,7 @@ const CHECKS: readonly Check[] = [
   },
   {
     name: 'layers',
-    run: () =>
-      tool(
-        'depcruise',
-        [
-          '--config',
-          '.dependency-cruiser.cjs',
-          'runtime',
-          'contract',
-          'store',
-          'actors',
-          'gateway',
-          'coordinator',
-          'agent',
-          'sdk',
-          'bin',
-          'scripts',
-          'ui/src',
-        ],
-        /\([1-9]\d{2,} modules/,
-      ),
+    run: () => tool('depcruise', ['--config', '.dependency-cruiser.cjs', ...MODULES.split(' ')], /\([1-9]\d{2,} modules/),
   },
   { name: 'unused code', run: () => tool('knip', ['--no-progress']) },
   { name: 'examples built from their sources', run: () => script('build-examples.ts', '--check') },

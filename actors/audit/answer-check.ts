@@ -1,6 +1,7 @@
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { answerBytes, requestDigestOf, type SignedAnswer, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
+import { requestDigestOf } from '#contract/receipts/request-digest.ts';
+import { answerBytes, type SignedAnswer, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 

@@ -3,7 +3,6 @@ import type { Gpu } from '#contract/agent/agent-link.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 import { type ComputeDevice, PROCESSOR } from './compute-device.ts';
-import type { EngineTrial } from './llama-cpp/engine-trial.ts';
 
 /** What the owner lets models have: what is fit for them, nothing, or the GPUs with these places. */
 export type GpuWish = 'auto' | 'off' | readonly number[];
@@ -13,6 +12,9 @@ export interface Unused {
   readonly reason: string;
   readonly fix?: string | undefined;
 }
+
+/** The GPUs that an engine sees, by name, or why it computes on none. */
+export type EngineTrial = { readonly names: readonly string[] } | Unused;
 
 export interface GpuPlan {
   /** What computes on each GPU, in the order in which they were found. */

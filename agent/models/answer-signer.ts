@@ -1,13 +1,7 @@
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import {
-  answerBytes,
-  type AnswerStatement,
-  requestDigestOf,
-  type SignedAnswer,
-  textDigestOf,
-  tokensDigestOf,
-} from '#contract/receipts/answer-receipt.ts';
+import { requestDigestOf } from '#contract/receipts/request-digest.ts';
+import { answerBytes, type AnswerStatement, type SignedAnswer, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 

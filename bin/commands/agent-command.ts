@@ -1,29 +1,8 @@
 import type { Command } from 'commander';
 
 import { pauseCommands } from './pause-commands.ts';
+import type { AgentOptions } from './run-agent.ts';
 import { STATE_FOLDER } from './settings.ts';
-
-export interface AgentOptions {
-  readonly url?: string;
-  readonly token?: string;
-  readonly name?: string;
-  readonly state: string;
-  readonly slots?: string;
-  readonly jobs?: string;
-  readonly site?: string;
-  readonly models: string[];
-  readonly gpu: string;
-  readonly llamaServer?: string;
-  readonly upstream: string[];
-  readonly modelsDisk: string;
-  readonly contextSize: string;
-  readonly sequences: string;
-  readonly threads?: string;
-  readonly newKey?: boolean;
-  readonly whileInUse?: boolean;
-  readonly tied?: boolean;
-  readonly log: string;
-}
 
 export function agentCommand(program: Command): void {
   const agent = program

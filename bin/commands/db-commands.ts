@@ -1,13 +1,8 @@
 import type { Command } from 'commander';
 
+import type { DbOptions } from './db-options.ts';
 import { interruptible } from './interruptible.ts';
 import { DATA_FOLDER } from './settings.ts';
-
-export interface DbOptions {
-  readonly data: string;
-  readonly listObjects?: boolean;
-  readonly json?: boolean;
-}
 
 export function dbCommands(program: Command): void {
   const db = program.command('db').description('the whole grid as one file; for whoever may read the coordinator’s data folder');

@@ -1,15 +1,7 @@
 import type { Command } from 'commander';
 
+import type { DoctorOptions } from './run-doctor.ts';
 import { DATA_FOLDER, DEFAULT_PORT, STATE_FOLDER } from './settings.ts';
-
-export interface DoctorOptions {
-  readonly data: string;
-  readonly state: string;
-  readonly listen: string;
-  readonly port: string;
-  readonly url?: string;
-  readonly json?: boolean;
-}
 
 export function doctorCommand(program: Command): void {
   program

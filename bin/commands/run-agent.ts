@@ -10,10 +10,31 @@ import { RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
-import type { AgentOptions } from './agent-command.ts';
 import { bringBubblewrap } from './bring-bubblewrap.ts';
 import { parseLevel, parseWhole, version } from './settings.ts';
 import { untilStopped } from './until-stopped.ts';
+
+export interface AgentOptions {
+  readonly url?: string;
+  readonly token?: string;
+  readonly name?: string;
+  readonly state: string;
+  readonly slots?: string;
+  readonly jobs?: string;
+  readonly site?: string;
+  readonly models: string[];
+  readonly gpu: string;
+  readonly llamaServer?: string;
+  readonly upstream: string[];
+  readonly modelsDisk: string;
+  readonly contextSize: string;
+  readonly sequences: string;
+  readonly threads?: string;
+  readonly newKey?: boolean;
+  readonly whileInUse?: boolean;
+  readonly tied?: boolean;
+  readonly log: string;
+}
 
 function checkUpstream(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null;

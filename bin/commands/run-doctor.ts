@@ -17,8 +17,16 @@ import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 import { bringBubblewrap } from './bring-bubblewrap.ts';
-import type { DoctorOptions } from './doctor-command.ts';
 import { DEFAULT_URL, parseWhole } from './settings.ts';
+
+export interface DoctorOptions {
+  readonly data: string;
+  readonly state: string;
+  readonly listen: string;
+  readonly port: string;
+  readonly url?: string;
+  readonly json?: boolean;
+}
 
 /** Every look, in the order in which a start needs what it looks at. Exit code 1 when one failed. */
 export async function runDoctor(options: DoctorOptions): Promise<void> {

@@ -17,7 +17,7 @@ import { exportGrid } from '#store/dump/export-grid.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 
-import type { DbOptions } from './db-commands.ts';
+import type { DbOptions } from './db-options.ts';
 import { findDatabase } from './find-database.ts';
 
 const MIB = 1024 ** 2;

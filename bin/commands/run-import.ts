@@ -19,7 +19,7 @@ import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 
-import type { DbOptions } from './db-commands.ts';
+import type { DbOptions } from './db-options.ts';
 import { beginIn } from './start-folder.ts';
 
 /** The file is read whole before anything is touched. A folder that was made for an import which failed goes away again. */

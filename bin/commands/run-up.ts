@@ -13,7 +13,20 @@ import { startLocalAgent } from './local-agent.ts';
 import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
 import { beginIn } from './start-folder.ts';
 import { untilStopped } from './until-stopped.ts';
-import type { UpOptions } from './up-command.ts';
+
+export interface UpOptions {
+  readonly data: string;
+  readonly listen: string;
+  readonly port: string;
+  readonly advertise?: string;
+  readonly keepDays?: string;
+  readonly keepAnswers?: string;
+  readonly allowOrigin?: readonly string[];
+  readonly withAgent?: boolean;
+  readonly ui: boolean;
+  readonly json?: boolean;
+  readonly log: string;
+}
 
 /** Runs a coordinator until it is told to stop. */
 export async function runUp(options: UpOptions): Promise<void> {

@@ -1,20 +1,7 @@
 import type { Command } from 'commander';
 
+import type { UpOptions } from './run-up.ts';
 import { DATA_FOLDER, DEFAULT_PORT } from './settings.ts';
-
-export interface UpOptions {
-  readonly data: string;
-  readonly listen: string;
-  readonly port: string;
-  readonly advertise?: string;
-  readonly keepDays?: string;
-  readonly keepAnswers?: string;
-  readonly allowOrigin?: readonly string[];
-  readonly withAgent?: boolean;
-  readonly ui: boolean;
-  readonly json?: boolean;
-  readonly log: string;
-}
 
 export function upCommand(program: Command): void {
   program

@@ -4,7 +4,6 @@ import { canonicalJson } from '#runtime/identity/canonical.ts';
 
 import { toHex } from '../hex.ts';
 import { AdapterPart } from '../inference/adapted-model.ts';
-import type { GenerationRequest } from '../inference/generation.ts';
 import { DeviceId, Label, PublicKey, Sha256, Signature } from '../primitives.ts';
 import type { Sha256Function } from './merkle.ts';
 
@@ -108,14 +107,6 @@ export function answerBytes(statement: AnswerStatement): Uint8Array {
 /** The bytes that the grid's signature covers: its own word, and what the device signed. */
 export function answerManifestBytes(manifest: AnswerManifest, { statement, signature }: SignedAnswer): Uint8Array {
   return encoder.encode(`corpgrid.answer-manifest.v1\0${canonicalJson({ manifest, statement, signature })}`);
-}
-
-/** SHA-256 (hex) of all that an answer depends on. What it resumed, and how urgent it was, is no part of that. */
-export function requestDigestOf(request: GenerationRequest, sha256: Sha256Function): string {
-  const { resume: _resume, priority: _priority, ...rest } = request;
-  // Members that are undefined here are left out on the wire.
-  const plain: unknown = JSON.parse(JSON.stringify(rest));
-  return toHex(sha256(encoder.encode(`corpgrid.request.v1\0${canonicalJson(plain)}`)));
 }
 
 /** SHA-256 (hex) of tokens, four bytes each, little-endian. */

@@ -1,7 +1,8 @@
 import type { Timer } from './actor.ts';
-import type { Cell } from './cell.ts';
-import type { Turn } from './runner.ts';
+import type { Runner, Turn } from './runner.ts';
 import { WheelTimer } from './timer-wheel.ts';
+
+type TimerOwner = Pick<Runner, 'kernel' | 'post'> & { readonly path: string };
 
 interface ActorTimerOptions {
   readonly ms: number;
@@ -13,13 +14,13 @@ interface ActorTimerOptions {
 /** A callback in an actor's turn, once or again and again. A repeating one that is still waiting for its turn does not wait twice. */
 export class ActorTimer extends WheelTimer implements Timer, Turn {
   readonly activity = 'timer';
-  readonly #cell: Cell;
+  readonly #cell: TimerOwner;
   readonly #callback: () => void | Promise<void>;
   readonly #options: ActorTimerOptions;
   #cancelled = false;
   #posted = false;
 
-  constructor(cell: Cell, callback: () => void | Promise<void>, options: ActorTimerOptions) {
+  constructor(cell: TimerOwner, callback: () => void | Promise<void>, options: ActorTimerOptions) {
     super();
     if (!Number.isFinite(options.ms) || (options.repeats && options.ms <= 0))
       throw new RangeError(`${cell.path}: a timer of ${options.ms} ms`);

@@ -1,5 +1,6 @@
 import type { Clock } from './host.ts';
-import type { Ask, Declaration, MessagesOf, Protocol, Tell } from './protocol.ts';
+import type { Ask, Declaration, Tell } from './declarations.ts';
+import type { MessagesOf, Protocol } from './protocol.ts';
 import type { AnyRef, Ref } from './ref.ts';
 
 type Handler<M extends Declaration> =

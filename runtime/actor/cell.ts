@@ -8,9 +8,10 @@ import { NONE } from './hot-state.ts';
 import { Incarnation, type Cleanup } from './incarnation.ts';
 import type { Kernel } from './kernel.ts';
 import { PendingAsk } from './pending-ask.ts';
+import type { Ending, Phase } from './phase.ts';
 import type { Protocol } from './protocol.ts';
 import { Recorder, type RecordedMessage } from './recorder.ts';
-import type { ActorRef } from './ref.ts';
+import { ActorRef } from './ref.ts';
 import { Runner, type Turn } from './runner.ts';
 import { Supervisor, type Verdict } from './supervisor.ts';
 import type { Watch } from './watch.ts';
@@ -23,25 +24,6 @@ const BY_ITSELF: Ending = { reason: 'stopped' };
 /** What becomes of an actor that nobody has to decide about. */
 const ENDS: Verdict = { outcome: 'stop', restartsInPeriod: 0 };
 
-/**
- * The life of an actor.
- *
- * starting: its `start` is due or has not settled; messages queue.
- * running: it takes messages.
- * failed: it crashed, or a permanent one ended by itself; its supervisor decides.
- * ending: children are being stopped, the last started first, then cleanups run.
- * waiting: nothing of the incarnation is left; messages queue until the supervisor starts the next one.
- * stopped: for good; what was queued has become dead letters, the watchers are told.
- *
- * starting → running → ending → waiting → starting …    `halt` and `restart`, by the supervisor
- * starting, running → failed → ending                   its own code, or a supervisor's limit reached below it
- * any → ending → stopped                                `stop`: by itself, its parent, or the system
- */
-export type Phase = 'starting' | 'running' | 'failed' | 'ending' | 'waiting' | 'stopped';
-
-/** Why an actor ends for good. */
-export type Ending = Omit<Termination, 'path'>;
-
 /** An actor: its identity and its life. How it takes messages is in `Runner`. */
 export class Cell extends Runner {
   readonly parent: Cell | null;
@@ -52,7 +34,7 @@ export class Cell extends Runner {
   younger: Cell | null = null;
   phase: Phase = 'starting';
   #incarnation: Incarnation | null = null;
-  #extras: Extras | null = null;
+  #extras: Extras<Cell> | null = null;
 
   constructor(kernel: Kernel, parent: Cell | null, spec: AnyChildSpec) {
     super(kernel);
@@ -60,6 +42,16 @@ export class Cell extends Runner {
     this.spec = spec;
     this.ref = new spec.actor.protocol.Ref(this);
     this.beginNext();
+  }
+
+  /** The cell behind a ref. Only cells create refs. */
+  static of(ref: ActorRef): Cell {
+    return ActorRef.targetOf(ref) as Cell;
+  }
+
+  /** Called by its supervisor. A child has the class of its parent. */
+  createChild(spec: AnyChildSpec): Cell {
+    return new Cell(this.kernel, this, spec);
   }
 
   /** Put together when asked for: most actors never are. */
@@ -98,8 +90,8 @@ export class Cell extends Runner {
   }
 
   /** Looks after its children; made with the first one. */
-  get children(): Supervisor {
-    return (this.more.supervisor ??= new Supervisor(this));
+  get children(): Supervisor<Cell> {
+    return (this.more.supervisor ??= new Supervisor<Cell>(this));
   }
 
   get hasChildren(): boolean {
@@ -455,7 +447,7 @@ export class Cell extends Runner {
   }
 
   /** V8 calls a getter with a `#` name by way of its runtime, which is slow. */
-  private get more(): Extras {
+  private get more(): Extras<Cell> {
     return (this.#extras ??= noExtras());
   }
 

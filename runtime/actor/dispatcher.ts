@@ -1,5 +1,4 @@
 import type { Host } from './host.ts';
-import type { Kernel } from './kernel.ts';
 
 const SLICE_MS = 2;
 /** Against a clock that stands still: at 15 ns for each message it is half of a slice. */
@@ -60,14 +59,14 @@ export interface Timekeeper {
  * a turn than another one sends it in one, and its mailbox would grow until the other is done: to handle a message that has waited so long
  * costs five times as much, as no cache holds it any more (docs/actor-runtime.md).
  */
-export class Dispatcher {
+export class Dispatcher<Shared = unknown> {
   /** So many messages have come into the mailboxes. One count for all: a word less that each message touches of its actor. */
   admitted = 0;
   /**
    * What all who stand in this run queue share; the system sets it before there is any. They come to it by way of the dispatcher, and not the
    * other way round, as each message needs this object.
    */
-  kernel!: Kernel;
+  kernel!: Shared;
   private readonly host: Host;
   private readonly timekeeper: Timekeeper;
   /** The run queue is a list through those who stand in it. */

@@ -1,19 +1,19 @@
-import type { Ending } from './cell.ts';
 import type { Delay } from './delay.ts';
+import type { Ending } from './phase.ts';
 import type { Recorder } from './recorder.ts';
 import type { Turn } from './runner.ts';
-import type { Supervisor } from './supervisor.ts';
+import type { Supervised, Supervisor } from './supervisor.ts';
 import type { Watch } from './watch.ts';
 
 /** What most actors never need. It is made when one does, which keeps the others small. */
-export interface Extras {
+export interface Extras<Cell extends Supervised<Cell>> {
   name: string | null;
   restarts: number;
   lastError: unknown;
   /** Why it ends for good, unless that was its own wish. */
   ending: Ending | null;
   watchers: Set<Watch> | null;
-  supervisor: Supervisor | null;
+  supervisor: Supervisor<Cell> | null;
   /** Somebody else wants the incarnation to end: what it does until then is no failure. */
   ordered: boolean;
   waiters: (() => void)[] | null;
@@ -29,7 +29,7 @@ export interface Extras {
   forgetRecords: Delay | null;
 }
 
-export function noExtras(): Extras {
+export function noExtras<Cell extends Supervised<Cell>>(): Extras<Cell> {
   return {
     name: null,
     restarts: 0,

@@ -27,7 +27,7 @@ export abstract class HotState {
   protected usualHandler = NOBODY;
   nextReady: Runnable | null = null;
   handled = 0;
-  protected readonly dispatcher: Dispatcher;
+  protected readonly dispatcher: Dispatcher<Kernel>;
   /** Of the ring: the oldest message is at `head`, the next one comes to `tail`. One place stays vacant, to tell a full ring from an empty one. */
   protected head = 0;
   protected tail = 0;

@@ -1,6 +1,11 @@
-import type { Timer } from './actor.ts';
-import type { Cell } from './cell.ts';
-import type { Incarnation } from './incarnation.ts';
+import type { Context, Timer } from './actor.ts';
+import type { Protocol } from './protocol.ts';
+
+/** The message counts of an actor. */
+export interface MessageCounts {
+  readonly handled: number;
+  readonly waiting: number;
+}
 
 /**
  * A receive timeout: calls back in the actor's turn when it has handled no message for `ms` milliseconds, once for each such pause.
@@ -12,7 +17,7 @@ export class IdleWatch implements Timer {
   #handled: number;
   #told = false;
 
-  constructor(incarnation: Incarnation, cell: Cell, ms: number, callback: () => void | Promise<void>) {
+  constructor(incarnation: Pick<Context<Protocol>, 'every'>, cell: MessageCounts, ms: number, callback: () => void | Promise<void>) {
     this.#handled = cell.handled;
     this.#timer = incarnation.every(ms, () => {
       if (cell.handled !== this.#handled || cell.waiting > 0) {

@@ -1,15 +1,30 @@
 import { ActorTimer } from './actor-timer.ts';
-import type { ChildSpec, Reply, Settled, Termination, Timer } from './actor.ts';
-import type { Cell } from './cell.ts';
+import type { AnyChildSpec, ChildSpec, Reply, Settled, Termination, Timer } from './actor.ts';
 import type { Activity } from './crash-report.ts';
 import { ActorClosed, LinkedCrash } from './errors.ts';
 import type { Clock } from './host.ts';
-import { IdleWatch } from './idle-watch.ts';
-import { LATER } from './pending-ask.ts';
+import { IdleWatch, type MessageCounts } from './idle-watch.ts';
+import { LATER, type PendingAsk } from './pending-ask.ts';
+import type { Ending } from './phase.ts';
 import type { Protocol } from './protocol.ts';
-import { ActorRef, type AnyRef, type Ref } from './ref.ts';
-import type { Life } from './runner.ts';
-import { Watch } from './watch.ts';
+import { ActorRef, type AnyRef, type Ref, type RefTarget } from './ref.ts';
+import type { Life, Runner } from './runner.ts';
+import { Watch, type Watched } from './watch.ts';
+
+/** The actor of an incarnation, or one that it watches or links to. `Cell` implements and documents the members. */
+interface Actor extends RefTarget, Watched, MessageCounts, Pick<Runner, 'kernel' | 'post'> {
+  readonly ref: ActorRef;
+  readonly children: { spawn(spec: AnyChildSpec): Actor; get(id: string): Actor | undefined };
+  readonly askInHand: PendingAsk | null;
+  readonly lifeOrNext: Incarnation | null;
+  readonly lastError: unknown;
+  isCurrent(incarnation: Incarnation): boolean;
+  stop(ending: Ending): Promise<void>;
+  leave(): void;
+  stash(): never;
+  unstash(): void;
+  stateShownBy(snapshot: () => unknown): void;
+}
 
 /** What must end with an incarnation. */
 interface Ties {
@@ -29,10 +44,10 @@ const NO_CLEANUPS: readonly Cleanup[] = [];
  */
 export class Incarnation implements Life {
   activity: Activity = 'start';
-  readonly #cell: Cell;
+  readonly #cell: Actor;
   #ties: Ties | null = null;
 
-  constructor(cell: Cell) {
+  constructor(cell: Actor) {
     this.#cell = cell;
   }
 
@@ -80,7 +95,7 @@ export class Incarnation implements Life {
 
   watch(ref: AnyRef, onTerminated: (termination: Termination) => void): () => void {
     if (!this.isLive) return () => undefined;
-    const watch: Watch = new Watch(ActorRef.cellOf(ref), (termination) => {
+    const watch: Watch = new Watch(ActorRef.targetOf(ref) as Actor, (termination) => {
       this.#cell.post({
         activity: 'watch',
         run: () => (this.#ties?.watches.delete(watch) === true ? onTerminated(termination) : undefined),
@@ -113,7 +128,7 @@ export class Incarnation implements Life {
 
   link(ref: AnyRef): () => void {
     if (!this.isLive) return () => undefined;
-    const cell = ActorRef.cellOf(ref);
+    const cell = ActorRef.targetOf(ref) as Actor;
     const other = cell.lifeOrNext;
     if (other === null) {
       this.takeAlong(cell.path, cell.lastError);

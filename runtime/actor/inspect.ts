@@ -1,4 +1,5 @@
-import type { Cell, Phase } from './cell.ts';
+import type { Cell } from './cell.ts';
+import type { Phase } from './phase.ts';
 import { Delay } from './delay.ts';
 import { ActorClosed } from './errors.ts';
 import type { RecordedMessage } from './recorder.ts';

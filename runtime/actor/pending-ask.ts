@@ -1,9 +1,16 @@
-import type { Cell } from './cell.ts';
 import { ActorClosed, AskTimeout } from './errors.ts';
+import type { Kernel } from './kernel.ts';
 import { WheelTimer } from './timer-wheel.ts';
 
+/** The actor that was asked. */
+interface Asked {
+  readonly path: string;
+  readonly kernel: Kernel;
+  nameOf(kind: number): string;
+}
+
 interface Question {
-  readonly cell: Cell;
+  readonly cell: Asked;
   readonly kind: number;
   readonly payload: unknown;
   readonly timeoutMs: number;
@@ -18,7 +25,7 @@ export class PendingAsk extends WheelTimer {
   readonly payload: unknown;
   /** How long the asker waits in all. */
   readonly timeoutMs: number;
-  readonly #cell: Cell;
+  readonly #cell: Asked;
   readonly #kind: number;
   readonly #resolve: (value: unknown) => void;
   readonly #reject: (error: unknown) => void;

@@ -1,22 +1,6 @@
+import type { Ask, Declarations, Tell } from './declarations.ts';
 import { deliveryOf, type Delivery } from './delivery.ts';
 import { refClass, type RefClass } from './ref.ts';
-
-declare const signature: unique symbol;
-
-/** Declares a message without an answer. `P` is its payload. */
-export interface Tell<P> {
-  readonly kind: 'tell';
-  readonly [signature]?: (payload: P) => void;
-}
-
-/** Declares a message that is answered. `P` is its payload, `R` the answer. */
-export interface Ask<P, R> {
-  readonly kind: 'ask';
-  readonly [signature]?: (payload: P) => R;
-}
-
-export type Declaration = Tell<never> | Ask<never, unknown>;
-export type Declarations = Readonly<Record<string, Declaration>>;
 
 /** All messages that an actor understands. Refs, handlers and the inspector are derived from it. */
 export interface Protocol<D extends Declarations = Declarations> {

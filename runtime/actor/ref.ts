@@ -1,5 +1,4 @@
-import type { Cell } from './cell.ts';
-import type { Ask, Declaration, Declarations, MessagesOf, Protocol, Tell } from './protocol.ts';
+import type { Ask, Declaration, Declarations, Tell } from './declarations.ts';
 
 /** What became of a tell: it is in the mailbox, there was no room, or the actor has ended. */
 export type Admission = 'accepted' | 'full' | 'closed';
@@ -19,18 +18,27 @@ type Stub<M extends Declaration> = M extends Ask<infer P, infer R> ? AskStub<P, 
  * A tell answers at once and never throws. An ask always ends: with the answer, with the `Refusal` that the handler threw,
  * or with `AskTimeout`, `ActorClosed`, `MailboxFull` or `ActorCrashed`.
  */
-export type Ref<Pr extends Protocol> = ActorRef & { readonly [K in keyof MessagesOf<Pr>]: Stub<MessagesOf<Pr>[K]> };
+export type Ref<Pr extends { readonly messages: Declarations }> = ActorRef & {
+  readonly [K in keyof Pr['messages']]: Stub<Pr['messages'][K]>;
+};
 
 /** A ref whose protocol does not matter: good for watching and stopping. */
 export type AnyRef = ActorRef;
 
-export type RefClass = new (cell: Cell) => ActorRef;
+/** What a ref sends to. `Cell` is the only implementation. */
+export interface RefTarget {
+  readonly path: string;
+  tell(kind: number, payload: unknown): Admission;
+  ask(kind: number, payload: unknown, timeoutMs: number): Promise<unknown>;
+}
+
+export type RefClass = new (cell: RefTarget) => ActorRef;
 
 /** What all refs have in common. The cell is private: it neither prints nor compares. */
 export class ActorRef {
-  readonly #cell: Cell;
+  readonly #cell: RefTarget;
 
-  constructor(cell: Cell) {
+  constructor(cell: RefTarget) {
     this.#cell = cell;
   }
 
@@ -52,8 +60,8 @@ export class ActorRef {
     return this.path;
   }
 
-  /** For the kernel only: the way from an address to the actor behind it. */
-  static cellOf(ref: ActorRef): Cell {
+  /** Internal to the actor runtime: the actor behind a ref. */
+  static targetOf(ref: ActorRef): RefTarget {
     return ref.#cell;
   }
 

@@ -1,8 +1,9 @@
 import type { AnyChildSpec, Strategy, SupervisionOptions } from './actor.ts';
 import { backoffMs, type BackoffOptions } from './backoff.ts';
-import type { Cell } from './cell.ts';
 import type { CrashOutcome } from './crash-report.ts';
 import { Delay } from './delay.ts';
+import type { Kernel } from './kernel.ts';
+import type { Ending, Phase } from './phase.ts';
 import { RestartWindow } from './restart-window.ts';
 
 const DEFAULT_INTENSITY = 5;
@@ -16,8 +17,25 @@ export interface Verdict {
   readonly delayMs?: number;
 }
 
+/** A node of the supervision tree: a supervisor's owner or one of its children. `Cell` implements and documents the members. */
+export interface Supervised<Cell> {
+  readonly path: string;
+  readonly spec: AnyChildSpec;
+  readonly kernel: Kernel;
+  readonly phase: Phase;
+  readonly isSupervising: boolean;
+  older: Cell | null;
+  younger: Cell | null;
+  createChild(spec: AnyChildSpec): Cell;
+  halt(): Promise<void>;
+  stop(ending: Ending): Promise<void>;
+  restart(): Promise<void>;
+  restartsIn(ms: number): void;
+  escalate(error: unknown): void;
+}
+
 /** Children on their way to a restart: halted in reverse start order, after a pause started again in start order. */
-interface RestartPlan {
+interface RestartPlan<Cell> {
   /** Those that it has not started again yet. */
   readonly members: Set<Cell>;
   cancelled: boolean;
@@ -44,7 +62,7 @@ export class RestartLimitReached extends Error {
  * Unlike OTP: a restart waits for a jittered backoff, and a supervisor that gives up has crashed, so a transient one is restarted.
  * A failure during a restart begins a new plan, which takes over what the old one had still to do.
  */
-export class Supervisor {
+export class Supervisor<Cell extends Supervised<Cell>> {
   readonly #owner: Cell;
   readonly #strategy: Strategy;
   readonly #periodMs: number;
@@ -57,7 +75,7 @@ export class Supervisor {
   readonly #named = new Map<string, Cell>();
   #serial = 0;
   readonly #streaks = new Map<Cell, { attempt: number; at: number }>();
-  readonly #plans = new Set<RestartPlan>();
+  readonly #plans = new Set<RestartPlan<Cell>>();
 
   constructor(owner: Cell) {
     const options: SupervisionOptions = owner.spec.actor.supervise ?? {};
@@ -88,10 +106,10 @@ export class Supervisor {
 
   spawn(spec: AnyChildSpec): Cell {
     const { id } = spec;
-    if (id === undefined) return this.#append(this.#owner.kernel.hatch(this.#owner, spec));
+    if (id === undefined) return this.#append(this.#owner.createChild(spec));
     if (id === '' || id.startsWith('$') || id.includes('/')) throw new Error(`${this.#owner.path} cannot have a child named '${id}'`);
     if (this.#named.has(id)) throw new Error(`${this.#owner.path} has a child named '${id}' already`);
-    const cell = this.#append(this.#owner.kernel.hatch(this.#owner, spec));
+    const cell = this.#append(this.#owner.createChild(spec));
     this.#named.set(id, cell);
     return cell;
   }
@@ -121,7 +139,7 @@ export class Supervisor {
 
   carryOut(cell: Cell, verdict: Verdict, failure: { readonly error: unknown } | undefined): void {
     if (verdict.outcome === 'restart') {
-      const plan: RestartPlan = { members: this.#takeOver(this.#groupOf(cell)), cancelled: false, wake: null };
+      const plan: RestartPlan<Cell> = { members: this.#takeOver(this.#groupOf(cell)), cancelled: false, wake: null };
       this.#plans.add(plan);
       void this.#restart(plan, cell, verdict.delayMs ?? 0).then(() => this.#plans.delete(plan));
       return;
@@ -138,7 +156,7 @@ export class Supervisor {
     for (const cell of [...this.all()].toReversed()) await cell.stop({ reason: 'shutdown' });
   }
 
-  async #restart(plan: RestartPlan, failed: Cell, delayMs: number): Promise<void> {
+  async #restart(plan: RestartPlan<Cell>, failed: Cell, delayMs: number): Promise<void> {
     await failed.halt();
     for (const cell of [...plan.members].toReversed()) {
       if (plan.cancelled) return;
@@ -175,7 +193,7 @@ export class Supervisor {
     return cell;
   }
 
-  #pause(plan: RestartPlan, ms: number): Promise<void> {
+  #pause(plan: RestartPlan<Cell>, ms: number): Promise<void> {
     if (ms <= 0) return Promise.resolve();
     return new Promise((resolve) => {
       const delay = new Delay(this.#owner.kernel.wheel, ms, resolve);
@@ -201,7 +219,7 @@ export class Supervisor {
   }
 }
 
-function cancel(plan: RestartPlan): void {
+function cancel(plan: RestartPlan<unknown>): void {
   plan.cancelled = true;
   plan.wake?.();
 }

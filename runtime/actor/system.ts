@@ -8,7 +8,7 @@ import type { Host } from './host.ts';
 import { examineActor, inspectActor, type ActorReport, type Examination } from './inspect.ts';
 import type { Kernel } from './kernel.ts';
 import { protocol, type Protocol } from './protocol.ts';
-import { ActorRef, type AnyRef, type AskOptions, type Ref } from './ref.ts';
+import type { AnyRef, AskOptions, Ref } from './ref.ts';
 import { slowReportOf, type SlowReport } from './slow-report.ts';
 import { TimerWheel } from './timer-wheel.ts';
 import { TracedCell } from './traced-cell.ts';
@@ -117,7 +117,6 @@ export function createSystem(options: SystemOptions): System {
     retired: { handled: 0, refused: 0 },
     inLane: { cell: null, handled: 0 },
     tracing: tracing ?? null,
-    hatch: (parent, spec) => new CellClass(kernel, parent, spec),
     report: guarded(options.onCrash),
     giveUp: (error) => {
       if (ended !== null) return;
@@ -135,13 +134,13 @@ export function createSystem(options: SystemOptions): System {
       // The ref was made by the protocol of the spec.
       return root.children.spawn(child).ref as Ref<P>;
     },
-    stop: (ref) => ActorRef.cellOf(ref).stop({ reason: 'shutdown' }),
+    stop: (ref) => Cell.of(ref).stop({ reason: 'shutdown' }),
     shutdown,
     accounting: () => accountingOf(root),
-    queued: (ref) => queuedOf(ActorRef.cellOf(ref)),
+    queued: (ref) => queuedOf(Cell.of(ref)),
     inspect: () => inspectActor(root),
     find: (path) => findCell(root, path)?.ref,
-    examine: (ref, { timeoutMs }) => examineActor(ActorRef.cellOf(ref), timeoutMs),
+    examine: (ref, { timeoutMs }) => examineActor(Cell.of(ref), timeoutMs),
     deadLetters: () => ({ counts: kernel.deadLetters.counts, recent: kernel.deadLetters.recent }),
   };
 }

@@ -28,8 +28,12 @@ export class TracedCell extends Cell {
     this.context = this.#born;
   }
 
+  override createChild(spec: AnyChildSpec): Cell {
+    return new TracedCell(this.kernel, this, spec);
+  }
+
   private get tracing(): Tracing {
-    // Cells of this class are hatched by systems with tracing only.
+    // Only a system with tracing creates cells of this class.
     return this.kernel.tracing as Tracing;
   }
 

@@ -1,12 +1,19 @@
 import type { Termination } from './actor.ts';
-import type { Cell } from './cell.ts';
+
+/** The actor whose end a `Watch` waits for. */
+export interface Watched {
+  /** Null until the actor has stopped permanently. */
+  readonly termination: Termination | null;
+  watch(watch: Watch): void;
+  unwatch(watch: Watch): void;
+}
 
 /** Waits for the end of another actor. Tells it once, or never after it was ended itself. */
 export class Watch {
-  readonly #target: Cell;
+  readonly #target: Watched;
   #onTerminated: ((termination: Termination) => void) | null;
 
-  constructor(target: Cell, onTerminated: (termination: Termination) => void) {
+  constructor(target: Watched, onTerminated: (termination: Termination) => void) {
     this.#target = target;
     this.#onTerminated = onTerminated;
   }

@@ -6,12 +6,9 @@ import { z } from 'zod';
 
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
-import type { Unused } from '../gpu-plan.ts';
+import type { EngineTrial, Unused } from '../gpu-plan.ts';
 import { hostEnvironment } from '../host-environment.ts';
 import { installCommand, isInstalled } from './gpu-packages.ts';
-
-/** The GPUs that an engine sees, by name, or why it computes on none. */
-export type EngineTrial = { readonly names: readonly string[] } | Unused;
 
 const LOADER = fileURLToPath(new URL('./load-engine.main.ts', import.meta.url));
 const LOAD_MS = 30_000;

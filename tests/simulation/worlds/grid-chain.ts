@@ -1,11 +1,11 @@
 import type { RunCommand } from '#contract/agent/agent-link.ts';
-import { mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { partitionOf } from '#store/partition.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 
-import type { PlannedJob } from './grid-plan.ts';
-import type { Grid } from './grid-world.ts';
+import type { Grid } from './grid-model.ts';
+import { outputsOf, type PlannedJob } from './grid-plan.ts';
 
 /** What only some of the plays have. Drawn by a chance of its own, so that the others play as they always did. */
 
@@ -122,12 +122,6 @@ export function lateCommands(): (agent: SimulatedAgent, obeyed: RunCommand) => v
     // No attempt has this number.
     if (before !== undefined && before.fence.epoch < obeyed.fence.epoch) agent.hears({ ...before, fence: { ...before.fence, seq: 0 } });
   };
-}
-
-/** Indexes of the shards whose outputs are the job's. */
-export function outputsOf(spec: JobSpec): readonly number[] {
-  const maps = mapShardCount(spec);
-  return spec.merge === undefined ? Array.from({ length: maps }, (_, index) => index) : [maps];
 }
 
 /** When all else is well, one machine is still away for a while with what it holds. */

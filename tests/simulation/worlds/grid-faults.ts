@@ -1,7 +1,7 @@
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 import type { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 
-import type { Grid } from './grid-world.ts';
+import type { Grid } from './grid-model.ts';
 
 /** What breaks, and for how long it stays broken at most. */
 type Fault = (grid: Grid, forMs: number) => void;

@@ -3,7 +3,7 @@ import { pause } from '#runtime/database/backoff.ts';
 import { ConnectionLost, type Pace } from '#store/memory/transaction.ts';
 import type { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 
-import type { Grid } from './grid-world.ts';
+import type { Grid } from './grid-model.ts';
 
 /** The database as one coordinator meets it: statements take their time, fail before or after they took effect, and wait for a frozen client. */
 export function paceFor(coordinator: SimulatedCoordinator, grid: () => Grid): Pace {

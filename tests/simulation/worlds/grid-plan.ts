@@ -59,3 +59,9 @@ export function compute(jobs: readonly PlannedJob[], command: RunCommand): Uint8
     return { fails: 'an input has neither bytes nor address' };
   return rightOutput(jobs, command.job, command.shard);
 }
+
+/** Indexes of the shards whose outputs are the job's. */
+export function outputsOf(spec: JobSpec): readonly number[] {
+  const maps = mapShardCount(spec);
+  return spec.merge === undefined ? Array.from({ length: maps }, (_, index) => index) : [maps];
+}

@@ -9,8 +9,7 @@ import type { MemoryDatabase } from '#store/memory/memory-store.ts';
 import type { MemoryJob } from '#store/memory/tables.ts';
 import { checkpointOf } from '#tests/support/simulated-attempt.ts';
 
-import { outputsOf } from './grid-chain.ts';
-import type { PlannedJob } from './grid-plan.ts';
+import { outputsOf, type PlannedJob } from './grid-plan.ts';
 import type { Violations } from './world.ts';
 
 const BEGUN: ReadonlySet<JobState> = new Set(['running', 'sealing', 'done']);

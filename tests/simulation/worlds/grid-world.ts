@@ -9,8 +9,8 @@ import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { createTrace, type Trace } from '#runtime/simulation/trace.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
-import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
+import { virtualProcess } from '#runtime/simulation/virtual-process.ts';
+import { createMemoryDatabase } from '#store/memory/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { receiptsOf as allReceipts } from '#tests/support/receipts-of.ts';
@@ -32,6 +32,7 @@ import {
   scheduleRepeats,
 } from './grid-chain.ts';
 import { scheduleFaults } from './grid-faults.ts';
+import type { Grid, Weather } from './grid-model.ts';
 import { paceFor } from './grid-pace.ts';
 import { compute, planJobs, rightOutput, type PlannedJob } from './grid-plan.ts';
 import { GridPromises } from './grid-promises.ts';
@@ -48,58 +49,6 @@ const RECEIPT_TRIES = 10;
 /** Most that it takes to open an object: others have their turn meanwhile. */
 const READ_MS = 2;
 const MODULE = buildModule();
-
-/** How database and store of objects behave at the moment. */
-export interface Weather {
-  /** Share of transactions that fail, before or after their commit. */
-  failures: number;
-  /** The server is away. */
-  down: boolean;
-  /** Most ms that a statement takes. */
-  statementMs: number;
-  diskFull: boolean;
-  /** The address of a coordinator that does not reach the server. */
-  unreachableFrom: string | null;
-}
-
-/** The whole grid in one process: what breaks in it, and what is watched. */
-export interface Grid {
-  readonly host: VirtualHost;
-  readonly network: SimulatedNetwork;
-  readonly database: MemoryDatabase;
-  readonly agents: readonly SimulatedAgent[];
-  readonly promises: GridPromises;
-  readonly seals: SealPromises;
-  readonly votes: VotePromises;
-  readonly weather: Weather;
-  readonly trace: Trace;
-  /** Chance of the plan: apart from the host's, so that more of one does not change the other. */
-  readonly chance: () => number;
-  /** By their addresses; a dead one stays until its place is taken by its next run. */
-  readonly coordinators: Map<string, SimulatedCoordinator>;
-  readonly presence: SimulatedPresence;
-  /** What happens to a coordinator in the instant after a commit of its own. */
-  strike: ((coordinator: SimulatedCoordinator, verb: string) => void) | null;
-  /** All faults are over. */
-  healed: boolean;
-  /** The play is over: nothing new is started. */
-  over: boolean;
-  failedOverAt: number;
-  /** The machine of the database, for its calendar. */
-  readonly calendar: VirtualProcess;
-  /** When that was last set. */
-  skewedAt: number;
-  /** Whether a fail-over may. */
-  losesCommits: boolean;
-  /** Jobs that a fail-over took off the record. Whoever submitted one does it again, and it gets its name back, but not its attempts. */
-  readonly forgottenJobs: Set<string>;
-  /** Signatures of votes that a fail-over took off the record. The answers to them may still be on their way. */
-  readonly forgottenVotes: Set<string>;
-  /** Commits that came before the play and are never lost. */
-  safeCommits: number;
-  /** Starts what listens at this address, unless it runs. */
-  startCoordinator(address: string): void;
-}
 
 /** A few jobs over a few machines, some of which need each other, while anything may break for a while. */
 export const gridWorld: World = async (seed, { keep = 0 } = {}) => {

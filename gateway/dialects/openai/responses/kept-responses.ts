@@ -1,7 +1,7 @@
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { BadChatRequest } from '../errors.ts';
-import type { ConversationItem } from './schema-responses.ts';
+import type { ConversationItem } from './conversation-items.ts';
 
 /** Of all together. */
 const MOST_BYTES = 256 * 1024 ** 2;

@@ -9,7 +9,8 @@ import { answerNames, type Call, enter, newSeed, nowInSeconds, type OpenAiContex
 import { ONLY_CHOICE, type Shown } from '../shown-answers.ts';
 import type { KeptResponses } from './kept-responses.ts';
 import { ResponseWriter } from './response-objects.ts';
-import { ConversationItems, parseResponsesRequest } from './schema-responses.ts';
+import { ConversationItems } from './conversation-items.ts';
+import { parseResponsesRequest } from './schema-responses.ts';
 
 /** `POST /v1/responses`. */
 export async function serveResponses(

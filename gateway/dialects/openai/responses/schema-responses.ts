@@ -5,8 +5,6 @@ import { givenFields } from '../given-fields.ts';
 import { MOST_BYTES, tooLarge } from '../last-look.ts';
 import { badChatRequest } from '../schema-errors.ts';
 import {
-  CacheHints,
-  CallId,
   Description,
   Harmless,
   ModelName,
@@ -21,6 +19,7 @@ import {
 } from '../schema-parts.ts';
 import { Effort } from '../schema-thinking.ts';
 import { type ChatRequest, parseChatRequest } from '../schema.ts';
+import { Content, type ConversationItem, Item, Namespace } from './conversation-items.ts';
 import { decodeThoughts } from './encoded-thoughts.ts';
 import { type KeptTurn, NOTHING_KEPT, type Referable } from './kept-responses.ts';
 import type { ResponseForm } from './response-objects.ts';
@@ -31,54 +30,6 @@ import { qualified } from './tool-namespaces.ts';
  * It may refer to answers that are kept (kept-responses.ts); `conversation` and `background` are refused by name.
  */
 
-const InputText = z.strictObject({
-  type: z.enum(['input_text', 'output_text', 'text']),
-  text: Text,
-  annotations: z.array(z.unknown()).optional(),
-  logprobs: z.unknown().optional(),
-  // OpenAI's client puts what it has parsed beside the text, a null if it was nothing, and hands that back with the conversation.
-  parsed: z.unknown().optional(),
-  ...CacheHints,
-});
-const Content = z.union([Text, z.array(InputText).min(1).max(1_000)]);
-const Namespace = textWithin(1, 64);
-const Ids = { id: optional(textWithin(0, 200)), status: optional(textWithin(0, 40)) };
-/** Of calls. No programs are run here that could make one. */
-const Caller = { caller: optional(z.strictObject({ type: z.literal('direct') })) };
-/** What was said in a conversation, in the order in which it was. */
-const Item = z.discriminatedUnion('type', [
-  z.strictObject({
-    type: z.literal('message').optional(),
-    role: z.enum(['system', 'developer', 'user', 'assistant']),
-    content: Content,
-    // Whether more was to come. No template has a place for it, and Python's client writes a null there.
-    phase: optional(z.enum(['commentary', 'final_answer'])),
-    ...Ids,
-  }),
-  z.strictObject({
-    type: z.literal('function_call'),
-    call_id: CallId,
-    name: textWithin(1, 64),
-    arguments: Text,
-    parsed_arguments: z.unknown().optional(),
-    namespace: optional(Namespace),
-    ...Caller,
-    ...Ids,
-  }),
-  z.strictObject({ type: z.literal('function_call_output'), call_id: CallId, output: Content, ...Caller, ...Ids }),
-  z.strictObject({
-    type: z.literal('reasoning'),
-    summary: z.array(z.strictObject({ type: z.literal('summary_text'), text: Text })).max(1_000),
-    content: optional(z.array(z.strictObject({ type: z.literal('reasoning_text'), text: Text })).max(1_000)),
-    encrypted_content: optional(
-      z.string().refine((text) => text === '' || decodeThoughts(text) !== null, 'was made by another server, and only that can read it'),
-    ),
-    ...Ids,
-  }),
-]);
-export type ConversationItem = z.infer<typeof Item>;
-/** Items of an answer are as clients hand them back. */
-export const ConversationItems = z.array(Item);
 const ItemReference = z.strictObject({ type: z.literal('item_reference'), id: textWithin(1, 200) });
 const FunctionTool = z.strictObject({
   type: z.literal('function'),

@@ -3,7 +3,8 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 
 import { gpuCapabilities, type GpuPlan, type GpuWish, planGpus } from '#agent/inference/gpu-plan.ts';
-import { type EngineTrial, parseLlamaDevices } from '#agent/inference/llama-cpp/engine-trial.ts';
+import type { EngineTrial } from '#agent/inference/gpu-plan.ts';
+import { parseLlamaDevices } from '#agent/inference/llama-cpp/engine-trial.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 

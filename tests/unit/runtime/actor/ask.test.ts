@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
+import { Cell } from '#runtime/actor/cell.ts';
 import { ActorClosed, ActorCrashed, AskTimeout, MailboxFull, Refusal } from '#runtime/actor/errors.ts';
-import { ActorRef } from '#runtime/actor/ref.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { probeActor } from '#tests/support/probe-actor.ts';
 
@@ -156,7 +156,7 @@ describe('an ask', () => {
       expect(host.pendingTimers).toBe(1);
       await host.settle();
       expect((await Promise.all(asks)).at(-1)).toBe('9999');
-      expect(ActorRef.cellOf(ref).kernel.wheel.size).toBe(0);
+      expect(Cell.of(ref).kernel.wheel.size).toBe(0);
     });
   });
 });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { Settled, Termination, Timer } from '#runtime/actor/actor.ts';
-import { ActorRef } from '#runtime/actor/ref.ts';
+import { Cell } from '#runtime/actor/cell.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { probeActor } from '#tests/support/probe-actor.ts';
 
@@ -262,10 +262,10 @@ describe('watch', () => {
       const watched = system.spawn({ id: 'watched', restart: 'temporary', actor: probeActor({ log: [] }) });
       watcher.act((context) => void context.watch(watched, () => void seen.push('old incarnation')));
       await host.settle();
-      expect(ActorRef.cellOf(watched).watcherCount).toBe(1);
+      expect(Cell.of(watched).watcherCount).toBe(1);
       watcher.crash('boom');
       await host.advance(1_000);
-      expect(ActorRef.cellOf(watched).watcherCount).toBe(0);
+      expect(Cell.of(watched).watcherCount).toBe(0);
       watched.stop();
       await host.advance(1_000);
       expect(seen).toEqual([]);

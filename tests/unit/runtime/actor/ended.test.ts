@@ -4,8 +4,8 @@ import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
 
 import { defineActor } from '#runtime/actor/actor.ts';
+import { Cell } from '#runtime/actor/cell.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
-import { ActorRef } from '#runtime/actor/ref.ts';
 import { Watch } from '#runtime/actor/watch.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
@@ -42,7 +42,7 @@ it('the ref of an actor that had ended kept all that its arguments reached', asy
 
 it('a watch that had ended kept all that its callback reached', async () => {
   await withSystem(async ({ system }) => {
-    const target = ActorRef.cellOf(system.spawn({ id: 'a', restart: 'temporary', actor: holder, args: {} }));
+    const target = Cell.of(system.spawn({ id: 'a', restart: 'temporary', actor: holder, args: {} }));
     const { user: watch, held } = lend((reached) => new Watch(target, () => void reached));
     watch.begin();
     expect(await isCollected(held)).toBe(false);

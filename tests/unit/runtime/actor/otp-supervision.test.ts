@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { Restart, Strategy, SupervisionOptions } from '#runtime/actor/actor.ts';
-import { ActorRef } from '#runtime/actor/ref.ts';
+import { Cell } from '#runtime/actor/cell.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { CALM, family, reportOf } from '#tests/support/family.ts';
 import { probeActor, type Act, type ProbeRef } from '#tests/support/probe-actor.ts';
@@ -302,7 +302,7 @@ describe('restart intensity', () => {
       system.spawn({ id: 'bystander', restart: 'permanent', actor: probeActor({ log }) });
       for (let i = 0; i < 6; i++) {
         await host.settle();
-        const leafRef = ActorRef.cellOf(top).children.get('middle')?.children.get('leaf')?.ref as ProbeRef;
+        const leafRef = Cell.of(top).children.get('middle')?.children.get('leaf')?.ref as ProbeRef;
         leafRef.crash('boom');
         await host.advance(1_500);
       }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { ActorRef } from '#runtime/actor/ref.ts';
+import { Cell } from '#runtime/actor/cell.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { CALM, family, reportOf, type Family } from '#tests/support/family.ts';
 import { probeActor, type Act, type ProbeRef } from '#tests/support/probe-actor.ts';
@@ -139,7 +139,7 @@ describe('a restart', () => {
       });
       ref.note('next');
       await host.settle();
-      const child = ActorRef.cellOf(ref).children.get('child')?.ref as ProbeRef;
+      const child = Cell.of(ref).children.get('child')?.ref as ProbeRef;
       child.crash('one too many');
       await host.advance(100);
       expect(log).toEqual(['+a', '+child', '-child', '-a', '+a', 'a:next', '+child']);
@@ -171,7 +171,7 @@ describe('a restart', () => {
       const [before, now] = [Promise.withResolvers<string>(), Promise.withResolvers<string>()];
       ref.wait(before.promise);
       await host.settle();
-      const child = ActorRef.cellOf(ref).children.get('child')?.ref as ProbeRef;
+      const child = Cell.of(ref).children.get('child')?.ref as ProbeRef;
       child.crash('boom');
       ref.wait(now.promise);
       ref.note('next');

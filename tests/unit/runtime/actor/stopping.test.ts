@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { ActorRef, type AnyRef } from '#runtime/actor/ref.ts';
+import { Cell } from '#runtime/actor/cell.ts';
+import { type AnyRef } from '#runtime/actor/ref.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { withSystem } from '#tests/support/actors.ts';
@@ -328,7 +329,7 @@ describe('spawning', () => {
       const ref = system.spawn({ id: 'a', restart: 'temporary', actor: probeActor({ log: [], onStart: a }) });
       await host.settle();
       expect(paths).toEqual(['/a', '/a/b', '/a/b/c']);
-      expect(ActorRef.cellOf(ref).path).toBe('/a');
+      expect(Cell.of(ref).path).toBe('/a');
     });
   });
 });

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { inItsWords } from '#actors/device/spoken-version.ts';
 import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
-import { requestDigestOf } from '#contract/receipts/answer-receipt.ts';
+import { requestDigestOf } from '#contract/receipts/request-digest.ts';
 import { openAiError } from '#gateway/dialects/openai/errors.ts';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
 import { parseCompletionRequest, parseEmbeddingRequest, parseRerankRequest } from '#gateway/dialects/openai/schema-others.ts';
