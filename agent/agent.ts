@@ -7,8 +7,8 @@ import { WebSocket } from 'ws';
 
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
-import { findExecutor } from '#agent/drivers/find-executor.ts';
-import { telling } from '#agent/drivers/telling.ts';
+import { logActivity } from '#agent/drivers/activity-log.ts';
+import { createDrivers, selectDrivers } from '#agent/drivers/registry.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { gpuCapabilities, type GpuWish, planGpus } from '#agent/inference/gpu-plan.ts';
 import { tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
@@ -19,6 +19,9 @@ import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import type { OfferedModel, OfferedUpstream } from '#agent/models/offered-model.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
+import { logSandbox } from '#agent/sandbox/log-sandbox.ts';
+import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { enrol, readMembership, writeMembership, type Membership } from '#agent/session/enrol.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
 import { openJournal } from '#agent/session/journal.ts';
@@ -145,14 +148,15 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       environment: process.env,
       tryEngine: (engine) => (options.llamaServer === undefined ? tryOwnEngine(engine) : tryLlamaServer(options.llamaServer, engine)),
     });
-    const { executor, sandbox } = await findExecutor({
+    const confinement = await confining;
+    if (confinement !== undefined) logSandbox(confinement, log);
+    const drivers = createDrivers({
       host,
-      found: await confining,
-      wanted: options.jobs,
-      gpus: options.gpu !== 'off',
-      folder: folder.work,
-      log,
+      sandbox: confinement?.sandbox ?? bareProcess,
+      gpus: confinement === undefined || options.gpu === 'off' ? null : gpuAccess(),
+      trialFolder: folder.work,
     });
+    const runner = await selectDrivers(drivers, { allowed: options.jobs, log });
     const capabilities = readCapabilities({
       version: options.version,
       slots: options.slots,
@@ -161,8 +165,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       sequences: options.sequences,
       gpus: gpuCapabilities(found.gpus, plan, memoryBytes()),
       site: options.site,
-      kinds: executor.kinds,
-      sandbox,
+      kinds: runner.kinds,
+      sandbox: confinement?.sandbox.grade,
     });
     sayGpus(capabilities.gpus, found.problems, log);
     const watch = gpus;
@@ -210,7 +214,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         gridUrl: () => addresses.current(),
         epochs,
         journal,
-        executor: telling(executor, { clock: host.clock, log }),
+        runner: logActivity(runner, { clock: host.clock, log }),
         cacheFolder: folder.cache,
         workFolder: folder.work,
         upload: (file, put, signal) =>

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 
-import { WEBGPU } from '#agent/drivers/kernel/webgpu/kernel-executor.ts';
+import { WEBGPU } from '#agent/drivers/kernel/webgpu/run-kernel.ts';
 
 /** A program of the system that some tests need. */
 export interface Tool {

@@ -6,7 +6,7 @@ import { appendObject, hashFile } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import type { ExecutorResult, JobExecutor, RunningProcess } from '#agent/drivers/executor.ts';
+import type { DriverResult, JobRunner, RunningProcess } from '#agent/drivers/driver.ts';
 import { mostCheckpointBytes } from '#agent/drivers/wasm/checkpoint-file.ts';
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
@@ -28,7 +28,7 @@ const LAST_STEPS_MS = 500;
 export interface AttemptArgs {
   readonly command: RunCommand;
   readonly owner: AttemptOwner;
-  readonly executor: JobExecutor;
+  readonly runner: JobRunner;
   readonly signer: VoteSigner;
   readonly gridUrl: () => string;
   readonly cacheFolder: string;
@@ -39,7 +39,7 @@ export interface AttemptArgs {
 /**
  * fetching ──▶ running ──▶ voted | failed
  *
- * Stopping it at any point ends the executor's process and removes the attempt's folder.
+ * Stopping it at any point ends the driver's process and removes the attempt's folder.
  */
 export const attemptActor = defineActor({
   protocol: AttemptProtocol,
@@ -85,14 +85,14 @@ export const attemptActor = defineActor({
       return { output: { sha256: await hashFile(outputPath), size }, seconds: result.seconds };
     }
 
-    async function run(modulePath: string, inputPath: string): Promise<ExecutorResult> {
+    async function run(modulePath: string, inputPath: string): Promise<DriverResult> {
       const { kind, limits, kernel, checkpoint } = command;
       const started = (process: RunningProcess): void => {
         running = process;
         if (standing !== null) process.pause();
       };
       const request = { kind, modulePath, args: command.args, inputPath, outputPath, limits, kernel, signal: abort.signal, started };
-      if (checkpoint === undefined) return args.executor.run(request);
+      if (checkpoint === undefined) return args.runner.run(request);
       const kept = path.join(folder, 'checkpoints');
       await mkdir(kept, { mode: 0o700 });
       const checkpoints = {
@@ -104,12 +104,12 @@ export const attemptActor = defineActor({
         started: (makeOne: () => void) => void (makeCheckpoint = makeOne),
       };
       const from = checkpoint.from === undefined ? null : await fetchCheckpoint(checkpoint.from);
-      if (checkpoint.from === undefined || from === null) return args.executor.run({ ...request, checkpoints });
-      const result = await args.executor.run({ ...request, checkpoints: { ...checkpoints, from } });
+      if (checkpoint.from === undefined || from === null) return args.runner.run({ ...request, checkpoints });
+      const result = await args.runner.run({ ...request, checkpoints: { ...checkpoints, from } });
       if (result.ok || result.machineFailed === true || abort.signal.aborted) return result;
       // Whatever else went wrong, nobody shall meet it again; what failed of itself fails, and its shard begins anew elsewhere.
       refuse(checkpoint.from, result.reason);
-      return result.checkpointRefused === true ? args.executor.run({ ...request, checkpoints }) : result;
+      return result.checkpointRefused === true ? args.runner.run({ ...request, checkpoints }) : result;
     }
 
     /** Null when it cannot be had as it was promised: the attempt begins anew then. */

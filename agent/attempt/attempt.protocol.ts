@@ -5,7 +5,7 @@ import type { Ref } from '#runtime/actor/ref.ts';
 
 /** One execution of one shard on this machine. */
 export const AttemptProtocol = protocol('attempt', {
-  /** From its executor: a checkpoint lies in this file. */
+  /** From its driver: a checkpoint lies in this file. */
   checkpointMade: tell<{ file: string; steps: number }>(),
   /** A checkpoint is wanted as soon as the module can make one. */
   checkpointNow: tell(),

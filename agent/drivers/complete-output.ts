@@ -1,19 +1,19 @@
 import { lstat, rm, writeFile } from 'node:fs/promises';
 
-import type { ExecutorRequest, ExecutorResult } from './executor.ts';
+import type { DriverRequest, DriverResult } from './driver.ts';
 import { oneLine } from './one-line.ts';
 
-/** As the executor's result; the size is still to be seen. */
-export type Outcome = Extract<ExecutorResult, { ok: false }> | { readonly ok: true; readonly seconds: number };
+/** As the driver's result; the size is still to be seen. */
+export type Outcome = Extract<DriverResult, { ok: false }> | { readonly ok: true; readonly seconds: number };
 
 /**
  * Runs an attempt that writes the output's file, which is there and empty. Afterwards it is complete, or there is none: also when `run` throws, which it does for
  * the machine's own trouble, as when no process can be started or a folder was taken away.
  */
 export async function completeOutput(
-  { outputPath, limits, signal }: Pick<ExecutorRequest, 'outputPath' | 'limits' | 'signal'>,
+  { outputPath, limits, signal }: Pick<DriverRequest, 'outputPath' | 'limits' | 'signal'>,
   run: () => Promise<Outcome>,
-): Promise<ExecutorResult> {
+): Promise<DriverResult> {
   try {
     if (signal.aborted) return { ok: false, reason: 'stopped' };
     // A sandbox takes in what is there.

@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import type { Host } from '#runtime/actor/host.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
-import type { RunningProcess } from './executor.ts';
+import type { RunningProcess } from './driver.ts';
 
 /** Waits until its standard input is closed, which the end of this process does too, and lets the others go on. */
 const GUARD = 'read -r _; kill -s CONT -- "-$1"';

@@ -1,22 +1,12 @@
 import type { ChildProcess } from 'node:child_process';
 import { constants } from 'node:os';
 
-import type { ConfinedProgram, Sandbox } from '#agent/sandbox/sandbox.ts';
-import type { Host } from '#runtime/actor/host.ts';
+import type { ConfinedProgram } from '#agent/sandbox/sandbox.ts';
 import { sessionGivesWay } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
-import type { ExecutorRequest } from './executor.ts';
+import type { DriverRequest, Place } from './driver.ts';
 import { pausing } from './pausing.ts';
-
-/** What an executor takes from the machine: the time of an attempt and its end. */
-export type ExecutorHost = Pick<Host, 'clock' | 'scheduler'>;
-
-/** Where attempts run. */
-export interface Place {
-  readonly host: ExecutorHost;
-  readonly sandbox: Sandbox;
-}
 
 const STDERR_BYTES = 16 * 1024;
 /** How others end a process: a person, a service manager, a system without memory. What a process does wrong itself has other signals. */
@@ -47,7 +37,7 @@ export interface Ended {
 export function runConfined(
   { host, sandbox }: Place,
   program: ConfinedProgram,
-  { limits, signal, started }: Pick<ExecutorRequest, 'limits' | 'signal' | 'started'>,
+  { limits, signal, started }: Pick<DriverRequest, 'limits' | 'signal' | 'started'>,
   began: (child: ChildProcess) => void = () => undefined,
 ): Promise<Ended> {
   const child = sandbox.spawn(program);

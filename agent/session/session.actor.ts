@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
-import type { JobExecutor } from '#agent/drivers/executor.ts';
+import type { JobRunner } from '#agent/drivers/driver.ts';
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { ModelsProtocol, ModelsRef } from '#agent/models/models.protocol.ts';
@@ -55,7 +55,7 @@ export interface SessionArgs {
   readonly gridUrl: () => string;
   readonly epochs: Epochs;
   readonly journal: Journal;
-  readonly executor: JobExecutor;
+  readonly runner: JobRunner;
   readonly cacheFolder: string;
   readonly workFolder: string;
   /** Carries out an upload that the grid signed. */
@@ -271,7 +271,7 @@ export const sessionActor = defineActor({
             finished: (result) => void context.self.finished(result),
             failed: (failure) => void context.self.failed(failure),
           },
-          executor: args.executor,
+          runner: args.runner,
           signer,
           gridUrl: args.gridUrl,
           cacheFolder: args.cacheFolder,

@@ -1,5 +1,7 @@
 import type { Command } from 'commander';
 
+import { RUNNABLE_KINDS } from '#contract/jobs/requirements.ts';
+
 import { pauseCommands } from './pause-commands.ts';
 import type { AgentOptions } from './run-agent.ts';
 import { STATE_FOLDER } from './settings.ts';
@@ -17,7 +19,7 @@ export function agentCommand(program: Command): void {
     .option('--name <name>', 'how people see this machine (default: its host name)')
     .option('--state <dir>', 'where key, votes and cache are kept', STATE_FOLDER)
     .option('--slots <n>', 'attempts at once; 0 serves models only (default: number of cores)')
-    .option('--jobs <kinds>', 'kinds of jobs to take, like wasm,process (default: wasm, process and kernel, as far as they run here)')
+    .option('--jobs <kinds>', `kinds of jobs to take, separated by commas: ${RUNNABLE_KINDS.join(', ')} (default: all that run here)`)
     .option('--site <name>', 'where this machine stands (or CORPGRID_SITE), for jobs that ask for places')
     .option('--models <path...>', 'GGUF model files, or folders of them, to serve', [])
     .option('--gpu <which>', 'GPUs that models may use: auto, off, or places as `corpgrid doctor` shows them, like 0,2', 'auto')

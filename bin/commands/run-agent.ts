@@ -6,7 +6,7 @@ import { startAgent } from '#agent/agent.ts';
 import type { GpuWish } from '#agent/inference/gpu-plan.ts';
 import { EXIT, say } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
-import { RunnableKind } from '#contract/jobs/requirements.ts';
+import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
@@ -50,7 +50,7 @@ function parseKinds(text: string): readonly RunnableKind[] {
   if (kinds.success) return kinds.data;
   throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} names no kinds of jobs`, {
     path: '--jobs',
-    fix: 'give wasm, process or kernel, or several with commas between; --slots 0 takes none',
+    fix: `give one of ${RUNNABLE_KINDS.join(', ')}, or several separated by commas; --slots 0 takes none`,
   });
 }
 

@@ -4,11 +4,12 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { gpuAccess, isInstalled, tryKernel } from '#agent/drivers/kernel/webgpu/kernel-trial.ts';
+import { createWebGpuDriver } from '#agent/drivers/kernel/webgpu/webgpu-driver.ts';
 import { planGpus } from '#agent/inference/gpu-plan.ts';
 import { loadEngine, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
 import { findSandbox, type Machine } from '#agent/sandbox/find-sandbox.ts';
+import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { realHost } from '#runtime/host.ts';
@@ -68,12 +69,11 @@ export async function lookAtSandbox(machine: Machine): Promise<Verdict> {
 
 /** Runs a kernel on a GPU, as an agent does at its start. */
 export async function lookAtKernels(machine: Machine, gpus: GpuAccess = gpuAccess()): Promise<Verdict> {
-  if (!isInstalled()) return ok('not here: npm ci --prefix agent/engines/webgpu brings what runs GPU kernels');
   const { sandbox } = await findSandbox(machine);
-  const reason = await tryKernel({ host: realHost(), sandbox }, gpus, tmpdir());
-  return reason === null
-    ? ok('run here')
-    : warn(`do not run here: ${reason}`, 'docs/gpus.md says what they need; all else needs none of it');
+  const found = await createWebGpuDriver({ host: realHost(), sandbox, gpus, trialFolder: tmpdir() }).fingerprint();
+  if (found.state === 'healthy') return ok('run here');
+  if (found.state === 'undetected') return ok(`not here: ${found.reason}`);
+  return warn(`do not run here: ${found.reason}`, 'docs/gpus.md says what they need; all else needs none of it');
 }
 
 /** As an agent finds them that was started without options: one finding for each, numbered as `--gpu` wants them. */

@@ -99,23 +99,33 @@ export type Trust = z.infer<typeof Trust>;
 /** WebAssembly's own: 65,536 pages. */
 const MOST_MODULE_MIB = 4096;
 
-/** What only some kinds of job can have. */
-export function fitsKind({ kind, args, limits, checkpoint, merge, kernel }: KindFields, context: z.RefinementCtx): void {
-  if (kind === 'wasm' && limits.memoryMiB > MOST_MODULE_MIB) {
-    const message = `a WebAssembly module has at most ${MOST_MODULE_MIB}`;
-    context.addIssue({ code: 'custom', path: ['limits', 'memoryMiB'], message });
-  }
-  if (kind !== 'wasm' && checkpoint !== undefined) {
-    const message = 'only WebAssembly modules that run in steps make checkpoints: leave it out';
-    context.addIssue({ code: 'custom', path: ['checkpoint'], message });
-  }
-  if (kind === 'kernel') fitsKernel({ args, limits, merge, kernel }, context);
-  else if (kernel !== undefined)
-    context.addIssue({ code: 'custom', path: ['kernel'], message: 'is for `kind: kernel`: say that, or leave it out' });
+type Refuse = (path: (string | number)[], message: string) => void;
+
+/** The rules that only one kind of job has. */
+const KIND_CHECKS: Readonly<Record<RunnableKind, readonly ((fields: KindFields, refuse: Refuse) => void)[]>> = {
+  wasm: [fitsWasmMemory, hasNoKernel],
+  process: [hasNoCheckpoint, hasNoKernel],
+  kernel: [hasNoCheckpoint, fitsKernel],
+};
+
+/** Adds an issue for each field that the job's kind does not support. */
+export function fitsKind(fields: KindFields, context: z.RefinementCtx): void {
+  for (const check of KIND_CHECKS[fields.kind]) check(fields, (path, message) => context.addIssue({ code: 'custom', path, message }));
 }
 
-function fitsKernel({ args, limits, merge, kernel }: Omit<KindFields, 'kind'>, context: z.RefinementCtx): void {
-  const refuse = (path: (string | number)[], message: string): void => context.addIssue({ code: 'custom', path, message });
+function fitsWasmMemory({ limits }: KindFields, refuse: Refuse): void {
+  if (limits.memoryMiB > MOST_MODULE_MIB) refuse(['limits', 'memoryMiB'], `a WebAssembly module has at most ${MOST_MODULE_MIB}`);
+}
+
+function hasNoCheckpoint({ checkpoint }: KindFields, refuse: Refuse): void {
+  if (checkpoint !== undefined) refuse(['checkpoint'], 'only WebAssembly modules that run in steps make checkpoints: leave it out');
+}
+
+function hasNoKernel({ kernel }: KindFields, refuse: Refuse): void {
+  if (kernel !== undefined) refuse(['kernel'], 'is for `kind: kernel`: say that, or leave it out');
+}
+
+function fitsKernel({ args, limits, merge, kernel }: KindFields, refuse: Refuse): void {
   if (kernel === undefined)
     refuse(['kernel'], 'is missing: say how it is launched, as in `kernel: { workgroups: [64], outputBytes: 4096 }`');
   else if (kernel.outputBytes > limits.outputMiB * MIB)

@@ -9,6 +9,7 @@ export type JobKind = z.infer<typeof JobKind>;
 
 /** What the shards of a job can be: a WebAssembly module, a native program in the operating system's sandbox, or a kernel for GPUs. */
 export type RunnableKind = Exclude<JobKind, 'inference'>;
+export const RUNNABLE_KINDS: readonly RunnableKind[] = JobKind.exclude(['inference']).options;
 export const RunnableKind = JobKind.transform((kind, context): RunnableKind => {
   if (kind !== 'inference') return kind;
   const message = 'prompts are no shards of jobs: `corpgrid batches run FILE` or POST /v1/batches answers them line by line';

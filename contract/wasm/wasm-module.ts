@@ -3,13 +3,13 @@ import { checkBody, checkValueType } from './wasm-code.ts';
 import { leb, ModuleRefused, WasmReader } from './wasm-reader.ts';
 
 /**
- * Which WebAssembly modules the grid runs. The coordinator asks at submission and the executor asks again before each
+ * Which WebAssembly modules the grid runs. The coordinator asks at submission and the driver asks again before each
  * run, so an agent never depends on what somebody else checked.
  *
  * A module is one that gives the same bytes on every machine and cannot take more memory than its limit:
  * it exports `_start` and one memory, imports nothing but WASI preview 1, and uses WebAssembly 2.0 without threads.
  *
- * This file and what it imports stay free of other packages: the executor's child may read nothing but a few named files.
+ * This file and what it imports stay free of other packages: the driver's child may read nothing but a few named files.
  */
 
 /** Longer modules are refused unread. */

@@ -3,7 +3,8 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
+import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
+import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { argumentsOf, JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -58,11 +59,11 @@ export async function submitPicture(client: GridClient, picture: Picture, id: st
   return (await client.submit({ id, spec })).id;
 }
 
-/** The same work without a grid: each shard once, in this process's own executor, nobody to fail. */
+/** The same work without a grid: each shard once, in this process's own driver, nobody to fail. */
 export async function paintAlone(picture: Picture): Promise<Painted> {
   const spec = await specOf(picture);
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-alone-'));
-  const executor = createWasmExecutor(realHost());
+  const driver = createWasmDriver({ host: realHost(), sandbox: bareProcess });
 
   async function run(index: number, input: Uint8Array): Promise<Uint8Array> {
     const place = path.join(folder, String(index));
@@ -70,7 +71,7 @@ export async function paintAlone(picture: Picture): Promise<Painted> {
     const [inputPath, outputPath] = [path.join(place, 'input'), path.join(place, 'output')];
     await writeFile(inputPath, input);
     const request = { modulePath: MODULE, args: argumentsOf(spec, index), inputPath, outputPath, limits: spec.limits };
-    const done = await executor.run({ ...request, signal: new AbortController().signal });
+    const done = await driver.run({ ...request, signal: new AbortController().signal });
     if (!done.ok) throw new Error(`shard ${index} without a grid: ${done.reason}`);
     return readFile(outputPath);
   }

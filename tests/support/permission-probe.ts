@@ -1,4 +1,4 @@
-/** Run as an executor's child would be: tries what such a process must not do, and answers what got through. */
+/** Run as a driver's child would be: tries what such a process must not do, and answers what got through. */
 import { spawnSync } from 'node:child_process';
 import { appendFileSync, readdirSync, readFileSync, writeFileSync, writeSync } from 'node:fs';
 import path from 'node:path';

@@ -88,7 +88,7 @@ interface Disk {
   full: boolean;
 }
 
-/** One machine: the real session actor and link over a simulated network, disk and executor. */
+/** One machine: the real session actor and link over a simulated network, disk and driver. */
 export class SimulatedAgent {
   readonly id: string;
   readonly key: KeyPair;
@@ -133,7 +133,7 @@ export class SimulatedAgent {
         gridUrl: () => 'http://grid',
         epochs: this.#openEpochs(process),
         journal: this.#openJournal(process, files),
-        executor: { run: () => Promise.reject(new Error('the simulated attempt runs nothing')) },
+        runner: { run: () => Promise.reject(new Error('the simulated attempt runs nothing')) },
         cacheFolder: '',
         workFolder: '',
         upload: async (file, put) => this.#world.attempt.upload(this.disk.outputs.get(file) ?? new Uint8Array(), put),

@@ -1,5 +1,5 @@
 /**
- * What the agent tells an executor's child: one line of JSON on its standard input, which then stays open. Every line after it asks for
+ * What the agent tells a driver's child: one line of JSON on its standard input, which then stays open. Every line after it asks for
  * a checkpoint as soon as one can be made.
  */
 export interface AttemptRequest {

@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 
 import type { ConfinedProgram } from '#agent/sandbox/sandbox.ts';
 
-import type { ExecutorRequest } from '../executor.ts';
+import type { DriverRequest } from '../driver.ts';
 
 /** The JavaScript heap of the child; linear memory is bounded by the rewritten module instead. */
 const HEAP_MIB = 256;
@@ -33,7 +33,7 @@ const FLAGS = [
  */
 export function childCommand(
   script: string,
-  { modulePath, inputPath, outputPath, checkpoints }: Pick<ExecutorRequest, 'modulePath' | 'inputPath' | 'outputPath' | 'checkpoints'>,
+  { modulePath, inputPath, outputPath, checkpoints }: Pick<DriverRequest, 'modulePath' | 'inputPath' | 'outputPath' | 'checkpoints'>,
 ): ConfinedProgram {
   const reads = [...SOURCES, script, modulePath, inputPath, ...(checkpoints?.from === undefined ? [] : [checkpoints.from])];
   const folders = checkpoints === undefined ? [] : [checkpoints.folder];

@@ -12,7 +12,7 @@ import { fileSink, fileSource, isSystemError, logSink, OutputTooLarge } from './
 import { runWasi } from './wasi.ts';
 
 /**
- * The executor's child: one process for one attempt. The module runs on the main thread, which Node's permission model
+ * The driver's child: one process for one attempt. The module runs on the main thread, which Node's permission model
  * binds to three files; worker threads are not bound by it, so the worker here only holds the lifeline (`lifeline.ts`).
  *
  * It runs as `built/child.cjs`, which `npm run build:child` makes of this file and all that it imports. Most shards are small: what it does

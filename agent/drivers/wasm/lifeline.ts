@@ -8,7 +8,7 @@ import type { Verdict } from '../child-verdict.ts';
 import type { LifelineOrder } from './attempt-protocol.ts';
 
 /**
- * The second thread of an executor's child. It passes on that a checkpoint is wanted, and kills the process, which the module may keep busy for
+ * The second thread of a driver's child. It passes on that a checkpoint is wanted, and kills the process, which the module may keep busy for
  * ever, when one of two things happens: the agent is gone (its end of our standard input closes, even if it was killed), or the process takes far
  * more memory than the module's limit explains (a compiler fed with malice).
  */

@@ -6,7 +6,7 @@ import type { Verdict } from '#agent/drivers/child-verdict.ts';
 import { oneLine } from '#agent/drivers/one-line.ts';
 import { watchMemory } from '#runtime/os/memory-watch.ts';
 
-import type { KernelRequest } from './kernel-executor.ts';
+import type { KernelRequest } from './run-kernel.ts';
 
 /**
  * Runs one kernel on the best GPU of this machine, in a process of its own, and prints one line of JSON: whether the output is complete. The first line of the standard

@@ -52,7 +52,7 @@ it('an input that would fill the disk of the owner fails its attempt before any 
       args: {
         command,
         owner: { checkpoint: () => undefined, finished: () => undefined, failed: (failure) => resolve(failure.reason) },
-        executor: { run: () => expect.unreachable() },
+        runner: { run: () => expect.unreachable() },
         signer: { sign: () => expect.unreachable() },
         // Nobody listens there.
         gridUrl: () => 'http://127.0.0.1:1',

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
-import type { ExecutorResult } from '#agent/drivers/executor.ts';
+import type { DriverResult } from '#agent/drivers/driver.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import type { Body } from '#contract/primitives.ts';
 import { createSystem } from '#runtime/actor/system.ts';
@@ -27,7 +27,7 @@ const bodyOf = (text: string): Body & { bytes: Uint8Array<ArrayBuffer> } => {
 
 /** What the grid hears of the checkpoint that an attempt went on from, when the attempt then fails like this. */
 async function saidOf(
-  result: ExecutorResult,
+  result: DriverResult,
   from: Body = bodyOf('checkpoint'),
 ): Promise<{ events: CheckpointMessage['event'][]; reason: string }> {
   const [cacheFolder, workFolder] = [await temporaryFolder('cache'), await temporaryFolder('work')];
@@ -49,7 +49,7 @@ async function saidOf(
           finished: () => undefined,
           failed: (failure) => resolve(failure.reason),
         },
-        executor: { run: async () => result },
+        runner: { run: async () => result },
         signer: { sign: () => expect.unreachable() },
         gridUrl: () => 'http://127.0.0.1:1',
         cacheFolder,

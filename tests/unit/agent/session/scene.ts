@@ -2,7 +2,7 @@ import { onTestFinished } from 'vitest';
 
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
-import type { Executor } from '#agent/drivers/executor.ts';
+import type { JobRunner } from '#agent/drivers/driver.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
@@ -107,7 +107,7 @@ export async function openScene({
       gridUrl: () => 'http://127.0.0.1:1',
       epochs: await openEpochs(folder),
       journal: disk(await openJournal(folder, log, { clock: realHost().clock, ...(mostVotes !== undefined && { mostVotes }) })),
-      executor: {} as Executor,
+      runner: {} as JobRunner,
       cacheFolder: folder,
       workFolder: folder,
       upload: async () => undefined,

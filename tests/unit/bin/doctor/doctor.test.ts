@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
-import { gpuAccess } from '#agent/drivers/kernel/webgpu/kernel-trial.ts';
+import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { look, ok } from '#bin/doctor/finding.ts';
 import { judgeDisk, judgeNode, judgeSkew } from '#bin/doctor/judgements.ts';
 import {

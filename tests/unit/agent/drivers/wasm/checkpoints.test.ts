@@ -15,11 +15,12 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import type { ExecutorCheckpoints, ExecutorRequest } from '#agent/drivers/executor.ts';
+import type { DriverCheckpoints, DriverRequest } from '#agent/drivers/driver.ts';
 import { readCheckpoint, writeCheckpoint } from '#agent/drivers/wasm/checkpoint-file.ts';
 import { checkpointsOf } from '#agent/drivers/wasm/checkpoints.ts';
 import { fileSink, fileSource } from '#agent/drivers/wasm/standard-streams.ts';
-import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
+import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
+import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { realHost } from '#runtime/host.ts';
 import { buildModule, I32, i32, WASI, writeOut } from '#tests/support/module-builder.ts';
 import { exampleModule } from '#tests/support/run-module.ts';
@@ -29,7 +30,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 const WALK = exampleModule('long-walk');
 const LIMITS = { memoryMiB: 1, timeoutSeconds: 60, outputMiB: 1 };
 const OWNER = { module: createHash('sha256').update(WALK).digest('hex'), inputDigest: '1'.repeat(64) };
-const executor = createWasmExecutor(realHost());
+const driver = createWasmDriver({ host: realHost(), sandbox: bareProcess });
 
 /** Writes one byte in each step, and has no last one. */
 const ENDLESS = buildModule({
@@ -47,12 +48,12 @@ interface Made {
 }
 
 interface Walk {
-  readonly result: Awaited<ReturnType<typeof executor.run>>;
+  readonly result: Awaited<ReturnType<typeof driver.run>>;
   readonly output: string;
   readonly made: readonly Made[];
 }
 
-async function walk(more: Partial<ExecutorCheckpoints> = {}, steps = '5', limits = LIMITS): Promise<Walk> {
+async function walk(more: Partial<DriverCheckpoints> = {}, steps = '5', limits = LIMITS): Promise<Walk> {
   const folder = await temporaryFolder('checkpoints');
   const [modulePath, inputPath, outputPath, kept] = ['module', 'input', 'output', 'kept'].map((name) => path.join(folder, name)) as [
     string,
@@ -71,7 +72,7 @@ async function walk(more: Partial<ExecutorCheckpoints> = {}, steps = '5', limits
     made: (file: string, at: number) => void made.push({ file, steps: at }),
     ...more,
   };
-  const request: ExecutorRequest = {
+  const request: DriverRequest = {
     modulePath,
     inputPath,
     outputPath,
@@ -80,7 +81,7 @@ async function walk(more: Partial<ExecutorCheckpoints> = {}, steps = '5', limits
     signal: new AbortController().signal,
     checkpoints,
   };
-  const result = await executor.run(request);
+  const result = await driver.run(request);
   expect(readdirSync(kept).length).toBe(made.length);
   return { result, output: result.ok ? readFileSync(outputPath, 'utf8') : '', made };
 }
@@ -155,7 +156,7 @@ describe('checkpoints of a module that runs in steps', () => {
     writeFileSync(at('input'), '');
     const abort = new AbortController();
     const made = Promise.withResolvers<string>();
-    const attempt = executor.run({
+    const attempt = driver.run({
       modulePath: at('module'),
       inputPath: at('input'),
       outputPath: at('output'),

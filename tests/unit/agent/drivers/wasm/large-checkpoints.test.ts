@@ -3,8 +3,9 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import type { ExecutorCheckpoints, ExecutorResult } from '#agent/drivers/executor.ts';
-import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
+import type { DriverCheckpoints, DriverResult } from '#agent/drivers/driver.ts';
+import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
+import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { realHost } from '#runtime/host.ts';
 import { buildModule, I32, i32, store, WASI, writeOut } from '#tests/support/module-builder.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -45,8 +46,8 @@ it('a job with more than 2 GiB of memory in use failed at its first checkpoint',
   writeFileSync(at('input'), '');
   mkdirSync(at('kept'));
   const made: { file: string; steps: number }[] = [];
-  const run = (outputPath: string, more: Partial<ExecutorCheckpoints>): Promise<ExecutorResult> =>
-    createWasmExecutor(realHost()).run({
+  const run = (outputPath: string, more: Partial<DriverCheckpoints>): Promise<DriverResult> =>
+    createWasmDriver({ host: realHost(), sandbox: bareProcess }).run({
       modulePath: at('module'),
       inputPath: at('input'),
       outputPath,

@@ -7,10 +7,11 @@ import { pathToFileURL } from 'node:url';
 
 import { describe, expect, it } from 'vitest';
 
-import type { ExecutorRequest } from '#agent/drivers/executor.ts';
-import { createKernelExecutor, type KernelRequest, MAIN, WEBGPU } from '#agent/drivers/kernel/webgpu/kernel-executor.ts';
-import { gpuAccess, tryKernel } from '#agent/drivers/kernel/webgpu/kernel-trial.ts';
+import type { DriverRequest } from '#agent/drivers/driver.ts';
+import { type KernelRequest, MAIN, WEBGPU } from '#agent/drivers/kernel/webgpu/run-kernel.ts';
+import { createWebGpuDriver } from '#agent/drivers/kernel/webgpu/webgpu-driver.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 import { MIB } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';
@@ -31,7 +32,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
   const place = { host: realHost(), sandbox: (await findSandbox()).sandbox };
   const gpus = gpuAccess(SOFTWARE_GPU);
 
-  type Wish = Partial<Omit<ExecutorRequest, 'kernel'>> & { readonly input?: Uint8Array; readonly kernel?: Partial<KernelLaunch> };
+  type Wish = Partial<Omit<DriverRequest, 'kernel'>> & { readonly input?: Uint8Array; readonly kernel?: Partial<KernelLaunch> };
 
   async function run(shader: string, { input = new Uint8Array(), kernel, ...more }: Wish = {}): Promise<Uint8Array | string> {
     const folder = await temporaryFolder('kernel');
@@ -42,7 +43,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     ];
     writeFileSync(modulePath, shader);
     writeFileSync(inputPath, input);
-    const result = await createKernelExecutor(place, gpus).run({
+    const result = await createWebGpuDriver({ ...place, gpus, trialFolder: folder }).run({
       modulePath,
       inputPath,
       outputPath,
@@ -129,9 +130,12 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
   });
 
   it('runs only where a GPU is that computes', async () => {
-    const folder = await temporaryFolder('trial');
-    expect(await tryKernel(place, gpus, folder)).toBeNull();
+    const context = { ...place, trialFolder: await temporaryFolder('trial') };
+    expect(await createWebGpuDriver({ ...context, gpus }).fingerprint()).toEqual({ state: 'healthy' });
     const { CORPGRID_SOFTWARE_GPU: _, ...plain } = SOFTWARE_GPU;
-    expect(await tryKernel(place, gpuAccess(plain), folder)).toContain('no GPU answers');
+    expect(await createWebGpuDriver({ ...context, gpus: gpuAccess(plain) }).fingerprint()).toEqual({
+      state: 'unhealthy',
+      reason: expect.stringContaining('no GPU answers') as string,
+    });
   });
 });

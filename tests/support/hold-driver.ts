@@ -1,5 +1,5 @@
 /** A stand-in for an agent: runs one attempt for ever, until somebody ends this process, and holds it from SIGUSR2 on. Arguments: MODULE INPUT OUTPUT GRADE. */
-import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
+import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { realHost } from '#runtime/host.ts';
@@ -7,7 +7,7 @@ import { realHost } from '#runtime/host.ts';
 const [modulePath = '', inputPath = '', outputPath = '', grade = 'weak'] = process.argv.slice(2);
 const { sandbox } = grade === 'weak' ? { sandbox: bareProcess } : await findSandbox();
 const limits = { memoryMiB: 16, timeoutSeconds: 3600, outputMiB: 1 };
-const result = await createWasmExecutor(realHost(), sandbox).run({
+const result = await createWasmDriver({ host: realHost(), sandbox }).run({
   modulePath,
   args: [],
   inputPath,

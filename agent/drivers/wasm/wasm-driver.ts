@@ -3,12 +3,10 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
-
 import { parseLine, verdictOf } from '../child-verdict.ts';
 import { completeOutput, type Outcome } from '../complete-output.ts';
-import type { Executor, ExecutorRequest } from '../executor.ts';
-import { type ExecutorHost, type Place, runConfined } from '../run-confined.ts';
+import type { Driver, DriverRequest, Place } from '../driver.ts';
+import { runConfined } from '../run-confined.ts';
 import type { AttemptRequest } from './attempt-protocol.ts';
 import { CHILD, childCommand } from './child-command.ts';
 
@@ -24,8 +22,12 @@ import { CHILD, childCommand } from './child-command.ts';
  * Determinism: a job must not let the bits of a NaN reach its output (test with `x != x` and write a value of your own);
  * they are the one thing that differs between processors.
  */
-export function createWasmExecutor(host: ExecutorHost, sandbox: Sandbox = bareProcess): Executor {
-  return { run: (request) => completeOutput(request, () => runChild({ host, sandbox }, request)) };
+export function createWasmDriver(place: Place): Driver {
+  return {
+    kind: 'wasm',
+    fingerprint: () => Promise.resolve({ state: 'healthy' }),
+    run: (request) => completeOutput(request, () => runChild(place, request)),
+  };
 }
 
 const MadeCheckpoint = z.strictObject({ checkpoint: z.number().int().min(1).max(1_000_000), steps: z.number().int().min(1) });
@@ -35,7 +37,7 @@ const PROCESS_OVERHEAD_MIB = 768;
 const VERDICT_BYTES = 64 * 1024;
 
 /** Starts the child, tells it what to do, and answers when it is gone. */
-async function runChild(place: Place, request: ExecutorRequest): Promise<Outcome> {
+async function runChild(place: Place, request: DriverRequest): Promise<Outcome> {
   let answer = (): string => '';
   const ended = await runConfined(place, childCommand(CHILD, request), request, (child) => {
     answer = readLines(child.stdout, request.checkpoints);
@@ -48,7 +50,7 @@ async function runChild(place: Place, request: ExecutorRequest): Promise<Outcome
   return verdict.ok ? { ok: true, seconds: ended.seconds } : verdict;
 }
 
-function attemptOf({ modulePath, args, inputPath, outputPath, limits, checkpoints }: ExecutorRequest): AttemptRequest {
+function attemptOf({ modulePath, args, inputPath, outputPath, limits, checkpoints }: DriverRequest): AttemptRequest {
   const { memoryMiB, outputMiB } = limits;
   const request = { modulePath, args, inputPath, outputPath, memoryMiB, outputMiB, processMiB: memoryMiB + PROCESS_OVERHEAD_MIB };
   if (checkpoints === undefined) return request;
@@ -57,7 +59,7 @@ function attemptOf({ modulePath, args, inputPath, outputPath, limits, checkpoint
 }
 
 /** Tells of checkpoints as they come, and keeps the verdict: the first line that is of none. Its bound is for one line. */
-function readLines(stream: ChildProcess['stdout'], checkpoints: ExecutorRequest['checkpoints']): () => string {
+function readLines(stream: ChildProcess['stdout'], checkpoints: DriverRequest['checkpoints']): () => string {
   let text = '';
   let made = 0;
   stream?.setEncoding('utf8');

@@ -1,14 +1,13 @@
 import { chmod, open } from 'node:fs/promises';
 
-import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
 import { completeOutput, type Outcome } from '../complete-output.ts';
-import type { Executor, ExecutorRequest } from '../executor.ts';
+import type { Driver, DriverRequest, Fingerprint, Place } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
-import { type Ended, type ExecutorHost, runConfined } from '../run-confined.ts';
+import { type Ended, runConfined } from '../run-confined.ts';
 import { watchProgram } from './watch-program.ts';
 
 const LAST_WORDS = 1_000;
@@ -17,14 +16,19 @@ const NEEDED = 'the interpreter that its first line names, or the loader that it
 /**
  * Runs native programs, each attempt as one process in the operating system's sandbox: it reads the input as its standard input, and what it writes to its
  * standard output is the output. Both are files, so it may go back in them. It may have threads, and start no other program. A result needs exit code 0.
- *
- * @param sandbox one that takes programs
  */
-export function createNativeExecutor(host: ExecutorHost, sandbox: Sandbox): Executor {
-  return { run: (request) => completeOutput(request, () => runProgram(host, sandbox, request)) };
+export function createProcessDriver(place: Place): Driver {
+  const fingerprint: Fingerprint = place.sandbox.takesPrograms
+    ? { state: 'healthy' }
+    : { state: 'undetected', reason: 'this machine has no sandbox for native programs' };
+  return {
+    kind: 'process',
+    fingerprint: () => Promise.resolve(fingerprint),
+    run: (request) => completeOutput(request, () => runProgram(place, request)),
+  };
 }
 
-async function runProgram(host: ExecutorHost, sandbox: Sandbox, request: ExecutorRequest): Promise<Outcome> {
+async function runProgram({ host, sandbox }: Place, request: DriverRequest): Promise<Outcome> {
   const { modulePath, args, inputPath, outputPath, limits } = request;
   // It came as a mere file.
   await chmod(modulePath, 0o500);

@@ -2,14 +2,14 @@ import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 import { verdictOf } from '#agent/drivers/child-verdict.ts';
-import { completeOutput, type Outcome } from '#agent/drivers/complete-output.ts';
-import type { Executor, ExecutorRequest } from '#agent/drivers/executor.ts';
-import { type Place, runConfined } from '#agent/drivers/run-confined.ts';
+import type { Outcome } from '#agent/drivers/complete-output.ts';
+import type { DriverRequest, Place } from '#agent/drivers/driver.ts';
+import { runConfined } from '#agent/drivers/run-confined.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 
 /** What the child is told, in one line of JSON. */
-export interface KernelRequest extends Pick<ExecutorRequest, 'modulePath' | 'inputPath' | 'outputPath' | 'args'> {
+export interface KernelRequest extends Pick<DriverRequest, 'modulePath' | 'inputPath' | 'outputPath' | 'args'> {
   /** Where WebGPU is loaded from. */
   readonly engine: string;
   readonly launch: KernelLaunch;
@@ -32,15 +32,8 @@ const SOURCES = [
 /** `npm ci --prefix agent/engines/webgpu` brings it: most machines have no use for it. */
 export const WEBGPU = path.join(fromHere('../../../engines'), 'webgpu', 'node_modules', 'webgpu');
 
-/**
- * Runs GPU kernels, each attempt in a process of its own with WebGPU (Dawn). It is made for shaders that nobody trusts: they reach their buffers and nothing else. The
- * operating system's sandbox is around it all the same, with the devices of the GPUs in it.
- */
-export function createKernelExecutor(place: Place, gpus: GpuAccess): Executor {
-  return { run: (request) => completeOutput(request, () => runKernel(place, gpus, request)) };
-}
-
-async function runKernel(place: Place, gpus: GpuAccess, request: ExecutorRequest): Promise<Outcome> {
+/** Runs one attempt in a child process that loads WebGPU. */
+export async function runKernel(place: Place, gpus: GpuAccess, request: DriverRequest): Promise<Outcome> {
   const { modulePath, inputPath, outputPath, args, kernel, limits } = request;
   if (kernel === undefined) return { ok: false, reason: 'the command does not say how the kernel is launched' };
   const order: KernelRequest = {

@@ -1,12 +1,12 @@
 import type { Clock } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import type { JobExecutor } from './executor.ts';
+import type { JobRunner } from './driver.ts';
 
 const TELL_EVERY_MS = 60_000;
 
 /** Whoever lends a machine can read that it works, once a minute: attempts may be many in a second. */
-export function telling(executor: JobExecutor, { clock, log }: { clock: Pick<Clock, 'now'>; log: Log }): JobExecutor {
+export function logActivity(runner: JobRunner, { clock, log }: { clock: Pick<Clock, 'now'>; log: Log }): JobRunner {
   let toldAt = Number.NEGATIVE_INFINITY;
   let finished = 0;
   return {
@@ -18,7 +18,7 @@ export function telling(executor: JobExecutor, { clock, log }: { clock: Pick<Clo
         finished = 0;
       }
       try {
-        return await executor.run(request);
+        return await runner.run(request);
       } finally {
         finished += 1;
       }

@@ -1,9 +1,53 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { GpuAccess, Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
+import type { RunnableKind } from '#contract/jobs/requirements.ts';
+import type { Host } from '#runtime/actor/host.ts';
+
+/**
+ * Runs the attempts of one kind of job. A driver is one folder beside this file and one line in `registry.ts`.
+ * `tests/contract/drivers.test.ts` checks every registered driver against the guarantees stated here.
+ */
+export interface Driver {
+  readonly kind: RunnableKind;
+  /** Finds out whether the driver works on this machine, by a trial run if necessary. */
+  fingerprint(): Promise<Fingerprint>;
+  /**
+   * Runs one attempt. The output is either complete or absent: an exceeded limit, a trap, a non-zero exit code and a crash are all
+   * failures. Never rejects. When the promise resolves, no process of the attempt is left.
+   */
+  run(request: DriverRequest): Promise<DriverResult>;
+}
+
+export type Fingerprint =
+  | { readonly state: 'healthy' }
+  /** `undetected`: the machine lacks something that the driver needs. `unhealthy`: it has everything, but the trial run failed. */
+  | { readonly state: 'undetected' | 'unhealthy'; readonly reason: string };
+
+/** The clock and the timers that enforce an attempt's time limit. */
+export type DriverHost = Pick<Host, 'clock' | 'scheduler'>;
+
+/** Where attempts run. */
+export interface Place {
+  readonly host: DriverHost;
+  readonly sandbox: Sandbox;
+}
+
+/** What a driver is created with. */
+export interface DriverContext extends Place {
+  /** Null if jobs may not use the GPUs. */
+  readonly gpus: GpuAccess | null;
+  /** An existing folder for the files of a trial run. */
+  readonly trialFolder: string;
+}
+
+/** Runs an attempt of any kind, with the guarantees of `Driver.run`. */
+export interface JobRunner {
+  run(request: DriverRequest & { kind: RunnableKind }): Promise<DriverResult>;
+}
 
 /** One attempt. All paths are absolute; the caller owns the files. */
-export interface ExecutorRequest {
+export interface DriverRequest {
   /** The module or the program. */
   modulePath: string;
   /** What it sees after its own name. */
@@ -17,7 +61,7 @@ export interface ExecutorRequest {
   kernel?: KernelLaunch | undefined;
   /** Ends the attempt at once. */
   signal: AbortSignal;
-  checkpoints?: ExecutorCheckpoints;
+  checkpoints?: DriverCheckpoints;
   /** It runs, and whoever keeps `running` may hold it for a while. */
   started?: (running: RunningProcess) => void;
 }
@@ -29,7 +73,7 @@ export interface RunningProcess {
 }
 
 /** Checkpoints of an attempt, for a module that can make them. */
-export interface ExecutorCheckpoints {
+export interface DriverCheckpoints {
   everyMs: number;
   /** An empty folder for them; the caller owns it. */
   folder: string;
@@ -44,7 +88,7 @@ export interface ExecutorCheckpoints {
   made: (file: string, steps: number) => void;
 }
 
-export type ExecutorResult =
+export type DriverResult =
   /** `seconds`: wall time in which the attempt ran; `size`: bytes of the output. */
   | { ok: true; seconds: number; size: number }
   /** At most 2000 characters, for people. */
@@ -56,16 +100,3 @@ export type ExecutorResult =
       /** The machine's own trouble: no process, a full disk, killed by somebody. It says nothing against the job or its checkpoint. */
       machineFailed?: boolean | undefined;
     };
-
-/**
- * Runs one attempt of a shard. A result is complete or there is none: a limit that ran out, a trap, a non-zero exit and
- * a crash are all failures. Never rejects, and when it settles nothing of the attempt is left running.
- */
-export interface Executor {
-  run(request: ExecutorRequest): Promise<ExecutorResult>;
-}
-
-/** The same for all kinds of work that this machine takes. */
-export interface JobExecutor {
-  run(request: ExecutorRequest & { kind: RunCommand['kind'] }): Promise<ExecutorResult>;
-}

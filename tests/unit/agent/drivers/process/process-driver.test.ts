@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { afterEach, describe, expect, it } from 'vitest';
 
-import type { ExecutorRequest } from '#agent/drivers/executor.ts';
-import { createNativeExecutor } from '#agent/drivers/process/native-executor.ts';
+import type { DriverRequest } from '#agent/drivers/driver.ts';
+import { createProcessDriver } from '#agent/drivers/process/process-driver.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { realHost } from '#runtime/host.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -13,10 +13,10 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 const LIMITS = { memoryMiB: 64, timeoutSeconds: 60, outputMiB: 1 };
 const { sandbox } = await findSandbox();
 
-type Wish = Partial<ExecutorRequest> & { readonly input?: string };
+type Wish = Partial<DriverRequest> & { readonly input?: string };
 
 /** A file of this system when it is a path, and else a script. */
-async function requestFor(program: string, { input = '', ...more }: Wish = {}): Promise<ExecutorRequest> {
+async function requestFor(program: string, { input = '', ...more }: Wish = {}): Promise<DriverRequest> {
   const folder = await temporaryFolder('program');
   const [modulePath, inputPath] = ['program', 'input'].map((name) => path.join(folder, name)) as [string, string];
   if (program.startsWith('/')) copyFileSync(program, modulePath);
@@ -34,18 +34,18 @@ afterEach(async () => {
 });
 
 describe.runIf(sandbox.takesPrograms)('a native program', () => {
-  const executor = createNativeExecutor(realHost(), sandbox);
+  const driver = createProcessDriver({ host: realHost(), sandbox });
 
   async function outputOf(program: string, wish?: Wish): Promise<string> {
     const request = await requestFor(program, wish);
-    const result = await executor.run(request);
+    const result = await driver.run(request);
     expect(result).toMatchObject({ ok: true });
     return readFileSync(request.outputPath, 'utf8');
   }
 
   async function reasonOf(program: string, wish?: Wish): Promise<string> {
     const request = await requestFor(program, wish);
-    const result = await executor.run(request);
+    const result = await driver.run(request);
     expect(existsSync(request.outputPath)).toBe(false);
     return result.ok ? 'it succeeded' : result.reason;
   }
@@ -91,7 +91,7 @@ describe.runIf(sandbox.takesPrograms)('a native program', () => {
     );
     const abort = new AbortController();
     const request = await requestFor('#!/bin/sh\necho begun; trap "" TERM INT HUP; while :; do :; done', { signal: abort.signal });
-    const result = executor.run(request);
+    const result = driver.run(request);
     await waitUntil('it runs', () => existsSync(request.outputPath) && readFileSync(request.outputPath).length > 0);
     abort.abort();
     expect(await result).toEqual({ ok: false, reason: 'stopped' });

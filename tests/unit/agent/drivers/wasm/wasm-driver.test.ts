@@ -6,9 +6,8 @@ import { fileURLToPath } from 'node:url';
 
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 
-import type { ExecutorRequest } from '#agent/drivers/executor.ts';
-import type { ExecutorHost } from '#agent/drivers/run-confined.ts';
-import { createWasmExecutor } from '#agent/drivers/wasm/wasm-executor.ts';
+import type { DriverHost, DriverRequest } from '#agent/drivers/driver.ts';
+import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { realHost } from '#runtime/host.ts';
@@ -32,9 +31,9 @@ const SPINNER = buildModule({ imports: [fd_write], memory: [1, 0, 2], start: [..
 
 async function requestFor(
   module: Uint8Array,
-  { input = '', ...more }: Partial<ExecutorRequest> & { input?: string } = {},
-): Promise<ExecutorRequest> {
-  const folder = await temporaryFolder('executor');
+  { input = '', ...more }: Partial<DriverRequest> & { input?: string } = {},
+): Promise<DriverRequest> {
+  const folder = await temporaryFolder('driver');
   const [modulePath, inputPath, outputPath] = ['module', 'input', 'output'].map((name) => path.join(folder, name)) as [
     string,
     string,
@@ -53,9 +52,9 @@ afterEach(async () => {
 });
 
 describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
-  const executor = createWasmExecutor(realHost(), sandbox);
+  const driver = createWasmDriver({ host: realHost(), sandbox });
 
-  async function reasonOf(request: ExecutorRequest, by = executor): Promise<string> {
+  async function reasonOf(request: DriverRequest, by = driver): Promise<string> {
     const result = await by.run(request);
     expect(existsSync(request.outputPath)).toBe(false);
     return result.ok ? 'it succeeded' : result.reason;
@@ -64,7 +63,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
   describe('an attempt', () => {
     it('turns its input into its output', async () => {
       const request = await requestFor(exampleModule('word-count'), { args: ['count'], input: 'The grid, the GRID: the end.' });
-      const result = await executor.run(request);
+      const result = await driver.run(request);
       expect(result).toEqual({ ok: true, size: 19, seconds: expect.any(Number) as number });
       expect(readFileSync(request.outputPath, 'utf8')).toBe('end\t1\ngrid\t2\nthe\t3\n');
     });
@@ -72,7 +71,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
     it('gives the same bytes twice, side by side', async () => {
       const input = Array.from({ length: 20_000 }, (_, i) => `w${String.fromCharCode(97 + (i % 26), 97 + ((i * 7) % 25))}`).join(' ');
       const requests = await Promise.all([1, 2].map(() => requestFor(exampleModule('word-count'), { args: ['count'], input })));
-      const results = await Promise.all(requests.map((request) => executor.run(request)));
+      const results = await Promise.all(requests.map((request) => driver.run(request)));
       expect(results.map(({ ok }) => ok)).toEqual([true, true]);
       const [first, second] = requests.map(({ outputPath }) => readFileSync(outputPath));
       expect(first?.equals(second ?? Buffer.alloc(0))).toBe(true);
@@ -80,12 +79,12 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
 
     it('may write nothing', async () => {
       const request = await requestFor(buildModule());
-      expect(await executor.run(request)).toMatchObject({ ok: true, size: 0 });
+      expect(await driver.run(request)).toMatchObject({ ok: true, size: 0 });
       expect(statSync(request.outputPath).size).toBe(0);
     });
 
     it('takes paths and arguments with any characters', async () => {
-      const folder = path.join(await temporaryFolder('executor'), 'it\'s, a "path" – *');
+      const folder = path.join(await temporaryFolder('driver'), 'it\'s, a "path" – *');
       const request = await requestFor(exampleModule('word-count'), { args: ['count\n"'] });
       mkdirSync(folder);
       renameSync(request.modulePath, path.join(folder, 'module'));
@@ -96,12 +95,12 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
 
     // A sandbox has a /dev of its own.
     it.runIf(existsSync('/dev/shm'))('may have its files in memory, where /dev is', async () => {
-      const folder = mkdtempSync('/dev/shm/corpgrid-executor-');
+      const folder = mkdtempSync('/dev/shm/corpgrid-driver-');
       onTestFinished(() => rmSync(folder, { recursive: true }));
       const request = await requestFor(exampleModule('word-count'), { args: ['count'], input: 'a b a' });
       const [modulePath, outputPath] = [path.join(folder, 'module'), path.join(folder, 'output')];
       copyFileSync(request.modulePath, modulePath);
-      expect(await executor.run({ ...request, modulePath, outputPath })).toMatchObject({ ok: true, size: 8 });
+      expect(await driver.run({ ...request, modulePath, outputPath })).toMatchObject({ ok: true, size: 8 });
     });
 
     it('takes arguments that come to it in pieces', async () => {
@@ -111,7 +110,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
       const module = buildModule({ imports: [fd_write, args_sizes_get], start });
       const sizeWith = async (args: string[]): Promise<number> => {
         const request = await requestFor(module, { args });
-        expect(await executor.run(request)).toMatchObject({ ok: true, size: 4 });
+        expect(await driver.run(request)).toMatchObject({ ok: true, size: 4 });
         return readFileSync(request.outputPath).readUInt32LE();
       };
       expect((await sizeWith([long, long])) - (await sizeWith(['', '']))).toBe(2 * 90_000);
@@ -167,7 +166,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
     it.runIf(process.platform !== 'win32')('is the fault of its machine when somebody there kills it', async () => {
       const request = await requestFor(SPINNER);
       const others = childrenOf(process.pid);
-      const result = executor.run(request);
+      const result = driver.run(request);
       await waitUntil('the module runs', running(request.outputPath));
       for (const child of childrenOf(process.pid)) if (!others.includes(child)) process.kill(child, 'SIGKILL');
       expect(await result).toMatchObject({ ok: false, reason: expect.stringContaining('SIGKILL'), machineFailed: true });
@@ -186,14 +185,14 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
       const grow = [0x03, 0x40, ...i32(1), 0x40, 0, ...i32(-1), 0x47, 0x0d, 0, 0x0b];
       const start = [...grow, ...i32(0), 0x3f, 0, 0x36, 2, 0, ...writeOut(0, { from: 0, length: 4 })];
       const request = await requestFor(buildModule({ imports: [fd_write], start }));
-      expect(await executor.run(request)).toMatchObject({ ok: true, size: 4 });
+      expect(await driver.run(request)).toMatchObject({ ok: true, size: 4 });
       expect(readFileSync(request.outputPath).readUInt32LE()).toBe(LIMITS.memoryMiB * 16);
     });
 
     it('end an endless loop when its time is up', async () => {
       let ring: () => void = () => undefined;
       let cancelled = 0;
-      const host: ExecutorHost = {
+      const host: DriverHost = {
         clock: realHost().clock,
         scheduler: {
           ...realHost().scheduler,
@@ -205,7 +204,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
         },
       };
       const request = await requestFor(SPINNER);
-      const reason = reasonOf(request, createWasmExecutor(host, sandbox));
+      const reason = reasonOf(request, createWasmDriver({ host, sandbox }));
       await waitUntil('the module runs', running(request.outputPath));
       ring();
       expect(await reason).toBe('it ran longer than 60 s (limits.timeoutSeconds)');
@@ -231,7 +230,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
     // `ps` tells who is whose child; Windows has none.
     it.runIf(process.platform !== 'win32').each(['runs', 'holds'])('the agent, even by kill -9, ends what it %s', async (how) => {
       const { modulePath, inputPath, outputPath } = await requestFor(SPINNER);
-      const script = fileURLToPath(new URL('../../../../support/hold-executor.ts', import.meta.url));
+      const script = fileURLToPath(new URL('../../../../support/hold-driver.ts', import.meta.url));
       const agent = spawn(process.execPath, [script, modulePath, inputPath, outputPath, sandbox.grade], { stdio: 'ignore' });
       const gone = once(agent, 'exit');
       await waitUntil('the module runs', running(outputPath));
@@ -253,7 +252,7 @@ it.runIf(process.platform !== 'win32')('ends all that a sandbox has started, whi
   const script = 'sleep 1000 & echo begun > "$1"; wait';
   const spawnTwo: Sandbox['spawn'] = (program) =>
     bareProcess.spawn({ ...program, file: '/bin/sh', args: ['-c', script, 'sh', request.outputPath] });
-  const result = createWasmExecutor(realHost(), { ...bareProcess, spawn: spawnTwo }).run(request);
+  const result = createWasmDriver({ host: realHost(), sandbox: { ...bareProcess, spawn: spawnTwo } }).run(request);
   await waitUntil('both run', running(request.outputPath));
   abort.abort();
   expect(await result).toMatchObject({ ok: false, reason: 'stopped' });

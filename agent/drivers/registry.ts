@@ -1,0 +1,46 @@
+import type { RunnableKind } from '#contract/jobs/requirements.ts';
+import type { Log } from '#runtime/observe/log.ts';
+
+import type { Driver, DriverContext, JobRunner } from './driver.ts';
+import { createWebGpuDriver } from './kernel/webgpu/webgpu-driver.ts';
+import { createProcessDriver } from './process/process-driver.ts';
+import { createWasmDriver } from './wasm/wasm-driver.ts';
+
+const DRIVERS: readonly ((context: DriverContext) => Driver)[] = [createWasmDriver, createProcessDriver, createWebGpuDriver];
+
+/** Creates every registered driver, whether or not it works on this machine. */
+export function createDrivers(context: DriverContext): readonly Driver[] {
+  return DRIVERS.map((create) => create(context));
+}
+
+export interface SelectedDrivers extends JobRunner {
+  /** The kinds that the agent advertises to the coordinator. */
+  readonly kinds: readonly RunnableKind[];
+}
+
+export interface DriverSelection {
+  /** The kinds that the operator allows (`--jobs`); undefined allows all. Drivers of other kinds are not probed. */
+  readonly allowed: readonly RunnableKind[] | undefined;
+  readonly log: Pick<Log, 'debug' | 'info'>;
+}
+
+/** Selects the first healthy driver of each allowed kind, and returns a runner that dispatches to them. */
+export async function selectDrivers(drivers: readonly Driver[], { allowed, log }: DriverSelection): Promise<SelectedDrivers> {
+  const selected = new Map<RunnableKind, Driver>();
+  for (const driver of drivers) {
+    const { kind } = driver;
+    if (selected.has(kind) || (allowed !== undefined && !allowed.includes(kind))) continue;
+    const fingerprint = await driver.fingerprint();
+    if (fingerprint.state === 'healthy') selected.set(kind, driver);
+    // A failed trial is no warning: machines without a GPU may share an installation that includes WebGPU.
+    else log[fingerprint.state === 'unhealthy' ? 'info' : 'debug']({ kind, reason: fingerprint.reason }, 'job driver is unavailable');
+  }
+  return {
+    kinds: [...selected.keys()],
+    async run({ kind, ...request }) {
+      const driver = selected.get(kind);
+      if (driver !== undefined) return driver.run(request);
+      return { ok: false, reason: `this machine takes no jobs of the kind ${kind}`, machineFailed: true };
+    },
+  };
+}

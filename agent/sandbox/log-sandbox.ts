@@ -1,0 +1,18 @@
+import type { Log } from '#runtime/observe/log.ts';
+
+import { areOrphansReaped, NOT_REAPED } from './bubblewrap/orphans.ts';
+import type { FoundSandbox } from './find-sandbox.ts';
+
+/** Logs the grade of this machine's sandbox, and what prevents a better one. */
+export function logSandbox({ sandbox: { grade }, problem }: FoundSandbox, log: Log): void {
+  if (problem === undefined) log.info({ grade }, 'jobs run in the operating system’s sandbox');
+  else if (grade === 'weak') log.warn({ grade, ...problem }, 'jobs are bound by WebAssembly and Node alone');
+  else log.warn({ grade, ...problem }, 'jobs run in the operating system’s sandbox, but native programs cannot run');
+  if (grade !== 'weak') void warnOfOrphans(log);
+}
+
+/** The check takes seconds, so nothing waits for it. */
+async function warnOfOrphans(log: Log): Promise<void> {
+  const areReaped = await areOrphansReaped({ ref: false }).catch(() => true);
+  if (!areReaped) log.warn(NOT_REAPED, 'this container needs an init');
+}
