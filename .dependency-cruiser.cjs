@@ -75,6 +75,12 @@ const rules = [
     },
   },
   {
+    name: 'inference-core-knows-no-dialect',
+    comment: 'gateway/inference throws typed errors and calls a Dialect. It imports no dialect.',
+    from: { path: '^gateway/inference/' },
+    to: { path: '^gateway/dialects/' },
+  },
+  {
     name: 'sql-only-in-stores',
     comment: 'SQL and its drivers belong in store/, runtime/database and runtime/cluster/postgres.',
     from: { pathNot: `${inside(['store', 'runtime/database', 'runtime/cluster/postgres', 'tests', 'bench'])}|^mikro-orm\\.config\\.ts$` },

@@ -12,9 +12,13 @@ import { GridError } from '#runtime/errors.ts';
 import type { GatewayArgs } from './context.ts';
 import { openAiError } from './dialects/openai/errors.ts';
 import { openaiRoutes } from './dialects/openai/routes.ts';
+import { resumeOpenAiStream } from './dialects/openai/stream-events.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
 import { readOn } from './http/read-on.ts';
 import { authenticate, bearerOf, sendProblem } from './http/requests.ts';
+import { AdmissionControl } from './inference/admission.ts';
+import { KeptStreams } from './inference/kept-streams.ts';
+import { reviver } from './inference/revived-streams.ts';
 import { actorRoutes } from './rest/actor-routes.ts';
 import { adminRoutes } from './rest/admin-routes.ts';
 import { deviceRoutes } from './rest/device-routes.ts';
@@ -98,7 +102,10 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   usageRoutes(app, args);
   receiptRoutes(app, args);
   actorRoutes(app, args);
-  const revive = openaiRoutes(app, args);
+  // All dialects share the rate limits and the resumable streams.
+  const streams = new KeptStreams(args.host);
+  app.addHook('onClose', async () => streams.close());
+  openaiRoutes(app, { args, admission: new AdmissionControl(args.services.store, args.host.clock), streams });
   await serveUi(app, args.uiFolder);
 
   await app.ready();
@@ -111,7 +118,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
       return port;
     },
     audience: people.audience,
-    revive,
+    revive: reviver(args, streams, resumeOpenAiStream),
     async listen(host, wanted) {
       try {
         await app.listen({ host, port: wanted });

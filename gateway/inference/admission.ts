@@ -27,8 +27,8 @@ export interface Admitted {
 
 type Limits = Pick<Store, 'keyLimits' | 'usageSums'>;
 
-/** Lets requests in as far as the limits of their keys go. */
-export class Door {
+/** Admits requests within the rate limits and the budget of their keys. */
+export class AdmissionControl {
   readonly #store: Limits;
   readonly #clock: Clock;
   readonly #meters = new Map<string, { meter: KeyMeter; readAt: number; summedAt: number; month: number }>();

@@ -2,12 +2,13 @@ import type { FastifyReply } from 'fastify';
 
 import type { Host } from '#runtime/actor/host.ts';
 
-import { SSE_KEEP_ALIVE, sseEvent } from '../dialects/openai/chunks.ts';
-import { sendError, writeHead } from '../dialects/openai/endpoint.ts';
-import type { OpenAiErrorReply } from '../dialects/openai/errors.ts';
 import { whenClosed } from '../http/requests.ts';
+import type { HttpReply } from './dialect.ts';
+import { sendError, writeHead } from './http-reply.ts';
 import type { KeptStream } from './kept-streams.ts';
 
+/** A comment that clients ignore. It keeps proxies from closing a stream whose first token takes long. */
+export const SSE_KEEP_ALIVE = ': keep-alive\n\n';
 export const KEEP_ALIVE_MS = 10_000;
 /** What a client that does not read may leave in our memory. */
 export const MOST_UNREAD_BYTES = 16 * 1024 * 1024;
@@ -22,8 +23,10 @@ export interface EventStreamOptions {
   readonly onLeft: () => void;
   /** Undefined: what was sent is not kept. */
   readonly kept: KeptStream | undefined;
-  /** How a failure is told once the stream is open; as a bare `error` object unless given. */
-  readonly failure?: (error: OpenAiErrorReply) => string;
+  /** Renders a failure that occurs before the headers are sent. */
+  readonly errorReply: (error: unknown) => HttpReply;
+  /** Renders a failure that occurs after them. */
+  readonly errorEvent: (error: unknown) => string;
 }
 
 /** A streamed answer on one HTTP response. Headers go out with the first word, so that a failure before it is still a proper HTTP error. */
@@ -82,17 +85,16 @@ export class EventStream {
     this.#finish();
   }
 
-  fail(error: OpenAiErrorReply): void {
+  fail(error: unknown): void {
     if (this.#ended) return;
     if (this.#open) {
-      // Too late for a status: clients know an `error` event, and a stream without [DONE] is never a success.
-      this.#send(this.#options.failure?.(error) ?? sseEvent(error.body));
+      this.#send(this.#options.errorEvent(error));
       return this.#finish();
     }
     this.#ended = true;
     this.#keepAlive.cancel();
     this.#options.kept?.end();
-    if (!this.#options.reply.raw.destroyed) void sendError(this.#options.reply, error);
+    if (!this.#options.reply.raw.destroyed) void sendError(this.#options.reply, this.#options.errorReply(error));
     this.#over.resolve();
   }
 

@@ -1,7 +1,7 @@
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 
-import type { ReplySink } from './answers.ts';
 import type { EventStream } from './event-stream.ts';
+import type { ReplySink } from './reply.ts';
 
 /** Those of so many tokens, of all choices together, go out though nobody reads: from there on they count as what the client has left unread. */
 const MOST_LOGPROBS = 1_000;
@@ -11,7 +11,7 @@ const MOST_LOGPROBS = 1_000;
  * event when there is room again. So the engine is never held up, its slot serves others as soon as the answer is there, and an answer
  * that waits takes about its own length in memory: its events, one for each token, would be fifty times as long.
  */
-export function patient(stream: Pick<EventStream, 'crowded' | 'onRoom'>, sink: ReplySink): ReplySink {
+export function coalescing(stream: Pick<EventStream, 'crowded' | 'onRoom'>, sink: ReplySink): ReplySink {
   const waiting = new Map<number, { text: string; readonly logprobs: TokenLogprob[] }>();
 
   let logprobsWaiting = 0;

@@ -1,9 +1,9 @@
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import { AnswerReader } from '#gateway/inference/answer-reader.ts';
-import type { ReplyUsage } from '#gateway/inference/answers.ts';
+import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
 
-import type { Tier } from './service-tier.ts';
+import type { Tier } from '#gateway/inference/tier.ts';
 
 /**
  * The objects of OpenAI's chat API, field for field as its published schema has them
@@ -227,9 +227,6 @@ export function sseEvent(data: object): string {
 
 /** The last event of a stream that ended well. After an error there is none: the stream just closes. */
 export const SSE_DONE = 'data: [DONE]\n\n';
-
-/** Ignored by clients; keeps proxies from closing a stream whose first token takes long. */
-export const SSE_KEEP_ALIVE = ': keep-alive\n\n';
 
 export interface ModelObject {
   readonly id: string;

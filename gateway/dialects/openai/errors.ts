@@ -1,5 +1,5 @@
-import type { Failure } from '#actors/generation/generation.state.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
+import { ModelRefused } from '#gateway/inference/errors.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { asRefusal } from '#runtime/database/connection-errors.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
@@ -55,9 +55,14 @@ function reply(status: number, code: string | null, message: string, param: stri
   return { status, body: { error: { message, type: typeOf(status), param, code } } };
 }
 
-/** What is answered to any thrown value. Nothing of a defect is shown but the request's id, which finds it in the log. */
-export function openAiError(thrown: unknown, requestId: string): OpenAiErrorReply {
+/**
+ * Formats any thrown value. For a defect the client gets only the request id, which identifies the error in the log.
+ *
+ * @param promptField the request field that holds the prompt; a model's refusal names it
+ */
+export function openAiError(thrown: unknown, requestId: string, promptField = 'messages'): OpenAiErrorReply {
   const error = asRefusal(thrown);
+  if (error instanceof ModelRefused) return refusalOf(error, promptField);
   if (error instanceof RateLimited && error.admission.limit === 'budget') return reply(429, 'insufficient_quota', error.message);
   if (error instanceof BadChatRequest) return reply(400, error.openAiCode, error.message, error.path ?? null);
   if (isListed(error) && statusOf(error) !== 500) {
@@ -72,27 +77,7 @@ export function openAiError(thrown: unknown, requestId: string): OpenAiErrorRepl
   return reply(500, 'internal_error', `The grid failed at this request. Its id is ${requestId}.`);
 }
 
-/** The model is not offered by any machine, or not to this key. */
-export function modelNotFound(model: string): GridError {
-  return new GridError('NOT_FOUND', `The model '${model}' does not exist or you do not have access to it.`, {
-    path: 'model',
-    fix: 'GET /v1/models lists those of this grid.',
-  });
-}
-
-/**
- * What is answered when a model cannot take a request, here or anywhere: it is the client's to mend.
- *
- * @param contextSize of the model, in tokens
- * @param param the field that the prompt came in
- * @param isList it has texts that are read one by one: the reason names the one that is too long
- */
-export function generationRefused(
-  { code, reason, promptTokens }: Failure,
-  contextSize: number,
-  param = 'messages',
-  isList = false,
-): OpenAiErrorReply {
+function refusalOf({ failure: { code, reason, promptTokens }, contextSize, isList }: ModelRefused, param: string): OpenAiErrorReply {
   if (code === 'CONTEXT_LENGTH') {
     const found = isList ? reason : `However, your ${param} resulted in ${promptTokens} tokens.`;
     const text = `This model's maximum context length is ${contextSize} tokens. ${found} Please reduce the length of the ${param}.`;

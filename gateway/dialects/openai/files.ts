@@ -5,10 +5,10 @@ import { z } from 'zod';
 
 import { keepBytes, keepStream } from '#actors/retention/want-object.ts';
 import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
+import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { FileRow } from '#store/rows.ts';
 
-import type { OpenAiContext } from './endpoint.ts';
 import { readMultipart } from './multipart.ts';
 
 /** `/v1/files`: what batches read and write. Bytes are objects; a file is a name for one. */
@@ -44,7 +44,7 @@ type FileContent = { readonly bytes: Uint8Array } | { readonly read: () => Async
 
 /** Keeps bytes as a file of a tenant. */
 export async function saveFile(
-  { args }: OpenAiContext,
+  { args }: InferenceContext,
   { tenant, purpose, filename, ...content }: { tenant: string; purpose: string; filename: string } & FileContent,
 ): Promise<FileRow> {
   const createdAt = args.host.clock.wall();
@@ -57,20 +57,20 @@ export async function saveFile(
 }
 
 /** @throws GridError NOT_FOUND, also for a file of another tenant */
-export async function findFile({ args }: OpenAiContext, id: string, tenant: string): Promise<FileRow> {
+export async function findFile({ args }: InferenceContext, id: string, tenant: string): Promise<FileRow> {
   const file = await args.services.store.findFile(id);
   if (file === null || file.tenant !== tenant) throw new GridError('NOT_FOUND', `No such File object: ${id}`, { path: 'id' });
   return file;
 }
 
 /** @throws GridError OBJECT_MISSING */
-export async function openFile({ args }: OpenAiContext, { id, sha256 }: FileRow): Promise<Readable> {
+export async function openFile({ args }: InferenceContext, { id, sha256 }: FileRow): Promise<Readable> {
   const opened = await args.services.objects.open(sha256);
   if (opened === null) throw new GridError('OBJECT_MISSING', `The bytes of ${id} are gone.`);
   return opened.stream;
 }
 
-export function fileRoutes(app: FastifyInstance, context: OpenAiContext): void {
+export function fileRoutes(app: FastifyInstance, context: InferenceContext): void {
   const { tenants, services } = context.args;
   const tenantOf = async (request: FastifyRequest): Promise<string> => (await authenticate(tenants, bearerOf(request))).tenant;
 

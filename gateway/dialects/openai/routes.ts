@@ -1,38 +1,40 @@
-import type { FastifyInstance } from 'fastify';
+import type { FastifyInstance, RouteHandlerMethod } from 'fastify';
 
-import type { Revive } from '#actors/generation/revive.ts';
-import type { GatewayArgs } from '#gateway/context.ts';
 import { authenticate, bearerOf, callerOf, serverRefusal } from '#gateway/http/requests.ts';
-import { Door } from '#gateway/inference/admission.ts';
-import { KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { completeWhole, serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
+import type { Dialect } from '#gateway/inference/dialect.ts';
+import { modelNotFound } from '#gateway/inference/errors.ts';
+import { retryHeaders, sendWhole } from '#gateway/inference/http-reply.ts';
+import { streamRoutes } from '#gateway/inference/stream-routes.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { batchRoutes } from './batches/batch-routes.ts';
 import { Batches } from './batches/batches.ts';
-import { chatWhole, serveChat } from './chat.ts';
+import { chatDialect } from './chat.ts';
 import { modelList, modelObject } from './chunks.ts';
-import { completionWhole, serveCompletion } from './completions.ts';
-import { retryHeaders, sendWhole } from './endpoint.ts';
-import { BadChatRequest, modelNotFound, openAiError } from './errors.ts';
+import { textDialect } from './completions.ts';
+import { BadChatRequest, openAiError } from './errors.ts';
 import { fileRoutes } from './files.ts';
 import { allowOrigins } from './origins.ts';
 import { KeptResponses } from './responses/kept-responses.ts';
-import { serveResponses } from './responses/responses.ts';
-import { reviver } from './revived-streams.ts';
-import { streamRoutes } from './stream-routes.ts';
+import { responsesDialect } from './responses/responses.ts';
 import { embeddingWhole, rerankWhole } from './tasks.ts';
 
 const ASK = { timeoutMs: 5_000 };
 
-/** The OpenAI-compatible door. Answers how streams of an earlier coordinator are taken up. */
-export function openaiRoutes(app: FastifyInstance, args: GatewayArgs): Revive {
+/** Registers the OpenAI-compatible API. */
+export function openaiRoutes(app: FastifyInstance, context: StreamingContext): void {
+  const { args } = context;
   const { tenants, models, host, services } = args;
-  const streams = new KeptStreams(host);
   const responses = new KeptResponses(host, args.keepAnswersMs);
-  const context = { args, door: new Door(services.store, host.clock), streams, responses };
+  const serve =
+    (dialect: Dialect): RouteHandlerMethod =>
+    async (request, reply) => {
+      const by = await callerOf(args, request);
+      return serveCompletion(context, dialect, { by, body: request.body, requestId: request.id }, reply);
+    };
 
   void app.register(async (scope) => {
-    scope.addHook('onClose', async () => streams.close());
     scope.addHook('onClose', async () => responses.close());
     allowOrigins(scope, args.allowedOrigins);
     scope.setErrorHandler(async (error, request, reply) => {
@@ -62,20 +64,9 @@ export function openaiRoutes(app: FastifyInstance, args: GatewayArgs): Revive {
       return modelObject(model, Math.floor(found.createdAt / 1_000), found.model.contextSize);
     });
 
-    scope.post('/v1/chat/completions', async (request, reply) => {
-      const by = await callerOf(args, request);
-      return serveChat(context, { by, body: request.body, requestId: request.id }, { request, reply });
-    });
-
-    scope.post('/v1/completions', async (request, reply) => {
-      const by = await callerOf(args, request);
-      return serveCompletion(context, { by, body: request.body, requestId: request.id }, { request, reply });
-    });
-
-    scope.post('/v1/responses', async (request, reply) => {
-      const by = await callerOf(args, request);
-      return serveResponses(context, { by, body: request.body, requestId: request.id }, { request, reply });
-    });
+    scope.post('/v1/chat/completions', serve(chatDialect));
+    scope.post('/v1/completions', serve(textDialect));
+    scope.post('/v1/responses', serve(responsesDialect(responses)));
 
     scope.get<{ Params: { id: string }; Querystring: { stream?: string } }>('/v1/responses/:id', async (request) => {
       const by = await authenticate(tenants, bearerOf(request));
@@ -112,8 +103,8 @@ export function openaiRoutes(app: FastifyInstance, args: GatewayArgs): Revive {
     streamRoutes(scope, context);
     fileRoutes(scope, context);
     const batches = new Batches(context, {
-      '/v1/chat/completions': chatWhole,
-      '/v1/completions': completionWhole,
+      '/v1/chat/completions': (shared, call) => completeWhole(shared, chatDialect, call),
+      '/v1/completions': (shared, call) => completeWhole(shared, textDialect, call),
       '/v1/embeddings': embeddingWhole,
       '/v1/rerank': rerankWhole,
     });
@@ -121,5 +112,4 @@ export function openaiRoutes(app: FastifyInstance, args: GatewayArgs): Revive {
     scope.addHook('onListen', async () => batches.hold());
     scope.addHook('onClose', async () => batches.close());
   });
-  return reviver(args, streams);
 }

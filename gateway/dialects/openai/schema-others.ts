@@ -20,7 +20,8 @@ import {
   Token,
   TokenLimit,
 } from './schema-parts.ts';
-import { ServiceTier, type Tier, tierOf } from './service-tier.ts';
+import type { Tier } from '#gateway/inference/tier.ts';
+import { ServiceTier, tierOf } from './service-tier.ts';
 
 /** The requests of `/v1/completions`, `/v1/embeddings` and `/v1/rerank`. */
 

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import type { SamplingOptions } from '#contract/inference/generation.ts';
-import { MOST_STOPS, positionSeed } from '#contract/inference/generation.ts';
+import { MOST_STOPS } from '#contract/inference/generation.ts';
 
 import { ServiceTier } from './service-tier.ts';
 
@@ -124,9 +124,4 @@ export function samplingOf(
     // So that an answer whose machine goes away draws elsewhere what it would have drawn there.
     ...(temperature > 0 ? { seedPerPosition: true, unsortedDraws: true } : {}),
   };
-}
-
-/** The seed of one of several choices: the first has the request's own. */
-export function choiceSeed(seed: number, index: number): number {
-  return index === 0 ? seed : positionSeed(seed, 0x7000_0000 + index);
 }

@@ -35,7 +35,8 @@ import {
   Verbosity,
 } from './schema-parts.ts';
 import { ThinkingFields, thinkingOf, ThoughtFields, thoughtsOf } from './schema-thinking.ts';
-import { type Tier, tierOf } from './service-tier.ts';
+import type { Tier } from '#gateway/inference/tier.ts';
+import { tierOf } from './service-tier.ts';
 
 /**
  * `POST /v1/chat/completions`. Every field is either honoured or refused by name: a field that is dropped in silence gives an

@@ -1,59 +1,11 @@
-import type { TaskValues } from '#actors/generation/generation-sink.ts';
-import type { ModelTask } from '#contract/inference/generation.ts';
-import { GridError } from '#runtime/errors.ts';
+import type { Whole } from '#gateway/inference/http-reply.ts';
+import { admitAndParse, type Call, type InferenceContext } from '#gateway/inference/intake.ts';
+import { startTask } from '#gateway/inference/task.ts';
 
-import { type Call, enter, type OpenAiContext, read, type Whole } from './endpoint.ts';
-import { BadChatRequest, generationRefused, openAiError, type OpenAiErrorReply } from './errors.ts';
+import { BadChatRequest, openAiError, type OpenAiErrorReply } from './errors.ts';
 import { parseEmbeddingRequest, parseRerankRequest } from './schema-others.ts';
-import { type Tier, tierFor, waitingAs } from './service-tier.ts';
 
 /** `POST /v1/embeddings` and `POST /v1/rerank`: work whose result is numbers. */
-
-type TaskEnd = { readonly ok: true; readonly promptTokens: number } | { readonly ok: false; readonly error: OpenAiErrorReply };
-
-async function runTask(
-  context: OpenAiContext,
-  call: Call,
-  { model, tier, task, param }: { model: string; tier: Tier; task: ModelTask; param: string },
-  take: (values: TaskValues) => void,
-): Promise<Omit<Whole, 'over'> & { readonly ended: Promise<TaskEnd>; readonly device: () => { device?: string } }> {
-  const { found, admitted } = await enter(context, call, model, 0);
-  const { promise, resolve } = Promise.withResolvers<TaskEnd>();
-  let device: string | undefined;
-  const ref = context.args.generate({
-    generation: context.args.randomId(),
-    model: found.model.name,
-    modelFile: found.model.sha256,
-    pool: found.pool,
-    work: { task },
-    usage: { tenant: call.by.tenant, apiKey: call.by.keyId },
-    ...waitingAs(tierFor(call, tier)),
-    sink: {
-      started: (where) => void (device ??= where),
-      text: () => {},
-      values: take,
-      ended({ finish, promptTokens }) {
-        admitted.settle(promptTokens);
-        if (finish !== 'cancelled') return resolve({ ok: true, promptTokens });
-        return resolve({ ok: false, error: openAiError(new GridError('UNREACHABLE', 'the request was cancelled'), call.requestId) });
-      },
-      failed(error) {
-        admitted.settle(0);
-        resolve({ ok: false, error: openAiError(error, call.requestId) });
-      },
-      refused(why) {
-        admitted.settle(0);
-        resolve({ ok: false, error: generationRefused(why, found.model.contextSize, param, true) });
-      },
-    },
-  });
-  return {
-    headers: admitted.headers,
-    cancel: () => void ref.cancel(),
-    ended: promise,
-    device: () => (device === undefined ? {} : { device }),
-  };
-}
 
 /** Known only when the model has answered. */
 function tooManyDimensions(most: number, requestId: string): OpenAiErrorReply {
@@ -75,44 +27,40 @@ function floats(bytes: Uint8Array): Float32Array {
 }
 
 /** @throws what `openAiError` can show */
-export async function embeddingWhole(context: OpenAiContext, call: Call): Promise<Whole> {
-  const { model, tier, task, base64, dimensions } = await read(context, call, parseEmbeddingRequest);
+export async function embeddingWhole(context: InferenceContext, call: Call): Promise<Whole> {
+  const { model, tier, task, base64, dimensions } = await admitAndParse(context, call, parseEmbeddingRequest);
   const vectors: Float32Array[] = [];
-  const run = await runTask(context, call, { model, tier, task, param: 'input' }, (values) => {
-    for (const bytes of values.vectors ?? []) vectors.push(shortened(floats(bytes), dimensions));
-  });
-  return {
-    ...run,
-    over: run.ended.then((end) => {
-      if (!end.ok) return { ...end.error, ...run.device() };
+  return startTask(context, call, {
+    model,
+    tier,
+    task,
+    values(values) {
+      for (const bytes of values.vectors ?? []) vectors.push(shortened(floats(bytes), dimensions));
+    },
+    render(promptTokens) {
       const most = vectors[0]?.length ?? 0;
-      if (dimensions !== undefined && dimensions > most) return { ...tooManyDimensions(most, call.requestId), ...run.device() };
+      if (dimensions !== undefined && dimensions > most) return tooManyDimensions(most, call.requestId);
       const data = vectors.map((vector, index) => ({
         object: 'embedding',
         index,
         embedding: base64 ? Buffer.from(vector.buffer, vector.byteOffset, vector.byteLength).toString('base64') : [...vector],
       }));
-      const usage = { prompt_tokens: end.promptTokens, total_tokens: end.promptTokens };
-      return { status: 200, body: { object: 'list', data, model, usage }, ...run.device() };
-    }),
-  };
+      return { status: 200, body: { object: 'list', data, model, usage: { prompt_tokens: promptTokens, total_tokens: promptTokens } } };
+    },
+    formatError: (error) => openAiError(error, call.requestId, 'input'),
+  });
 }
 
 /** @throws what `openAiError` can show */
-export async function rerankWhole(context: OpenAiContext, call: Call): Promise<Whole> {
-  const { model, tier, task, documents, topN, returnDocuments } = await read(context, call, parseRerankRequest);
+export async function rerankWhole(context: InferenceContext, call: Call): Promise<Whole> {
+  const { model, tier, task, documents, topN, returnDocuments } = await admitAndParse(context, call, parseRerankRequest);
   const scores: number[] = [];
-  const run = await runTask(
-    context,
-    call,
-    { model, tier, task, param: 'documents' },
-    (values) => void scores.push(...(values.scores ?? [])),
-  );
-  const id = `rerank-${context.args.randomId()}`;
-  return {
-    ...run,
-    over: run.ended.then((end) => {
-      if (!end.ok) return { ...end.error, ...run.device() };
+  return startTask(context, call, {
+    model,
+    tier,
+    task,
+    values: (values) => void scores.push(...(values.scores ?? [])),
+    render(promptTokens) {
       const results = scores
         .map((score, index) => ({
           index,
@@ -121,8 +69,9 @@ export async function rerankWhole(context: OpenAiContext, call: Call): Promise<W
         }))
         .sort((a, b) => b.relevance_score - a.relevance_score || a.index - b.index)
         .slice(0, topN);
-      const usage = { prompt_tokens: end.promptTokens, total_tokens: end.promptTokens };
-      return { status: 200, body: { id, object: 'list', model, results, usage }, ...run.device() };
-    }),
-  };
+      const usage = { prompt_tokens: promptTokens, total_tokens: promptTokens };
+      return { status: 200, body: { id: `rerank-${context.args.randomId()}`, object: 'list', model, results, usage } };
+    },
+    formatError: (error) => openAiError(error, call.requestId, 'documents'),
+  });
 }

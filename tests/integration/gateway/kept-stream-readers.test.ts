@@ -1,8 +1,8 @@
 import { fastify } from 'fastify';
 import { expect, it } from 'vitest';
 
-import { streamRoutes } from '#gateway/dialects/openai/stream-routes.ts';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { streamRoutes } from '#gateway/inference/stream-routes.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 type Context = Parameters<typeof streamRoutes>[1];

@@ -1,8 +1,8 @@
 import { z } from 'zod';
 
+import type { InferenceContext } from '#gateway/inference/intake.ts';
 import type { BatchRow } from '#store/rows.ts';
 
-import type { OpenAiContext } from '../endpoint.ts';
 import { saveFile } from '../files.ts';
 import type { BatchUsage } from './batch-object.ts';
 
@@ -42,7 +42,7 @@ function add(usage: BatchUsage, answer: string): void {
 
 /** The answers of a batch in a file, one in each line; null when there are none. `failed`: those that are errors, or the others. */
 export async function saveAnswers(
-  context: OpenAiContext,
+  context: InferenceContext,
   { id, tenant }: BatchRow,
   failed: boolean,
 ): Promise<{ readonly file: string | null; readonly usage: BatchUsage }> {

@@ -3,10 +3,10 @@ import { z } from 'zod';
 
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
+import { nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { BatchRow } from '#store/rows.ts';
 
-import { nowInSeconds, type OpenAiContext } from '../endpoint.ts';
 import { BadChatRequest } from '../errors.ts';
 import { findFile } from '../files.ts';
 import { badChatRequest } from '../schema-errors.ts';
@@ -27,7 +27,7 @@ const UNBEGUN = {
 }; // prettier-ignore
 
 /** `/v1/batches`. */
-export function batchRoutes(scope: FastifyInstance, context: OpenAiContext, batches: Batches): void {
+export function batchRoutes(scope: FastifyInstance, context: InferenceContext, batches: Batches): void {
   const { tenants, services, randomId, host } = context.args;
   const { store } = services;
 

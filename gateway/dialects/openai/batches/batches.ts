@@ -2,10 +2,11 @@ import { text } from 'node:stream/consumers';
 
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
+import type { Whole } from '#gateway/inference/http-reply.ts';
+import { type Call, nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { BatchResultRow, BatchRow } from '#store/rows.ts';
 
-import { type Call, nowInSeconds, type OpenAiContext, type Whole } from '../endpoint.ts';
 import { openAiError } from '../errors.ts';
 import { FILE_LIMIT, findFile, openFile } from '../files.ts';
 import { saveAnswers } from './batch-answers.ts';
@@ -42,10 +43,10 @@ const ASK = { timeoutMs: 5_000 };
 
 const OPEN: ReadonlySet<BatchObject['status']> = new Set(['validating', 'in_progress', 'finalizing', 'cancelling']);
 
-export type Endpoints = Readonly<Record<string, (context: OpenAiContext, call: Call) => Promise<Whole>>>;
+export type Endpoints = Readonly<Record<string, (context: InferenceContext, call: Call) => Promise<Whole>>>;
 
 export class Batches {
-  readonly #context: OpenAiContext;
+  readonly #context: InferenceContext;
   readonly #endpoints: Endpoints;
   readonly #running = new Map<string, RunningBatch>();
   readonly #inputs: BatchInputs;
@@ -55,7 +56,7 @@ export class Batches {
   #next: { cancel(): void } | undefined;
   #closing = false;
 
-  constructor(context: OpenAiContext, endpoints: Endpoints) {
+  constructor(context: InferenceContext, endpoints: Endpoints) {
     this.#context = context;
     this.#endpoints = endpoints;
     this.#inputs = new BatchInputs(context.args.host);

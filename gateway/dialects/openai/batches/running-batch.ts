@@ -1,6 +1,6 @@
+import type { Whole } from '#gateway/inference/http-reply.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-import type { Whole } from '../endpoint.ts';
 import type { BatchObject } from './batch-object.ts';
 
 /** A batch that this coordinator works on, and what of it is under way. */

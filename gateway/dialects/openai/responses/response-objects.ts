@@ -1,9 +1,9 @@
 import { type AnswerKinds, AnswerReader } from '#gateway/inference/answer-reader.ts';
-import type { ReplyUsage } from '#gateway/inference/answers.ts';
+import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
 
 import type { OpenAiErrorBody } from '../errors.ts';
-import type { Tier } from '../service-tier.ts';
+import type { Tier } from '#gateway/inference/tier.ts';
 import { encodeThoughts } from './encoded-thoughts.ts';
 import { type Namespaces, unqualified } from './tool-namespaces.ts';
 

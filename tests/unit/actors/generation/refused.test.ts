@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { openAiError } from '#gateway/dialects/openai/errors.ts';
-import { openReply } from '#gateway/inference/answers.ts';
+import { openReply } from '#gateway/inference/reply.ts';
 import { GridError } from '#runtime/errors.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
@@ -36,8 +35,8 @@ describe('a request that no model takes', () => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');
       const play = await setUp(stage, [device]);
-      const refused = () => openAiError(new GridError('BAD_REQUEST', 'too long'), 'id');
-      const reply = openReply({ requestId: 'id', choices: 3, n: 3, sink: { started() {}, text() {}, finished() {} }, refused });
+      const refused = () => new GridError('BAD_REQUEST', 'too long');
+      const reply = openReply({ choices: 3, n: 3, sink: { started() {}, text() {}, finished() {} }, refused });
       for (const n of [0, 1, 2]) reply.begun(play.ask(n + 1, 'key', {}, { work: LONG, sharesPrompt: n > 0, sink: reply.sinkOf(n) }).ref);
       await stage.host.settle();
       device.end(TOO_LONG);

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { Door } from '#gateway/inference/admission.ts';
+import { AdmissionControl } from '#gateway/inference/admission.ts';
 
 const BY = { keyId: 'key', tenant: 't', name: 'k', role: 'submitter' } as const;
 const MINUTE = 60_000;
@@ -16,13 +16,13 @@ it('a budget that was used up stayed so when the next month began', async () => 
     keyLimits: async () => ({ requestsPerMinute: null, tokensPerMinute: null, monthlyTokens: 100 }),
     usageSums: async ({ from }: { from: number }) => (from === Date.UTC(2026, 0, 1) ? [used] : []),
   };
-  const door = new Door(store, { now: () => time.now, wall: () => time.wall });
-  const admit = async (): Promise<unknown> => door.admit(BY, () => 0);
+  const admission = new AdmissionControl(store, { now: () => time.now, wall: () => time.wall });
+  const admit = async (): Promise<unknown> => admission.admit(BY, () => 0);
   await expect(admit()).rejects.toMatchObject({ admission: { limit: 'budget' } });
   passes(5 * MINUTE);
   await expect(admit()).rejects.toMatchObject({ admission: { limit: 'budget' } });
   passes(5 * MINUTE);
-  const admitted = await door.admit(BY, () => 0);
+  const admitted = await admission.admit(BY, () => 0);
   // What was used here counts though the store's sum does not have it yet.
   admitted.settle(100);
   passes(5 * MINUTE);

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
-import { patient } from '#gateway/inference/slow-reader.ts';
+import { coalescing } from '#gateway/inference/slow-reader.ts';
 
-function scene(): { crowd: (on: boolean) => void; told: string[]; sink: ReturnType<typeof patient> } {
+function scene(): { crowd: (on: boolean) => void; told: string[]; sink: ReturnType<typeof coalescing> } {
   const told: string[] = [];
   const stream = { crowded: false, onRoom: (callback: () => void) => void (room = callback) };
   let room = (): void => {};
-  const sink = patient(stream, {
+  const sink = coalescing(stream, {
     started: (device) => told.push(`on ${device}`),
     text: (index, text, logprobs) => told.push(`${index}: ${text} (${logprobs.length})`),
     finished: (index, reason) => told.push(`${index} ${reason}`),

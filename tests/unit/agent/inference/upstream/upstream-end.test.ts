@@ -6,7 +6,7 @@ import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import type { CompletionEnd } from '#agent/inference/http-engine/served-engine.ts';
 import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
-import { SSE_KEEP_ALIVE } from '#gateway/dialects/openai/chunks.ts';
+import { SSE_KEEP_ALIVE } from '#gateway/inference/event-stream.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { asEvents, events, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

@@ -3,8 +3,9 @@ import { describe, expect, it } from 'vitest';
 
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import {
-  chatCompletion, type ChoiceReading, ChoiceStream, modelList, modelObject, SSE_DONE, SSE_KEEP_ALIVE, usageEvent, usageOf, WholeChoice,
+  chatCompletion, type ChoiceReading, ChoiceStream, modelList, modelObject, SSE_DONE, usageEvent, usageOf, WholeChoice,
 } from '#gateway/dialects/openai/chunks.ts'; // prettier-ignore
+import { SSE_KEEP_ALIVE } from '#gateway/inference/event-stream.ts';
 
 const HEAD = { id: 'chatcmpl-1', created: 1_700_000_000, model: 'tiny', tier: 'default' } as const;
 const USAGE = usageOf({ promptTokens: 3, completionTokens: 2, cachedTokens: 1 });

@@ -3,9 +3,12 @@ import OpenAI, {
 } from 'openai'; // prettier-ignore
 import { describe, expect, it } from 'vitest';
 
+import type { Failure } from '#actors/generation/generation.state.ts';
 import type { GenerationFailure } from '#contract/inference/generation.ts';
 import { sseEvent } from '#gateway/dialects/openai/chunks.ts';
-import { BadChatRequest, generationRefused, modelNotFound, type OpenAiErrorReply, openAiError } from '#gateway/dialects/openai/errors.ts';
+import { modelNotFound } from '#gateway/inference/errors.ts';
+import { BadChatRequest, type OpenAiErrorReply, openAiError } from '#gateway/dialects/openai/errors.ts';
+import { ModelRefused } from '#gateway/inference/errors.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
 
@@ -110,6 +113,8 @@ describe('an error', () => {
 });
 
 describe('a failed generation', () => {
+  const generationRefused = (failure: Failure, contextSize: number) => openAiError(new ModelRefused(failure, contextSize), 'r');
+
   it('is the client’s to mend when its prompt does not fit', async () => {
     const error = await asSeenByTheClient(generationRefused({ code: 'CONTEXT_LENGTH', promptTokens: 812, reason: 'too long' }, 512));
     expect(error).toBeInstanceOf(BadRequestError);

@@ -5,10 +5,11 @@ import { describe, expect, it } from 'vitest';
 
 import { type BatchObject, parseBatch } from '#gateway/dialects/openai/batches/batch-object.ts';
 import { Batches } from '#gateway/dialects/openai/batches/batches.ts';
-import type { OpenAiContext } from '#gateway/dialects/openai/endpoint.ts';
-import { modelNotFound, openAiError } from '#gateway/dialects/openai/errors.ts';
+import { modelNotFound } from '#gateway/inference/errors.ts';
+import { openAiError } from '#gateway/dialects/openai/errors.ts';
 import { saveFile } from '#gateway/dialects/openai/files.ts';
-import { Door } from '#gateway/inference/admission.ts';
+import { AdmissionControl } from '#gateway/inference/admission.ts';
+import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { createMemoryStore } from '#store/memory/memory-store.ts';
@@ -33,7 +34,7 @@ function scene() {
   let refusing: string | null = null;
   const names = ['m'];
 
-  function coordinator(): { batches: Batches; context: OpenAiContext } {
+  function coordinator(): { batches: Batches; context: InferenceContext } {
     const flaky: Store = {
       ...store,
       async recordBatchResults(...results) {
@@ -43,11 +44,11 @@ function scene() {
     };
     const services = { store: flaky, objects, log: logRecord(), patiently: async <T>(work: () => Promise<T>) => work() };
     const models = { names: async () => names.map((name) => ({ model: { name } })) };
-    const args = { services, host, models, randomId: () => `id-${(ids += 1)}` } as unknown as OpenAiContext['args'];
-    const context = { args, door: new Door(store, host.clock) };
+    const args = { services, host, models, randomId: () => `id-${(ids += 1)}` } as unknown as InferenceContext['args'];
+    const context = { args, admission: new AdmissionControl(store, host.clock) };
     const batches = new Batches(context, {
       async [ENDPOINT](_context, { by, body }) {
-        const { headers } = await context.door.admit(by, () => 0);
+        const { headers } = await context.admission.admit(by, () => 0);
         const { model, q } = body as { model: string; q: string };
         if (refusal !== null && (refusing ?? model) === model)
           return { headers, over: Promise.resolve(openAiError(refusal, 'r')), cancel: () => {} };
@@ -70,7 +71,7 @@ function scene() {
   }
 
   async function submit(
-    { context }: { context: OpenAiContext },
+    { context }: { context: InferenceContext },
     lines: number,
     { id = 'batch_1', model = 'm', seconds = 86_400 } = {},
   ): Promise<BatchRow> {

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { openAiError } from '#gateway/dialects/openai/errors.ts';
 import { encodeThoughts } from '#gateway/dialects/openai/responses/encoded-thoughts.ts';
 import { ResponseWriter } from '#gateway/dialects/openai/responses/response-objects.ts';
-import { eventsOf, ONLY_CHOICE, parseShown, type Shown } from '#gateway/dialects/openai/shown-answers.ts';
+import { type ChoiceFormat, ONLY_CHOICE, resumeOpenAiStream, streamStateOf } from '#gateway/dialects/openai/stream-events.ts';
 import { GridError } from '#runtime/errors.ts';
 
 const HEAD = {
@@ -103,10 +103,8 @@ it('a response that another coordinator goes on with has the same events', () =>
   const kinds = { thoughts: true, calls: true };
   const text = '<think>\nHm.\n</think>\n\n<tool_call>\n{"name": "goals__create", "arguments": {}}\n</tool_call>';
   const usage = { promptTokens: 1, completionTokens: 2, cachedTokens: 0 };
-  const shown: Shown = { kind: 'response', id: 'resp_1', created: 1, tier: 'default', keepMs: 1, choice: ONLY_CHOICE, ...kinds, ...form };
-  const again = parseShown(JSON.stringify(shown));
-  if (again === null) throw new Error('no door said that');
-  const revived = eventsOf(again, 'tiny');
+  const format: ChoiceFormat = { kind: 'response', id: 'resp_1', created: 1, tier: 'default', choice: ONLY_CHOICE, ...kinds, ...form };
+  const revived = resumeOpenAiStream(streamStateOf(format, 1), 'tiny')?.events ?? expect.unreachable('the state cannot be read');
   const writer = new ResponseWriter({ ...HEAD, ...form }, { kinds, unique: '1' });
   expect(revived.begin() + revived.text(text, []) + revived.finished('stop') + revived.end(usage)).toBe(
     writer.begin() + writer.text(text) + writer.finished('stop') + writer.end(usage),

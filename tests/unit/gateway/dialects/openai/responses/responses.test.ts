@@ -5,9 +5,10 @@ import { expect, it } from 'vitest';
 
 import type { GenerationSink } from '#actors/generation/generation-sink.ts';
 import { KeptResponses } from '#gateway/dialects/openai/responses/kept-responses.ts';
-import { serveResponses } from '#gateway/dialects/openai/responses/responses.ts';
+import { responsesDialect } from '#gateway/dialects/openai/responses/responses.ts';
 import type { GatewayArgs } from '#gateway/context.ts';
-import { Door } from '#gateway/inference/admission.ts';
+import { AdmissionControl } from '#gateway/inference/admission.ts';
+import { serveCompletion } from '#gateway/inference/completion.ts';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
 import { realHost } from '#runtime/host.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -15,7 +16,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 const USED = { promptTokens: 10, completionTokens: 5, cachedTokens: 0 };
 
 /** `POST /v1/responses` of a key with so many tokens a minute, before a machine that says what it likes. */
-async function doorTo(say: (sink: GenerationSink) => void, tokensPerMinute: number | null = null) {
+async function endpointWith(say: (sink: GenerationSink) => void, tokensPerMinute: number | null = null) {
   const host = realHost();
   const limits = { requestsPerMinute: null, tokensPerMinute, monthlyTokens: null };
   const found = { model: { name: 'm', sha256: '', contextSize: 4_096 }, pool: {} };
@@ -28,12 +29,14 @@ async function doorTo(say: (sink: GenerationSink) => void, tokensPerMinute: numb
       return { cancel() {}, refused() {} };
     },
   } as unknown as GatewayArgs;
-  const door = new Door({ keyLimits: async () => limits, usageSums: async () => [] }, host.clock);
+  const admission = new AdmissionControl({ keyLimits: async () => limits, usageSums: async () => [] }, host.clock);
   const responses = new KeptResponses(host, 60_000);
-  const context = { args, door, streams: new KeptStreams(host), responses };
+  const context = { args, admission, streams: new KeptStreams(host) };
   const by = { keyId: 'key', tenant: 't', name: 'k', role: 'submitter' } as const;
   const app = fastify();
-  app.post('/', (request, reply) => serveResponses(context, { by, body: request.body, requestId: randomUUID() }, { request, reply }));
+  app.post('/', (request, reply) =>
+    serveCompletion(context, responsesDialect(responses), { by, body: request.body, requestId: randomUUID() }, reply),
+  );
   app.setErrorHandler((error, _request, reply) => reply.code(400).send({ refused: String(error) }));
   return async (body: object) => {
     const { body: text } = await app.inject({ method: 'POST', url: '/', payload: { model: 'm', input: 'hi', ...body } });
@@ -45,7 +48,7 @@ it.each([false, true])(
   'an answer that its machine has made up is answered, and cannot be referred to: it ended the coordinator (stream: %s)',
   async (stream) => {
     const name = 'x'.repeat(150);
-    const ask = await doorTo((sink) => {
+    const ask = await endpointWith((sink) => {
       sink.started('device');
       sink.text(`<tool_call>\n{"name": "${name}", "arguments": {}}\n</tool_call>`, 5, []);
       sink.ended({ finish: 'stop', device: 'device', ...USED });
@@ -60,7 +63,7 @@ it.each([false, true])(
 
 it('what a request refers to counts for the tokens of its key before it is answered, and not only afterwards', async () => {
   const waiting: GenerationSink[] = [];
-  const ask = await doorTo((sink) => void waiting.push(sink), 10_000);
+  const ask = await endpointWith((sink) => void waiting.push(sink), 10_000);
   const answerFirst = async (): Promise<void> => {
     await waitUntil('it is asked', () => waiting.length === 1);
     const sink = waiting.shift();

@@ -4,9 +4,10 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { sealNote } from '#actors/generation/generation-note.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { reviver } from '#gateway/dialects/openai/revived-streams.ts';
 import type { GatewayArgs } from '#gateway/context.ts';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { resumeOpenAiStream } from '#gateway/dialects/openai/stream-events.ts';
+import { reviver } from '#gateway/inference/revived-streams.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
@@ -29,7 +30,11 @@ function scene(living: readonly string[] = []) {
     return { cancel: () => void (one.cancelled = true) } as unknown as GenerationRef; // nobody here asks for more
   };
   const lives = (coordinator: string): boolean => living.includes(coordinator);
-  const take = reviver({ revive, lives, host, models: {}, services: { key, log: logRecord() } } as unknown as GatewayArgs, streams);
+  const take = reviver(
+    { revive, lives, host, models: {}, services: { key, log: logRecord() } } as unknown as GatewayArgs,
+    streams,
+    resumeOpenAiStream,
+  );
   /** An agent comes with one of two choices, which that coordinator had begun; undefined: an older one, which did not say so. */
   const comes = (index: number, coordinator?: string): boolean => {
     const choice = { index, of: 2, n: 2 };

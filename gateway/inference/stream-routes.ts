@@ -2,13 +2,13 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import { authenticate, bearerOf, parse, whenClosed } from '#gateway/http/requests.ts';
-import { KEEP_ALIVE_MS, MOST_UNREAD_BYTES } from '#gateway/inference/event-stream.ts';
-import type { KeptStream, KeptStreams } from '#gateway/inference/kept-streams.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { SSE_KEEP_ALIVE } from './chunks.ts';
-import { type OpenAiContext, writeHead } from './endpoint.ts';
+import type { StreamingContext } from './completion.ts';
+import { KEEP_ALIVE_MS, MOST_UNREAD_BYTES, SSE_KEEP_ALIVE } from './event-stream.ts';
+import { writeHead } from './http-reply.ts';
+import type { KeptStream } from './kept-streams.ts';
 
 const Params = z.object({ id: z.string().min(1).max(100) });
 const POSITION = /^\d{1,9}(\.\d{1,9}){0,128}$/;
@@ -18,7 +18,7 @@ const MOST_READERS = 8;
 const LAST_EVENT = /^(?<id>[\w-]{1,100}):(?<position>[\d.]+)$/;
 
 /** `GET /v1/streams/:id`: the rest of a stream that was asked to be kept, behind `Last-Event-ID` or `?from=`, the number of the last event seen. */
-export function streamRoutes(scope: FastifyInstance, { args, streams }: OpenAiContext & { readonly streams: KeptStreams }): void {
+export function streamRoutes(scope: FastifyInstance, { args, streams }: StreamingContext): void {
   const open = new WeakMap<KeptStream, number>();
 
   scope.get('/v1/streams/:id', async (request, reply) => {

@@ -3,14 +3,12 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Failure } from '#actors/generation/generation.state.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
-import { GridError } from '#runtime/errors.ts';
+import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contract/inference/generation.ts';
 
-import { generationRefused, openAiError, type OpenAiErrorReply } from '../dialects/openai/errors.ts';
-import { choiceSeed } from '../dialects/openai/schema-parts.ts';
-import { computedAs, type Tier, waitingAs } from '../dialects/openai/service-tier.ts';
 import type { GatewayArgs } from '../context.ts';
+import { ModelRefused, requestCancelled } from './errors.ts';
 import { ThoughtTokens } from './thought-tokens.ts';
+import { computedAs, type Tier, waitingAs } from './tier.ts';
 
 /** Tokens of a whole reply, all its choices together. A prompt that several choices share counts once. */
 export interface ReplyUsage {
@@ -30,7 +28,7 @@ export interface ReplySink {
 
 export type ReplyEnd =
   | { readonly ok: true; readonly usage: ReplyUsage }
-  | { readonly ok: false; readonly error: OpenAiErrorReply; readonly usage: ReplyUsage };
+  | { readonly ok: false; readonly error: unknown; readonly usage: ReplyUsage };
 
 export interface Reply {
   /** Ends all of it; `over` says so as an error. */
@@ -47,19 +45,18 @@ export interface OpenReply extends Reply {
 }
 
 export interface OpenReplyOptions {
-  readonly requestId: string;
   /** Of all prompts together. */
   readonly choices: number;
   /** Choices of one prompt: it counts once. */
   readonly n: number;
   readonly sink: ReplySink;
-  readonly refused: (why: Failure) => OpenAiErrorReply;
+  /** Creates the error for a request that the model refuses. */
+  readonly refused: (why: Failure) => Error;
 }
 
 export interface ReplyOptions {
   readonly by: Principal;
   readonly found: FoundModel;
-  readonly requestId: string;
   /** Names of the answers, one for each choice: their receipts are found under them. */
   readonly answers: readonly string[];
   /** Answers to each of these, `n` of each. */
@@ -68,21 +65,19 @@ export interface ReplyOptions {
   /** Devices that must agree on each answer. */
   readonly quorum: number;
   readonly tier: Tier;
-  /** What the prompt is called in errors. */
-  readonly param: string;
   readonly sink: ReplySink;
-  /** How a later coordinator can show a choice. */
-  readonly shown?: ((index: number) => string) | undefined;
+  /** See `Completion.resumeState`. Undefined if the stream cannot be resumed. */
+  readonly resumeState?: ((index: number) => string) | undefined;
 }
 
-export function openReply({ requestId, choices, n, sink, refused }: OpenReplyOptions): OpenReply {
+export function openReply({ choices, n, sink, refused }: OpenReplyOptions): OpenReply {
   const { promise, resolve } = Promise.withResolvers<ReplyEnd>();
   const refs: GenerationRef[] = [];
   const prompts: ReplyUsage[] = [];
   let open = choices;
   let completionTokens = 0;
   let thoughtTokens = 0;
-  let failure: OpenAiErrorReply | null = null;
+  let failure: { readonly error: unknown } | null = null;
   let isRefused = false;
 
   function usage(): ReplyUsage {
@@ -93,12 +88,12 @@ export function openReply({ requestId, choices, n, sink, refused }: OpenReplyOpt
   /** Of one choice. The reply waits for all of them, so that it knows what they used. */
   function closed(): void {
     open -= 1;
-    if (open === 0) resolve(failure === null ? { ok: true, usage: usage() } : { ok: false, error: failure, usage: usage() });
+    if (open === 0) resolve(failure === null ? { ok: true, usage: usage() } : { ok: false, error: failure.error, usage: usage() });
   }
 
-  function fail(error: OpenAiErrorReply, refusal = false): void {
+  function fail(error: unknown, refusal = false): void {
     if (failure === null) {
-      failure = error;
+      failure = { error };
       isRefused = refusal;
       refs.forEach(stop);
     }
@@ -118,7 +113,7 @@ export function openReply({ requestId, choices, n, sink, refused }: OpenReplyOpt
     const prompt = Math.floor(index / n);
     // Of one that was cancelled in the queue nothing was read.
     if ((prompts[prompt]?.promptTokens ?? 0) === 0) prompts[prompt] = { promptTokens, cachedTokens, completionTokens: 0 };
-    if (result.finish === 'cancelled') return fail(openAiError(new GridError('UNREACHABLE', 'the request was cancelled'), requestId));
+    if (result.finish === 'cancelled') return fail(requestCancelled());
     if (failure === null) sink.finished(index, result.finish);
     closed();
   }
@@ -141,7 +136,7 @@ export function openReply({ requestId, choices, n, sink, refused }: OpenReplyOpt
           if (failure === null) sink.text(index, text, logprobs);
         },
         ended: (result) => ended(index, result, thoughts),
-        failed: (error) => fail(openAiError(error, requestId)),
+        failed: (error) => fail(error),
         refused: (why) => fail(refused(why), true),
       };
     },
@@ -150,9 +145,9 @@ export function openReply({ requestId, choices, n, sink, refused }: OpenReplyOpt
 
 /** Starts every choice of a reply as a generation of its own. */
 export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options: ReplyOptions): Reply {
-  const { by, found, requests, n, sink, answers, requestId, shown } = options;
-  const refused = (why: Failure): OpenAiErrorReply => generationRefused(why, found.model.contextSize, options.param);
-  const reply = openReply({ requestId, choices: requests.length * n, n, sink, refused });
+  const { by, found, requests, n, sink, answers, resumeState } = options;
+  const refused = (why: Failure): Error => new ModelRefused(why, found.model.contextSize);
+  const reply = openReply({ choices: requests.length * n, n, sink, refused });
   requests.forEach((asked, prompt) => {
     const request = { ...asked, ...computedAs(options.tier) };
     for (let choice = 0; choice < n; choice++) {
@@ -171,11 +166,16 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
         sharesPrompt: choice > 0,
         quorum: options.quorum,
         ...waitingAs(options.tier),
-        ...(shown === undefined ? {} : { shown: shown(index) }),
+        ...(resumeState === undefined ? {} : { shown: resumeState(index) }),
         sink: reply.sinkOf(index),
       });
       reply.begun(ref);
     }
   });
   return reply;
+}
+
+/** The seed of one of several choices: the first has the request's own. */
+function choiceSeed(seed: number, index: number): number {
+  return index === 0 ? seed : positionSeed(seed, 0x7000_0000 + index);
 }

@@ -1,13 +1,12 @@
 import { type GenerationNote, openNote } from '#actors/generation/generation-note.ts';
 import type { Revive } from '#actors/generation/revive.ts';
 import type { GatewayArgs } from '#gateway/context.ts';
-import { type OpenReply, openReply } from '#gateway/inference/answers.ts';
-import { AGENTS_BACK_MS, type KeptStream, type KeptStreams } from '#gateway/inference/kept-streams.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { openAiError } from './errors.ts';
-import { waitingAs } from './service-tier.ts';
-import { type AnswerEvents, eventsOf, parseShown, type Shown } from './shown-answers.ts';
+import type { EventRenderer, ResumedChoice, StreamResumer } from './dialect.ts';
+import { AGENTS_BACK_MS, type KeptStream, type KeptStreams } from './kept-streams.ts';
+import { type OpenReply, openReply } from './reply.ts';
+import { waitingAs } from './tier.ts';
 
 /**
  * Kept streams of a coordinator that is no more. An agent that still has a choice gives back the note about it; with that the same events come out
@@ -26,20 +25,19 @@ const READERS_BACK_MS = 3_000;
 interface Revived {
   readonly reply: OpenReply;
   readonly kept: KeptStream;
-  readonly choices: Map<number, AnswerEvents>;
+  readonly choices: Map<number, EventRenderer>;
   /** Nobody has to wait for the others any more. */
   readonly complete: () => void;
 }
 
-export function reviver({ revive, lives, models, services, host }: Generations, streams: KeptStreams): Revive {
+export function reviver({ revive, lives, models, services, host }: Generations, streams: KeptStreams, resume: StreamResumer): Revive {
   const incomplete = new Map<string, Revived>();
 
-  function open({ id, keepMs, choice }: Shown, { apiKey, coordinator }: GenerationNote): Revived | null {
+  function open({ id, keepMs, choice }: ResumedChoice, { apiKey, coordinator }: GenerationNote): Revived | null {
     const kept = streams.keep(id, apiKey, { keepMs, choices: choice.of });
     if (kept === null) return null;
     const choices: Revived['choices'] = new Map();
     const reply = openReply({
-      requestId: id,
       choices: choice.of,
       n: choice.n,
       sink: {
@@ -47,7 +45,7 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
         text: (index, text, logprobs) => void kept.append(choices.get(index)?.text(text, logprobs) ?? '', index),
         finished: (index, reason) => void kept.append(choices.get(index)?.finished(reason) ?? '', index),
       },
-      refused: ({ reason }) => openAiError(new GridError('BAD_REQUEST', reason), id),
+      refused: ({ reason }) => new GridError('BAD_REQUEST', reason),
     });
     kept.giveUp = () => reply.cancel();
     const late = host.scheduler.after(AGENTS_BACK_MS, () => {
@@ -79,14 +77,13 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
 
   return ({ message, device, ref }) => {
     const note = openNote(services.key.publicKey, message);
-    const shown = note && parseShown(note.shown);
-    if (note === null || shown === null) return null;
-    const { id, tier, choice } = shown;
-    const known = incomplete.get(id) ?? open(shown, note);
+    const resumed = note && resume(note.shown, note.model);
+    if (note === null || resumed === null) return null;
+    const { id, tier, choice, events } = resumed;
+    const known = incomplete.get(id) ?? open(resumed, note);
     if (known === null || known.choices.has(choice.index)) return null;
     const { reply, kept, choices, complete } = known;
     const { tenant, apiKey, generation, model } = note;
-    const events = eventsOf(shown, model);
     choices.set(choice.index, events);
     if (choices.size === choice.of) complete();
     kept.append(events.begin(), choice.index);

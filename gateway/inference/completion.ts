@@ -1,0 +1,117 @@
+import type { FastifyReply } from 'fastify';
+
+import type { Completion, Dialect } from './dialect.ts';
+import { EventStream } from './event-stream.ts';
+import { sendWhole, type Whole } from './http-reply.ts';
+import { admitAndParse, admitToModel, type Call, type InferenceContext, nowInSeconds, receiptIds } from './intake.ts';
+import { type KeptStreams, MOST_CHOICES } from './kept-streams.ts';
+import { type Reply, type ReplySink, startReply } from './reply.ts';
+import { coalescing } from './slow-reader.ts';
+
+/** The path of a completion request in every dialect: admit, parse, generate, render, and settle the usage. */
+
+export interface StreamingContext extends InferenceContext {
+  readonly streams: KeptStreams;
+}
+
+interface Accepted {
+  readonly completion: Completion;
+  /** The number of choices over all prompts. */
+  readonly choices: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly formatError: (error: unknown) => ReturnType<Dialect['formatError']>;
+  /** Starts the generations. The key's token reservation is settled when they end. */
+  readonly start: (sink: ReplySink, resumeState?: (index: number) => string) => Reply;
+}
+
+/**
+ * Serves an HTTP request, streamed or not.
+ *
+ * @throws the errors that occur before generation starts; the route's error handler formats them
+ */
+export async function serveCompletion(context: StreamingContext, dialect: Dialect, call: Call, reply: FastifyReply): Promise<FastifyReply> {
+  const accepted = await accept(context, dialect, call);
+  if (!accepted.completion.stream) return sendWhole(reply, startWhole(accepted));
+  await startStream(context, accepted, call, reply).over;
+  return reply;
+}
+
+/**
+ * Starts a completion that has no HTTP request, such as a line of a batch.
+ *
+ * @throws as `serveCompletion`
+ */
+export async function completeWhole(context: InferenceContext, dialect: Dialect, call: Call): Promise<Whole> {
+  return startWhole(await accept(context, dialect, call));
+}
+
+async function accept(context: InferenceContext, dialect: Dialect, call: Call): Promise<Accepted> {
+  const { args } = context;
+  const newSeed = (): number => Math.floor(args.host.random() * 0x1_0000_0000);
+  const completion = await admitAndParse(context, call, () => dialect.parse(call, { created: nowInSeconds(context), newSeed }));
+  const { model, requests, n, quorum, tier, prompt = call.body } = completion;
+  const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
+  const { found, admitted } = await admitToModel(context, { ...call, body: prompt }, model, outputTokens);
+  const choices = requests.length * n;
+  const receipts = receiptIds(context, call, choices);
+  return {
+    completion,
+    choices,
+    headers: { ...admitted.headers, ...receipts.headers },
+    formatError: (error) => dialect.formatError(error, call.requestId),
+    start(sink, resumeState) {
+      const started = startReply(args, { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState });
+      void started.over.then(({ usage }) => admitted.settle(usage.promptTokens + usage.completionTokens));
+      return started;
+    },
+  };
+}
+
+function startWhole({ completion, headers, formatError, start }: Accepted): Whole {
+  const renderer = completion.renderBody();
+  let device: string | undefined;
+  const started = start({
+    started: (where) => void (device ??= where),
+    text: (index, text, logprobs) => renderer.text(index, text, logprobs),
+    finished: (index, reason) => renderer.finished(index, reason),
+  });
+  return {
+    headers,
+    cancel: () => started.cancel(),
+    over: started.over.then((end) => {
+      const where = device === undefined ? {} : { device };
+      return end.ok ? { status: 200, body: renderer.body(end.usage), ...where } : { ...formatError(end.error), ...where };
+    }),
+  };
+}
+
+function startStream({ args, streams }: StreamingContext, accepted: Accepted, call: Call, reply: FastifyReply): EventStream {
+  const { completion, choices, headers, formatError, start } = accepted;
+  const { id } = completion;
+  const first = completion.renderEvents(0);
+  const renderers = Array.from({ length: choices }, (_, index) => (index === 0 ? first : completion.renderEvents(index)));
+  const kept = streams.asked(reply.request, id, call.by.keyId, choices);
+  const stream = new EventStream({
+    host: args.host,
+    reply,
+    headers: kept === undefined ? headers : { ...headers, 'x-corpgrid-stream': id },
+    prologue: renderers.map((renderer) => renderer.begin()),
+    onLeft: () => (kept === undefined ? started.cancel() : streams.detached(id)),
+    kept,
+    errorReply: formatError,
+    errorEvent: (error) => first.failed(error),
+  });
+  const sink: ReplySink = {
+    started: (device) => void (stream.device = device),
+    text: (index, text, logprobs) => stream.write(renderers[index]?.text(text, logprobs) ?? '', index),
+    finished: (index, reason) => stream.write(renderers[index]?.finished(reason) ?? '', index),
+  };
+  // The events of a resumable stream are not coalesced: another coordinator could not repeat what a slow reader received.
+  const started =
+    kept === undefined
+      ? start(coalescing(stream, sink))
+      : start(sink, choices > MOST_CHOICES ? undefined : (index) => completion.resumeState(index, kept.keepMs));
+  if (kept !== undefined) kept.giveUp = () => started.cancel();
+  void started.over.then((end) => (end.ok ? stream.end(first.end(end.usage)) : stream.fail(end.error)));
+  return stream;
+}

@@ -1,0 +1,83 @@
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+
+import type { Call } from './intake.ts';
+import type { ReplyUsage } from './reply.ts';
+import type { Tier } from './tier.ts';
+
+/**
+ * The wire format of one completion endpoint. A dialect parses requests, renders the core's events and formats errors. The core
+ * (`completion.ts`) does the rest: rate limits, generation, usage, cancellation, slow readers and resumable streams.
+ */
+export interface Dialect {
+  /** @throws GridError for an invalid request */
+  parse(call: Call, defaults: RequestDefaults): Completion;
+  /** Formats any thrown value, including the typed errors of `errors.ts` and `RateLimited`. Must not reveal the details of a defect. */
+  formatError(error: unknown, requestId: string): HttpReply;
+}
+
+export interface RequestDefaults {
+  /** The time of the request, in seconds since 1970. */
+  readonly created: number;
+  /** Draws the seed for a request that has none. */
+  readonly newSeed: () => number;
+}
+
+export interface HttpReply {
+  readonly status: number;
+  readonly body: object;
+}
+
+/** A parsed request, with the renderers for its response. */
+export interface Completion {
+  /** The id that the client sees. It also names a resumable stream. */
+  readonly id: string;
+  readonly model: string;
+  /** One request per prompt. */
+  readonly requests: readonly GenerationRequest[];
+  /** Choices per prompt. Choice `index` answers prompt `floor(index / n)`. */
+  readonly n: number;
+  /** The number of devices that must agree on each choice. */
+  readonly quorum: number;
+  readonly tier: Tier;
+  readonly stream: boolean;
+  /** The value whose JSON size estimates the prompt tokens for rate limits. Default: the request body. */
+  readonly prompt?: unknown;
+  /** Called once for a request that is not streamed. */
+  renderBody(): BodyRenderer;
+  /** Called once per choice of a streamed request. */
+  renderEvents(index: number): EventRenderer;
+  /** Serializes what a `StreamResumer` on another coordinator needs to render the same events for a choice. */
+  resumeState(index: number, keepMs: number): string;
+}
+
+/** Collects all choices into one response body. Choices interleave; for each, `finished` comes last. */
+export interface BodyRenderer {
+  text(index: number, text: string, logprobs: readonly TokenLogprob[]): void;
+  finished(index: number, reason: 'stop' | 'length'): void;
+  body(usage: ReplyUsage): object;
+}
+
+/**
+ * Renders one choice as server-sent events, in the order of these methods; an empty string is no event. The core calls `end` or `failed`
+ * on one choice only, for the whole response. Equal calls must give equal events, because a resumed stream is rendered again from its start.
+ */
+export interface EventRenderer {
+  begin(): string;
+  text(text: string, logprobs: readonly TokenLogprob[]): string;
+  finished(reason: 'stop' | 'length'): string;
+  end(usage: ReplyUsage): string;
+  failed(error: unknown): string;
+}
+
+/** One choice of a stream that another coordinator started. */
+export interface ResumedChoice {
+  readonly id: string;
+  readonly tier: Tier;
+  readonly keepMs: number;
+  /** Its position, the number of all choices, and the number of choices per prompt. */
+  readonly choice: { readonly index: number; readonly of: number; readonly n: number };
+  readonly events: EventRenderer;
+}
+
+/** Reads the result of `Completion.resumeState`. Returns null for the state of another dialect. */
+export type StreamResumer = (state: string, model: string) => ResumedChoice | null;

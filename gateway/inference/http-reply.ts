@@ -1,0 +1,61 @@
+import type { FastifyReply } from 'fastify';
+
+import { whenClosed } from '../http/requests.ts';
+import { RateLimited } from './admission.ts';
+import type { HttpReply } from './dialect.ts';
+
+/** A response that is not streamed and is still being computed. */
+export interface Whole {
+  readonly headers: Readonly<Record<string, string>>;
+  readonly over: Promise<HttpReply & { readonly device?: string }>;
+  cancel(): void;
+}
+
+/** The headers that tell a refused client when to retry. */
+export function retryHeaders(error: unknown, status: number): Record<string, string> {
+  if (error instanceof RateLimited) {
+    const { headers, retryAfterMs } = error.admission;
+    return {
+      ...headers,
+      'retry-after': String(Math.max(1, Math.ceil(retryAfterMs / 1_000))),
+      'retry-after-ms': String(Math.ceil(retryAfterMs)),
+    };
+  }
+  return status === 429 || status === 503 ? { 'retry-after': '1' } : {};
+}
+
+export async function sendError(reply: FastifyReply, { status, body }: HttpReply): Promise<FastifyReply> {
+  return reply.code(status).headers(retryHeaders(null, status)).send(body);
+}
+
+/** Writes the headers and bypasses Fastify from then on: its reply pipeline costs as much as producing a short response. */
+export function writeHead(reply: FastifyReply, headers: Readonly<Record<string, string | number>>, device: string | null): void {
+  reply.hijack();
+  const own = { 'x-content-type-options': 'nosniff', 'x-request-id': reply.request.id };
+  reply.raw.writeHead(200, device === null ? { ...own, ...headers } : { ...own, ...headers, 'x-corpgrid-device': device });
+}
+
+/** Sends a response when it is complete. The work is cancelled if the client disconnects. */
+export async function sendWhole(reply: FastifyReply, whole: Whole): Promise<FastifyReply> {
+  whenClosed(reply.raw, () => {
+    if (!reply.raw.writableFinished) whole.cancel();
+  });
+  const { status, body, device } = await whole.over;
+  if (reply.raw.destroyed) return reply.hijack();
+  if (status === 200) {
+    const text = JSON.stringify(body);
+    const about = {
+      'content-type': 'application/json; charset=utf-8',
+      'content-length': Buffer.byteLength(text),
+      'openai-processing-ms': Math.round(reply.elapsedTime),
+    };
+    writeHead(reply, { ...about, ...whole.headers }, device ?? null);
+    reply.raw.end(text);
+    return reply;
+  }
+  if (device !== undefined) void reply.header('x-corpgrid-device', device);
+  return reply
+    .code(status)
+    .headers({ ...whole.headers, ...retryHeaders(null, status) })
+    .send(body);
+}

@@ -1,0 +1,82 @@
+import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import type { AdmissionControl, Admitted } from './admission.ts';
+import { modelNotFound } from './errors.ts';
+
+const ASK = { timeoutMs: 5_000 };
+/** Rate limits assume at most this many output tokens until the real count is known. */
+const USUAL_TOKENS = 1_024;
+const BYTES_PER_TOKEN = 4;
+/** A response may have hundreds of choices, and clients refuse headers above 8 or 16 KiB. */
+const MAX_RECEIPTS_IN_HEADER = 64;
+
+/** What the inference endpoints of all dialects share. */
+export interface InferenceContext {
+  readonly args: GatewayArgs;
+  readonly admission: AdmissionControl;
+}
+
+/** A request to an endpoint: an HTTP request or a line of a batch. */
+export interface Call {
+  readonly by: Principal;
+  readonly body: unknown;
+  /** A UUID. It also names the first choice, so the id that the client sees finds the receipt and the log lines. */
+  readonly requestId: string;
+  readonly isOfBatch?: boolean;
+}
+
+/** A request that was admitted to an existing model. */
+export interface Entered {
+  readonly found: FoundModel;
+  readonly admitted: Admitted;
+}
+
+/**
+ * Counts the request against its key's limit, then parses it. An invalid request counts too, because parsing the patterns of a schema can
+ * cost more than everything else that the coordinator does for a request.
+ *
+ * @throws RateLimited, or what `parse` throws
+ */
+export async function admitAndParse<T>({ admission }: InferenceContext, { by, body }: Call, parse: (body: unknown) => T): Promise<T> {
+  await admission.admit(by, () => 0);
+  return parse(body);
+}
+
+/**
+ * Finds the model of a parsed request and reserves its estimated tokens.
+ *
+ * @param outputTokens the most that the request allows, over all choices
+ * @throws GridError NOT_FOUND for the model; RateLimited
+ */
+export async function admitToModel(
+  { args, admission }: InferenceContext,
+  { by, body }: Call,
+  model: string,
+  outputTokens: number,
+): Promise<Entered> {
+  const found = args.foundModels.find(model, args.host.clock.now()) ?? (await args.models.find(model, ASK));
+  if (found === null) throw modelNotFound(model);
+  const admitted = await admission.admit(by, () => estimateTokens(body, outputTokens), 0);
+  return { found, admitted };
+}
+
+function estimateTokens(body: unknown, outputTokens: number): number {
+  return Math.ceil(JSON.stringify(body).length / BYTES_PER_TOKEN) + Math.min(outputTokens, USUAL_TOKENS);
+}
+
+export function nowInSeconds({ args }: InferenceContext): number {
+  return Math.floor(args.host.clock.wall() / 1_000);
+}
+
+/** Creates one receipt id per choice, and the header that lists the first of them. */
+export function receiptIds(
+  { args }: InferenceContext,
+  { requestId }: Call,
+  count: number,
+): { names: string[]; headers: Record<string, string> } {
+  const names = [requestId];
+  while (names.length < count) names.push(args.randomId());
+  return { names, headers: { 'x-corpgrid-receipt': names.slice(0, MAX_RECEIPTS_IN_HEADER).join(', ') } };
+}

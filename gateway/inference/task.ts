@@ -1,0 +1,59 @@
+import type { TaskValues } from '#actors/generation/generation-sink.ts';
+import type { ModelTask } from '#contract/inference/generation.ts';
+
+import type { HttpReply } from './dialect.ts';
+import { ModelRefused, requestCancelled } from './errors.ts';
+import type { Whole } from './http-reply.ts';
+import { admitToModel, type Call, type InferenceContext } from './intake.ts';
+import { type Tier, tierFor, waitingAs } from './tier.ts';
+
+/** Work on a model whose result is numbers, such as embeddings and rerank scores, with the dialect's renderers. */
+export interface Task {
+  readonly model: string;
+  readonly tier: Tier;
+  readonly task: ModelTask;
+  /** Receives the values in the order of the inputs. */
+  values(values: TaskValues): void;
+  /** Called after the last values. */
+  render(promptTokens: number): HttpReply;
+  formatError(error: unknown): HttpReply;
+}
+
+/** @throws as `admitToModel` */
+export async function startTask(context: InferenceContext, call: Call, task: Task): Promise<Whole> {
+  const { found, admitted } = await admitToModel(context, call, task.model, 0);
+  const { promise, resolve } = Promise.withResolvers<{ readonly promptTokens: number } | { readonly error: unknown }>();
+  let device: string | undefined;
+  const fail = (error: unknown): void => {
+    admitted.settle(0);
+    resolve({ error });
+  };
+  const ref = context.args.generate({
+    generation: context.args.randomId(),
+    model: found.model.name,
+    modelFile: found.model.sha256,
+    pool: found.pool,
+    work: { task: task.task },
+    usage: { tenant: call.by.tenant, apiKey: call.by.keyId },
+    ...waitingAs(tierFor(call, task.tier)),
+    sink: {
+      started: (where) => void (device ??= where),
+      text: () => {},
+      values: (values) => task.values(values),
+      ended({ finish, promptTokens }) {
+        admitted.settle(promptTokens);
+        resolve(finish === 'cancelled' ? { error: requestCancelled() } : { promptTokens });
+      },
+      failed: fail,
+      refused: (why) => fail(new ModelRefused(why, found.model.contextSize, true)),
+    },
+  });
+  return {
+    headers: admitted.headers,
+    cancel: () => void ref.cancel(),
+    over: promise.then((end) => ({
+      ...('error' in end ? task.formatError(end.error) : task.render(end.promptTokens)),
+      ...(device === undefined ? {} : { device }),
+    })),
+  };
+}
