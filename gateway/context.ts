@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 
 import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
 import type { DeviceService, DevicesRef } from '#actors/device/devices.protocol.ts';
-import type { GenerationArgs } from '#actors/generation/generation.actor.ts';
+import type { GenerationArgs } from '#actors/generation/generation-args.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { RevivedArgs } from '#actors/generation/revived-generation.actor.ts';
 import type { UsageRef } from '#actors/generation/usage.protocol.ts';

@@ -1,4 +1,4 @@
-import type { GenerationArgs } from '#actors/generation/generation.actor.ts';
+import type { GenerationArgs } from '#actors/generation/generation-args.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';

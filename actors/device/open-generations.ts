@@ -35,6 +35,8 @@ interface Open {
   readonly began: number;
   /** What its device took to read all there was, milliseconds; null: it reads yet. */
   readMs: number | null;
+  /** The number of reports relayed to the owner. */
+  reports: number;
 }
 
 export interface OpenGenerationsEvents {
@@ -102,13 +104,14 @@ export class OpenGenerations {
   report(message: Report): void {
     const { generation } = message;
     const open = this.#open.get(generation);
-    const owner = open?.owner;
+    if (open === undefined) return;
+    const sequence = open.reports++;
     if (message.type === 'tokens') {
-      if (open !== undefined) open.readMs ??= this.#events.now() - open.began;
-      owner?.tokens(message);
-    } else if (message.type === 'values') owner?.values(message);
+      open.readMs ??= this.#events.now() - open.began;
+      open.owner.tokens({ ...message, sequence });
+    } else if (message.type === 'values') open.owner.values({ ...message, sequence });
     else {
-      owner?.ended(message);
+      open.owner.ended({ ...message, sequence });
       if (message.outcome === 'stop' || message.outcome === 'length') this.#keep(generation);
       this.close(generation);
     }
@@ -126,9 +129,9 @@ export class OpenGenerations {
     for (const [generation, { owner }] of this.#open) refuse(generation, owner, 'DEVICE_LOST', 'the device was lost');
   }
 
-  #enter(generation: string, open: Omit<Open, 'unwatch' | 'began' | 'readMs'>): void {
+  #enter(generation: string, open: Omit<Open, 'unwatch' | 'began' | 'readMs' | 'reports'>): void {
     const unwatch = this.#events.watch(open.owner, generation);
-    this.#open.set(generation, { ...open, unwatch, began: this.#events.now(), readMs: null });
+    this.#open.set(generation, { ...open, unwatch, began: this.#events.now(), readMs: null, reports: 0 });
     this.#events.onUse(open.model, 1);
   }
 

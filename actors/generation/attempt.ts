@@ -20,8 +20,10 @@ export interface Attempt {
   readonly said: Said;
   /** Of a task: so many it has computed. */
   values: number;
+  /** The number of reports received from it. */
+  reports: number;
 }
 
-export function newAttempt(how: Omit<Attempt, 'leaving' | 'said' | 'values'>): Attempt {
-  return { ...how, leaving: false, said: new Said(), values: 0 };
+export function newAttempt(how: Omit<Attempt, 'leaving' | 'said' | 'values' | 'reports'>): Attempt {
+  return { ...how, leaving: false, said: new Said(), values: 0, reports: 0 };
 }

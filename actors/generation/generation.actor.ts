@@ -1,7 +1,5 @@
-import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { Services } from '#actors/services.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -11,8 +9,8 @@ import { type ErrorCode, GridError } from '#runtime/errors.ts';
 import { AnswerSoFar } from './answer-so-far.ts';
 import { type Attempt, newAttempt } from './attempt.ts';
 import { Deadline } from './deadline.ts';
-import { sealNote, type GenerationNote } from './generation-note.ts';
-import type { GenerationSink } from './generation-sink.ts';
+import type { GenerationArgs } from './generation-args.ts';
+import { sealNote } from './generation-note.ts';
 import { GenerationProtocol } from './generation.protocol.ts';
 import {
   aboutTokens,
@@ -23,50 +21,9 @@ import {
   pauseBefore,
   requestAt,
   type Failure,
-  type GenerationLimits,
   withoutThoughts,
-  type Work,
 } from './generation.state.ts';
 import { promptChain } from './prompt-chain.ts';
-import type { UsageRef } from './usage.protocol.ts';
-
-export interface GenerationArgs {
-  readonly services: Services;
-  readonly usageLog: UsageRef;
-  /** Who keeps what devices sign; null: nothing is signed. */
-  readonly answers: AnswersRef | null;
-  readonly generation: string;
-  readonly model: string;
-  /** SHA-256 of its file, as far as it is known yet. */
-  readonly modelFile: string;
-  readonly pool: ModelPoolRef;
-  readonly work: Work;
-  /** Of the model, in tokens: nobody reads a longer prompt. */
-  readonly contextSize?: number;
-  readonly usage: { readonly tenant: string; readonly apiKey: string };
-  /** Whose prompt it is, where another one pays for it. */
-  readonly tenant?: string;
-  /** Another choice of the same reply accounts for the prompt. */
-  readonly sharesPrompt?: boolean;
-  readonly sink: GenerationSink;
-  /** A fresh UUID: each attempt on a device has a name of its own, so that nothing of an abandoned one is taken for the new one's. */
-  readonly attemptId: () => string;
-  /** Devices that are not to have it. */
-  readonly notOn?: readonly string[];
-  /** It goes only where the model is ready: none is loaded for it. */
-  readonly readyOnly?: boolean;
-  /** Its place among those who wait for the model: see the pool's `acquire`. */
-  readonly priority?: number;
-  /** So many devices must agree on the answer, the one that gave it among them. Its text comes before that, its end after it. */
-  readonly quorum?: number;
-  readonly limits?: Partial<GenerationLimits>;
-  /** How the answer is shown, in the door's own words: a coordinator after this one may go on with it. Left out: it ends with this one. */
-  readonly shown?: string;
-  /** Id of the coordinator that it lives on: others leave the answer to that one while it answers. */
-  readonly coordinator?: string;
-  /** It was begun by an earlier coordinator, and a device still has it. */
-  readonly revived?: { readonly device: string; readonly ref: DeviceRef; readonly pool: ModelPoolRef; readonly note: GenerationNote };
-}
 
 /** So many times as long as a device may say nothing it may say that it computes, and no more. */
 const MOST_READINGS = 10;
@@ -291,6 +248,14 @@ export const generationActor = defineActor({
       elsewhere(failure);
     }
 
+    /** Whether a report belongs to the running attempt and none before it is missing. A missing report ends the attempt. */
+    function accepts(current: Attempt | null, id: string, sequence: number | undefined): current is Attempt {
+      if (over || current?.id !== id) return false;
+      if (sequence === undefined || sequence === current.reports++) return true;
+      lost({ code: 'ENGINE', reason: 'an overloaded coordinator dropped a part of the output', promptTokens: 0 }, true);
+      return false;
+    }
+
     function tooMuch(): void {
       lost({ code: 'ENGINE', reason: 'the replica said more than there can be', promptTokens: 0 }, true);
     }
@@ -416,8 +381,8 @@ export const generationActor = defineActor({
         waitIn(null);
         seek();
       },
-      tokens({ generation: id, from, tokens, text, logprobs = [] }) {
-        if (over || attempt?.id !== id) return;
+      tokens({ generation: id, sequence, from, tokens, text, logprobs = [] }) {
+        if (!accepts(attempt, id, sequence)) return;
         if (tokens.length === 0 && text === '') return stillAtWork();
         // The link neither loses nor repeats, so a gap is a defect of the agent: better another attempt than a wrong answer.
         if (from !== log.length || (logprobs.length > 0 && logprobs.length !== tokens.length))
@@ -427,8 +392,8 @@ export const generationActor = defineActor({
         attempt.said.add(text);
         show(tokens, text, logprobs);
       },
-      values({ generation: id, from, vectors, scores, gaps, prompt: computedPrompt, texts }) {
-        if (over || attempt?.id !== id) return;
+      values({ generation: id, sequence, from, vectors, scores, gaps, prompt: computedPrompt, texts }) {
+        if (!accepts(attempt, id, sequence)) return;
         const count = Math.max(vectors?.length ?? 0, scores?.length ?? 0, gaps?.length ?? 0);
         if (from + count > mostValues(work)) return tooMuch();
         if (from + count <= attempt.values) return stillAtWork();
@@ -448,8 +413,8 @@ export const generationActor = defineActor({
         });
         values = from + count;
       },
-      ended({ generation: id, outcome, cachedTokens = 0, code = 'ENGINE', retryAfterMs, retryable, receipt, ...end }) {
-        if (over || attempt?.id !== id) return;
+      ended({ generation: id, sequence, outcome, cachedTokens = 0, code = 'ENGINE', retryAfterMs, retryable, receipt, ...end }) {
+        if (!accepts(attempt, id, sequence)) return;
         const reason = end.reason ?? 'the generation failed';
         const failure: Failure = { code, reason, promptTokens: end.promptTokens, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) };
         if (outcome === 'failed' && code === 'UNSUPPORTED') return unfit(failure, end.tooOld === true);

@@ -5,7 +5,14 @@ import { protocol, tell } from '#runtime/actor/protocol.ts';
 import type { AnyRef, Ref } from '#runtime/actor/ref.ts';
 import type { GridError } from '#runtime/errors.ts';
 
-type Message<T extends FromAgent['type']> = Omit<Extract<FromAgent, { type: T }>, 'type'>;
+type Message<T extends FromAgent['type']> = Omit<Extract<FromAgent, { type: T }>, 'type'> & {
+  /**
+   * The position among the reports of its attempt, from 0. A full mailbox drops reports, and the sender cannot see that on another
+   * coordinator. Token positions do not reveal every loss: upstream text has none, and the last tokens have no successor. Absent when the
+   * DeviceActor itself ends the attempt, and from coordinators of older releases.
+   */
+  sequence?: number;
+};
 
 /** One open completion: lives where the client's connection ends, owns the token log. */
 export const GenerationProtocol = protocol('generation', {

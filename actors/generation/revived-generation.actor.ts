@@ -2,7 +2,8 @@ import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { generationActor, type GenerationArgs } from './generation.actor.ts';
+import type { GenerationArgs } from './generation-args.ts';
+import { generationActor } from './generation.actor.ts';
 
 export interface RevivedArgs extends Omit<GenerationArgs, 'pool' | 'modelFile' | 'revived'> {
   readonly revived: Omit<NonNullable<GenerationArgs['revived']>, 'pool'>;

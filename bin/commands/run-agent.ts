@@ -50,7 +50,7 @@ function parseKinds(text: string): readonly RunnableKind[] {
   if (kinds.success) return kinds.data;
   throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} names no kinds of jobs`, {
     path: '--jobs',
-    fix: `give one of ${RUNNABLE_KINDS.join(', ')}, or several separated by commas; --slots 0 takes none`,
+    fix: `give ${new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(RUNNABLE_KINDS)}, or several with commas between; --slots 0 takes none`,
   });
 }
 

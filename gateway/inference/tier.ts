@@ -1,4 +1,4 @@
-import type { GenerationArgs } from '#actors/generation/generation.actor.ts';
+import type { GenerationArgs } from '#actors/generation/generation-args.ts';
 
 /**
  * The priority class of a request.

@@ -126,6 +126,11 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
   const backlog = new Backlog<FromAgent>({ send: (message) => link.send(message), lane: laneOfReport, most: MOST_WAITING });
   let nextBeat = host.scheduler.after(BEAT_MS, beat);
 
+  /** A real agent's engine waits for the link. A script that outruns it would lose output unnoticed. */
+  function report(message: FromAgent): void {
+    if (backlog.send(message) === 'full') throw new Error(`the script is ${MOST_WAITING} messages ahead of the link`);
+  }
+
   function beat(): void {
     link.send({ type: 'beat', load: 0, memoryFreeBytes: MEMORY, running: 0 });
     nextBeat = host.scheduler.after(BEAT_MS, beat);
@@ -152,14 +157,14 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
       tokens(texts, more = {}) {
         if (!open.has(generation)) return;
         const tokens = texts.map((_, index) => at + index);
-        backlog.send({ type: 'tokens', generation, from: at, tokens, text: texts.join(''), ...more });
+        report({ type: 'tokens', generation, from: at, tokens, text: texts.join(''), ...more });
         at += texts.length;
       },
-      values: (values) => void backlog.send({ type: 'values', generation, from: 0, ...values }),
+      values: (values) => report({ type: 'values', generation, from: 0, ...values }),
       end(end = {}) {
         if (!open.delete(generation)) return;
         const counts = { promptTokens: 5, completionTokens: at };
-        backlog.send({ type: 'generationEnded', generation, outcome: 'stop', ...counts, retryable: false, ...end });
+        report({ type: 'generationEnded', generation, outcome: 'stop', ...counts, retryable: false, ...end });
       },
     };
     open.set(generation, one);

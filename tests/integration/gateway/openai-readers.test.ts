@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
+import type { Examination } from '#runtime/actor/inspect.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { type Asked, startScriptedAgent, type ScriptedAgent } from '#tests/support/scripted-agent.ts';
@@ -41,6 +42,12 @@ describe('clients of a model that answers one at a time', () => {
     });
   }
 
+  /** A script has no engine to slow it down. If it overflows the generation's mailbox, the coordinator starts another attempt. */
+  async function handledBy({ message }: Asked): Promise<number> {
+    const { report } = (await grid.client.get(`/api/actors/examine?path=/generation-${message.generation}`)) as Examination;
+    return report.handled;
+  }
+
   function contentOf(events: string): string {
     const datas = events.split('\n\n').flatMap((event) => (event.startsWith('data: {') ? [event.slice('data: '.length)] : []));
     const chunks = datas.map((data) => JSON.parse(data) as { choices: { delta: { content?: string } }[] });
@@ -52,8 +59,7 @@ describe('clients of a model that answers one at a time', () => {
       const tokens = asked.nth === 1 ? LONG : 1;
       for (let n = 0; n < tokens; n++) {
         asked.tokens(['word ']);
-        // No faster than the grid takes it: an answer from there says that it has come so far.
-        if (n % AT_ONCE === 0) await fetch(`${grid.url}/healthz`);
+        if (n > 0 && n % AT_ONCE === 0) await waitUntil('the generation has caught up', async () => (await handledBy(asked)) >= n);
       }
       asked.end();
     };
@@ -64,6 +70,7 @@ describe('clients of a model that answers one at a time', () => {
     const other = await ask(false);
     expect(await other.json()).toMatchObject({ choices: [{ message: { content: 'word ' } }] });
     const events = await slow.text();
+    expect(agent.asked, 'no attempt was repeated').toHaveLength(2);
     expect(contentOf(events).length).toBe('word '.length * LONG);
     expect(events).toContain('[DONE]');
   });

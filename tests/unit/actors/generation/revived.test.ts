@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import type { GenerationArgs } from '#actors/generation/generation.actor.ts';
+import type { GenerationArgs } from '#actors/generation/generation-args.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { revivedGenerationActor } from '#actors/generation/revived-generation.actor.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';

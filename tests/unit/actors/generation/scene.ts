@@ -1,6 +1,7 @@
 import { DeviceProtocol, type DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationResult } from '#actors/generation/generation-sink.ts';
-import { generationActor, type GenerationArgs } from '#actors/generation/generation.actor.ts';
+import type { GenerationArgs } from '#actors/generation/generation-args.ts';
+import { generationActor } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { usageActor } from '#actors/generation/usage.actor.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
