@@ -6,10 +6,7 @@ import path from 'node:path';
 import { nodeFlags } from '#bin/launcher/node-flags.js';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
-import { type Ended, runCorpgrid } from './run-corpgrid.ts';
-
-const ROOT = path.dirname(path.dirname(import.meta.dirname));
-const CORPGRID = path.join(ROOT, 'bin', 'corpgrid.ts');
+import { CORPGRID, type Ended, runCorpgrid } from './run-corpgrid.ts';
 
 /** How long a process may take to say that it is ready; generous, because CI machines are slow and busy. */
 const READY_MS = 60_000;
@@ -46,7 +43,7 @@ export interface Grid {
   /** The same machine comes back when it was there before. */
   startAgent(name: string, options?: AgentStart): Promise<AgentProcess>;
   /** Starts the coordinator again on the same data and port, after it was killed or stopped. */
-  restartCoordinator(): Promise<void>;
+  restartCoordinator(options?: Pick<GridOptions, 'program'>): Promise<void>;
   /** Another coordinator on the same database, at an address of its own. With objects on disk it has to share the first one's folder. */
   joinCoordinator(options?: { readonly folder?: string }): Promise<GridProcess & { readonly url: string }>;
   /** A command of the CLI, run to its end against this grid. */
@@ -68,6 +65,8 @@ export interface AgentStart {
   readonly environment?: Record<string, string>;
   /** Another address than the grid's own, such as a proxy that cuts. */
   readonly url?: string;
+  /** The `bin/corpgrid.ts` of another release. */
+  readonly program?: string;
 }
 
 interface Ready {
@@ -78,12 +77,12 @@ interface Ready {
 
 /** `onSpawned` hears of the process before it is ready: whoever gives up meanwhile has to end it as well. */
 function start(
-  args: string[],
+  { program = CORPGRID, args }: { readonly program: string | undefined; readonly args: string[] },
   env: Record<string, string>,
   isReady: (stdout: string) => boolean,
   onSpawned: (process: GridProcess) => void,
 ): Promise<GridProcess & { stdout(): string }> {
-  const child: ChildProcess = spawn(process.execPath, [...nodeFlags(args), CORPGRID, ...args], {
+  const child: ChildProcess = spawn(process.execPath, [...nodeFlags(args), program, ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
     env: { ...process.env, ...env },
   });
@@ -141,6 +140,8 @@ export interface GridOptions {
   readonly withAgent?: boolean;
   /** Of the coordinator, on top of our own: servers that it shall use instead of what comes with it. */
   readonly environment?: Record<string, string>;
+  /** The `bin/corpgrid.ts` of another release, for the first coordinator. */
+  readonly program?: string;
 }
 
 export async function startGrid(options: GridOptions = {}): Promise<Grid> {
@@ -158,10 +159,10 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     if (over) void process.kill();
   }
 
-  async function startCoordinator(at = port, data = 'data'): Promise<{ ready: Ready; process: GridProcess }> {
+  async function startCoordinator(program: string | undefined, at = port, data = 'data'): Promise<{ ready: Ready; process: GridProcess }> {
     const flags = [...(options.ui === true ? [] : ['--no-ui']), ...(options.withAgent === true ? ['--with-agent'] : [])];
     const args = ['up', '--json', '--data', path.join(folder, data), '--port', at, '--log', logLevel, ...flags];
-    const started = await start(args, options.environment ?? {}, (out) => out.trimEnd().endsWith('}'), keep);
+    const started = await start({ program, args }, options.environment ?? {}, (out) => out.trimEnd().endsWith('}'), keep);
     const ready = JSON.parse(started.stdout()) as Ready;
     if (port === '0') port = new URL(ready.url).port;
     return { ready, process: started };
@@ -176,7 +177,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     if (hung.length > 0) throw hung[0];
   }
 
-  const first = await startCoordinator().catch(async (error: unknown) => {
+  const first = await startCoordinator(options.program).catch(async (error: unknown) => {
     await rm(folder, { recursive: true, force: true });
     throw error;
   });
@@ -195,7 +196,10 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     get coordinator() {
       return coordinator;
     },
-    async startAgent(name, { slots = 1, models = [], contextSize, sequences, threads, systemRoot, environment, url: address = url } = {}) {
+    async startAgent(
+      name,
+      { slots = 1, models = [], contextSize, sequences, threads, systemRoot, environment, url: address = url, program } = {},
+    ) {
       token ??= ((await client.post('/api/tokens', { name: 'test machines', uses: 100 })) as { token: string }).token;
       const args = [
         'agent',
@@ -216,18 +220,18 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
       if (threads !== undefined) args.push('--threads', String(threads));
       if (models.length > 0) args.push('--models', ...models);
       const env = { CORPGRID_TOKEN: token, ...environment, ...(systemRoot === undefined ? {} : { CORPGRID_SYSTEM_ROOT: systemRoot }) };
-      const started = await start(args, env, (out) => out.includes(' runs; '), keep);
+      const started = await start({ program, args }, env, (out) => out.includes(' runs; '), keep);
       const device = /\((dev-[0-9a-z]+)\)/.exec(started.stdout())?.[1] ?? '';
       const agent: AgentProcess = { ...started, name, device };
       agents.push(agent);
       return agent;
     },
-    async restartCoordinator() {
-      const again = await startCoordinator();
+    async restartCoordinator({ program } = {}) {
+      const again = await startCoordinator(program);
       coordinator = again.process;
     },
     async joinCoordinator({ folder: data } = {}) {
-      const { ready, process: joined } = await startCoordinator('0', data);
+      const { ready, process: joined } = await startCoordinator(undefined, '0', data);
       return { ...joined, url: ready.url };
     },
     corpgrid: (...args) => runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: adminKey }),

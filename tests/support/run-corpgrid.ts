@@ -10,8 +10,13 @@ export interface Ended {
 }
 
 /** Runs a command to its end, in a process of its own. */
-export async function runCorpgrid(args: readonly string[], env: Record<string, string> = {}, cwd?: string): Promise<Ended> {
-  const child = spawn(process.execPath, [CORPGRID, ...args], {
+export async function runCorpgrid(
+  args: readonly string[],
+  env: Record<string, string> = {},
+  cwd?: string,
+  program = CORPGRID,
+): Promise<Ended> {
+  const child = spawn(process.execPath, [program, ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
     env: { ...process.env, ...env },
     ...(cwd === undefined ? {} : { cwd }),

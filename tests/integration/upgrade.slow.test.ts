@@ -1,0 +1,124 @@
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+
+import type { JobSummary } from '#contract/api/live.ts';
+import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
+import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
+import { installRelease } from '#tests/support/release.ts';
+import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
+
+/** A grid is set up and used with a release's own code. Then its coordinator is replaced by the current code, on the same data folder. */
+
+const RELEASE = '89efb181';
+const WORDS = 'end\t1\ngrid\t2\nthe\t3\n';
+
+describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () => {
+  let released: string;
+  let grid: Grid;
+  let oldAgent: AgentProcess;
+  let model: string;
+  let key: string;
+  let oldJob: JobSummary;
+  let oldChat: Awaited<ReturnType<typeof chat>>;
+  const file = (name: string): string => path.join(grid.folder, name);
+
+  /** Runs a command that must succeed, and returns its JSON output. */
+  async function json<T>(program: string, ...args: string[]): Promise<T> {
+    const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+    const { code, stdout, stderr } = await runCorpgrid([...args, '--json'], env, grid.folder, program);
+    expect(code, `corpgrid ${args.join(' ')}: ${stdout}${stderr}`).toBe(0);
+    return JSON.parse(stdout) as T;
+  }
+
+  async function filesIn(folder: string): Promise<Record<string, string>> {
+    const names = await readdir(file(folder));
+    return Object.fromEntries(await Promise.all(names.map(async (name) => [name, await readFile(file(`${folder}/${name}`), 'utf8')])));
+  }
+
+  async function chat(): Promise<{ text: string; receipt: string }> {
+    const response = await fetch(`${grid.url}/v1/chat/completions`, {
+      method: 'POST',
+      headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json' },
+      body: JSON.stringify({ model: 'tiny', messages: [{ role: 'user', content: 'Hello' }], max_tokens: 20, temperature: 0 }),
+    });
+    const body = (await response.json()) as { choices: { message: { content: string } }[] };
+    expect(response.status, JSON.stringify(body)).toBe(200);
+    return { text: body.choices[0]?.message.content ?? '', receipt: response.headers.get('x-corpgrid-receipt') ?? '' };
+  }
+
+  beforeAll(async () => {
+    released = installRelease(RELEASE);
+    grid = await startGrid({ program: released });
+    model = file('tiny.gguf');
+    writeTinyLlama(model);
+    oldAgent = await grid.startAgent('old', { program: released, models: [model] });
+    await untilPresent(grid, [oldAgent.device]);
+    ({ key } = await json<{ key: string }>(released, 'keys', 'create', 'application'));
+
+    await mkdir(file('texts'));
+    await writeFile(file('texts/a.txt'), 'The grid, the GRID:');
+    await writeFile(file('texts/b.txt'), 'the end.');
+    const module = path.resolve(released, '../../examples/word-count/word-count.wasm');
+    const spec = { version: 1, name: 'words', module, args: ['count'], shards: { files: { root: './texts', each: true } } };
+    await writeFile(file('job.json'), JSON.stringify({ ...spec, merge: { args: ['merge'] }, quorum: 1 }));
+    oldJob = await json<JobSummary>(released, 'submit', 'job.json');
+    await json(released, 'results', oldJob.id, '--out', 'before');
+    oldChat = await chat();
+    await json(released, 'db', 'export', 'grid.export', '--data', 'data');
+
+    expect(await grid.coordinator.stop()).toBe(0);
+    await grid.restartCoordinator();
+    await untilPresent(grid, [oldAgent.device]);
+  });
+  afterAll(() => endWithoutLeak(grid));
+
+  it.each(['released', 'current'])('has the old job, its results and its receipts for the %s CLI', async (which) => {
+    const program = which === 'released' ? released : CORPGRID;
+    expect(await json(program, 'jobs', oldJob.id)).toMatchObject(oldJob);
+    await json(program, 'results', oldJob.id, '--out', which);
+    const [before, after] = [await filesIn('before'), await filesIn(which)];
+    expect(after['result']).toBe(WORDS);
+    expect({ ...after, 'receipts.json': '' }).toEqual({ ...before, 'receipts.json': '' });
+    for (const folder of ['before', which])
+      expect(await json(program, 'verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
+  });
+
+  it('serves a completion from the released agent to an old key, and still has the receipt of the old one', async () => {
+    expect(oldChat.text).not.toBe('');
+    const again = await chat();
+    expect(again.text).toBe(oldChat.text);
+    for (const { receipt } of [oldChat, again]) {
+      await writeFile(file('answer.json'), JSON.stringify(await grid.client.get(`/api/receipts/${receipt}`)));
+      for (const program of [released, CORPGRID])
+        expect(await json(program, 'verify', 'answer.json', '--grid-key', grid.gridKey)).toMatchObject({ valid: 1, invalid: 0 });
+    }
+  });
+
+  it('runs a job from the released CLI on which a released and a current agent agree', async () => {
+    await untilPresent(grid, [(await grid.startAgent('new')).device]);
+    const job = await json<JobSummary>(released, 'submit', 'job.json', '--quorum', '2');
+    expect(job).toMatchObject({ state: 'done', votes: 6 });
+    await json(released, 'results', job.id, '--out', 'mixed');
+    expect((await filesIn('mixed'))['result']).toBe(WORDS);
+    expect(await json(released, 'verify', 'mixed', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
+  });
+
+  it('keeps the identity of an agent that is upgraded on its old state folder', async () => {
+    expect(await oldAgent.stop()).toBe(0);
+    const upgraded = await grid.startAgent('old', { models: [model] });
+    expect(upgraded.device).toBe(oldAgent.device);
+    await untilPresent(grid, [upgraded.device]);
+    expect((await chat()).text).toBe(oldChat.text);
+  });
+
+  it('can be restored from an export that the release wrote', async () => {
+    await json(CORPGRID, 'db', 'import', 'grid.export', '--data', 'restored');
+    const { url } = await grid.joinCoordinator({ folder: 'restored' });
+    await json(CORPGRID, 'results', oldJob.id, '--out', 'imported', '--url', url);
+    expect((await filesIn('imported'))['result']).toBe(WORDS);
+    expect(await json(CORPGRID, 'verify', 'imported', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
+  });
+});

@@ -1,0 +1,32 @@
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { bringProgram } from '#runtime/programs/programs.js';
+
+const ROOT = path.resolve(import.meta.dirname, '../..');
+
+/**
+ * Installs a released commit below `.programs/`, once, with the packages of its own lockfile. It needs that commit in the git history, so
+ * it fails in a shallow clone.
+ *
+ * @returns the release's `bin/corpgrid.ts`
+ */
+export function installRelease(commit: string): string {
+  const folder = path.join(ROOT, '.programs', `corpgrid-${commit}`);
+  const complete = path.join(folder, '.complete');
+  if (!existsSync(complete)) {
+    rmSync(folder, { recursive: true, force: true });
+    mkdirSync(path.join(folder, '.programs'), { recursive: true });
+    const archive = path.join(folder, 'source.tar');
+    execFileSync('git', ['archive', '--output', archive, commit], { cwd: ROOT });
+    execFileSync('tar', ['-xf', archive], { cwd: folder });
+    rmSync(archive);
+    execFileSync('npm', ['ci', '--omit=dev', '--ignore-scripts', '--loglevel=error'], { cwd: folder });
+    // The release uses this clone's PostgreSQL instead of downloading a second copy.
+    bringProgram('postgresql');
+    symlinkSync('../../postgresql-18', path.join(folder, '.programs', 'postgresql-18'));
+    writeFileSync(complete, '');
+  }
+  return path.join(folder, 'bin', 'corpgrid.ts');
+}
