@@ -70,7 +70,7 @@ export interface SessionArgs {
   readonly onState: (connected: boolean) => void;
 }
 
-/** Reports that may wait for room in the link's window; generations stop computing long before. */
+/** Reports that may wait for room in the link's window. Those of models are exempt. */
 const MOST_WAITING = 65_536;
 
 /** Most of them are of attempts that had ended; commands on the way are never so many. */
@@ -152,7 +152,7 @@ export const sessionActor = defineActor({
 
     const logs = new GenerationLogs({
       after: (ms, run) => context.after(ms, run),
-      send: (message, taken) => void send(message, taken),
+      send: sendModelReport,
     });
     const models: ModelsRef = context.spawn({
       id: 'models',
@@ -160,7 +160,7 @@ export const sessionActor = defineActor({
       restart: 'permanent',
       args: {
         ...args.modelArgs,
-        send: (message, taken) => void send(message, taken),
+        send: sendModelReport,
         logs,
         // Who cannot be seen counts as present.
         isInUse: () => vitals.owner === 'present' || vitals.owner === 'unknown',
@@ -203,8 +203,13 @@ export const sessionActor = defineActor({
       return { capabilities: args.capabilities, vitals, held, epochs: epochs.all(), generations: logs.ids() };
     }
 
-    function send(message: FromAgent, taken?: () => void): boolean {
-      return backlog.send(message, taken) === 'accepted';
+    function send(message: FromAgent): boolean {
+      return backlog.send(message) === 'accepted';
+    }
+
+    /** Nothing repeats a lost part of a completion. Token credit and the size limit of the logs bound these reports. */
+    function sendModelReport(message: FromAgent, taken?: () => void): void {
+      backlog.sendUnbounded(message, taken);
     }
 
     function beat(): void {

@@ -45,13 +45,22 @@ export class Backlog<Out> {
    * @param taken called once, when it waits no more; the sender may then make more
    */
   send(message: Out, taken?: () => void): Admission {
+    return this.#admit(message, taken, this.#options.most);
+  }
+
+  /** Like `send`, but never 'full'. For a sender that must not lose a message and that bounds its own memory. */
+  sendUnbounded(message: Out, taken?: () => void): void {
+    this.#admit(message, taken, Number.POSITIVE_INFINITY);
+  }
+
+  #admit(message: Out, taken: (() => void) | undefined, most: number): Admission {
     const line = this.#lanes[this.#options.lane(message)];
     if (line.length === 0) {
       const admission = this.#options.send(message);
       if (admission === 'accepted') taken?.();
       if (admission !== 'full') return admission;
     }
-    if (this.#size >= this.#options.most) return 'full';
+    if (this.#size >= most) return 'full';
     line.push({ message, taken });
     this.#size += 1;
     return 'accepted';

@@ -28,6 +28,10 @@ export interface Scene {
   readonly events: LinkEvents;
   /** What its sensors say, and how often all models were to leave. */
   readonly machine: { vitals: Vitals; unloads: number };
+  /** While `isFull`, the link takes no message. */
+  readonly window: { isFull: boolean };
+  /** The logs of completions, as the models actor gets them. */
+  readonly logs: ModelsArgs['logs'];
   readonly began: number[];
   /** Fences of attempts that were asked for a checkpoint. */
   readonly asked: number[];
@@ -80,6 +84,8 @@ export async function openScene({
   const note = (_fields: object, text: string): void => void logged.push(text);
   const log: Log = { debug: () => {}, info: note, warn: () => {}, error: () => {}, child: () => log };
   let events: LinkEvents | undefined;
+  const window = { isFull: false };
+  const modelArgs = Promise.withResolvers<ModelsArgs>();
   const host = steppedHost();
   const system = createSystem({ name: 'agent', host });
   onTestFinished(() => system.shutdown());
@@ -130,22 +136,26 @@ export async function openScene({
       }),
       models: defineActor({
         protocol: ModelsProtocol,
-        start: (_context, _args: ModelsArgs) => ({
-          load: () => undefined,
-          unload: () => undefined,
-          unloadAll: () => void (machine.unloads += 1),
-          generate: () => undefined,
-          compute: () => undefined,
-          cancel: () => undefined,
-          inUse: () => undefined,
-          abandon: () => undefined,
-        }),
+        start(_context, args: ModelsArgs) {
+          modelArgs.resolve(args);
+          return {
+            load: () => undefined,
+            unload: () => undefined,
+            unloadAll: () => void (machine.unloads += 1),
+            generate: () => undefined,
+            compute: () => undefined,
+            cancel: () => undefined,
+            inUse: () => undefined,
+            abandon: () => undefined,
+          };
+        },
       }),
       // Nothing of it reaches the stand-ins.
       modelArgs: {} as SessionArgs['modelArgs'],
       openLink(heard: LinkEvents, _hello: () => AgentHello) {
         events = heard;
-        const send = (message: FromAgent): 'accepted' => {
+        const send = (message: FromAgent): 'accepted' | 'full' => {
+          if (window.isFull) return 'full';
           if (message.type === 'beat') beats.push(message);
           else told.push(message);
           return 'accepted';
@@ -166,7 +176,8 @@ export async function openScene({
     }
     await session.report(undefined, { timeoutMs: 5_000 });
   };
-  return { folder, session, machine, events, began, asked, stood, told, beats, logged, pass };
+  const { logs } = await modelArgs.promise;
+  return { folder, session, machine, window, logs, events, began, asked, stood, told, beats, logged, pass };
 }
 
 export const fence = (seq: number): { epoch: number; seq: number } => ({ epoch: 1, seq });
