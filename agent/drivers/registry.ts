@@ -35,8 +35,10 @@ export async function selectDrivers(drivers: readonly Driver[], { allowed, log }
     // A failed trial is no warning: machines without a GPU may share an installation that includes WebGPU.
     else log[fingerprint.state === 'unhealthy' ? 'info' : 'debug']({ kind, reason: fingerprint.reason }, 'job driver is unavailable');
   }
+  const kinds = [...selected.keys()];
+  log.info({ kinds }, 'job drivers are ready');
   return {
-    kinds: [...selected.keys()],
+    kinds,
     async run({ kind, ...request }) {
       const driver = selected.get(kind);
       if (driver !== undefined) return driver.run(request);

@@ -1,5 +1,6 @@
 import path from 'node:path';
 
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { look, type Finding } from '#bin/doctor/finding.ts';
 import { judgeNode } from '#bin/doctor/judgements.ts';
 import {
@@ -35,6 +36,7 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
   const urls = checkGridUrls(options.url ?? process.env['CORPGRID_URL'] ?? DEFAULT_URL);
   const env = process.env;
   const grids = urls.map((url) => lookAtGrid(url));
+  const sandbox = findSandbox({ bring: bringBubblewrap });
   const gpus = lookAtGpus(env['CORPGRID_SYSTEM_ROOT']);
   const findings = await Promise.all([
     look('node', () => judgeNode(process.version)),
@@ -49,8 +51,8 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
     look('agent folder', () => lookAtFolder(state)),
     look('device key', () => lookAtKey(path.join(state, 'keys'), 'device')),
     look('local device key', () => lookAtKey(path.join(data, 'local-agent', 'keys'), 'device')),
-    look('sandbox', () => lookAtSandbox({ bring: bringBubblewrap })),
-    look('GPU kernels', () => lookAtKernels({ bring: bringBubblewrap })),
+    look('sandbox', async () => lookAtSandbox(await sandbox)),
+    look('GPU kernels', async () => lookAtKernels(await sandbox)),
     look('model engine', () => lookAtLlama()),
     ...(await gpus).map(([check, verdict]) => look(check, () => verdict)),
     ...grids.flatMap((grid) => [look('grid', async () => (await grid)[0]), look('grid clock', async () => (await grid)[1])]),

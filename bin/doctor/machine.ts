@@ -8,7 +8,7 @@ import { createWebGpuDriver } from '#agent/drivers/kernel/webgpu/webgpu-driver.t
 import { planGpus } from '#agent/inference/gpu-plan.ts';
 import { loadEngine, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
-import { findSandbox, type Machine } from '#agent/sandbox/find-sandbox.ts';
+import type { FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
@@ -58,9 +58,8 @@ export async function lookAtLlama(): Promise<Verdict> {
   return warn('the engine for models does not load here', fix);
 }
 
-/** Tries to get out of it, as an agent does at its start. */
-export async function lookAtSandbox(machine: Machine): Promise<Verdict> {
-  const { sandbox, problem } = await findSandbox(machine);
+/** Judges the result of the sandbox's self-test. */
+export async function lookAtSandbox({ sandbox, problem }: FoundSandbox): Promise<Verdict> {
   if (sandbox.grade !== 'weak' && !(await areOrphansReaped())) return warn(NOT_REAPED.reason, NOT_REAPED.fix);
   if (problem === undefined) return ok(`${sandbox.grade}: the operating system shuts in what jobs run here, native programs too`);
   const without = sandbox.grade === 'weak' ? '' : ' without native programs';
@@ -68,8 +67,7 @@ export async function lookAtSandbox(machine: Machine): Promise<Verdict> {
 }
 
 /** Runs a kernel on a GPU, as an agent does at its start. */
-export async function lookAtKernels(machine: Machine, gpus: GpuAccess = gpuAccess()): Promise<Verdict> {
-  const { sandbox } = await findSandbox(machine);
+export async function lookAtKernels({ sandbox }: FoundSandbox, gpus: GpuAccess = gpuAccess()): Promise<Verdict> {
   const found = await createWebGpuDriver({ host: realHost(), sandbox, gpus, trialFolder: tmpdir() }).fingerprint();
   if (found.state === 'healthy') return ok('run here');
   if (found.state === 'undetected') return ok(`not here: ${found.reason}`);

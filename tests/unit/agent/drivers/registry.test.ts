@@ -45,7 +45,10 @@ it('the first healthy driver of a kind runs its attempts, and a failed trial is 
   const runner = await selectDrivers(drivers, { allowed: undefined, log: { ...log, info } });
   expect(runner.kinds).toEqual(['kernel']);
   expect(await runner.run({ ...request, kind: 'kernel' })).toMatchObject({ size: 2 });
-  expect(info.mock.calls).toEqual([[{ kind: 'kernel', reason: 'no GPU' }, 'job driver is unavailable']]);
+  expect(info.mock.calls).toEqual([
+    [{ kind: 'kernel', reason: 'no GPU' }, 'job driver is unavailable'],
+    [{ kinds: ['kernel'] }, 'job drivers are ready'],
+  ]);
 });
 
 it('a driver of a kind that is not allowed makes no trial run', async () => {

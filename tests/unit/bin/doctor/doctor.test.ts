@@ -5,6 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { look, ok } from '#bin/doctor/finding.ts';
 import { judgeDisk, judgeNode, judgeSkew } from '#bin/doctor/judgements.ts';
@@ -127,12 +128,14 @@ describe('a look', () => {
   });
 
   it('at the sandbox says what to install where there is none', async () => {
-    expect(await lookAtSandbox({ path: await temporaryFolder('nothing') })).toMatchObject(wrong('warn', /^weak: /, /bubblewrap|trust/));
+    expect(await lookAtSandbox(await findSandbox({ path: await temporaryFolder('nothing') }))).toMatchObject(
+      wrong('warn', /^weak: /, /bubblewrap|trust/),
+    );
   });
 
   it.runIf(hasSoftwareGpu)('at GPU kernels runs one', { timeout: 60_000 }, async () => {
-    expect(await lookAtKernels({}, gpuAccess(SOFTWARE_GPU))).toEqual({ state: 'ok', detail: 'run here' });
-    expect(await lookAtKernels({}, gpuAccess({}))).toMatchObject(wrong('warn', /no GPU answers/, /gpus\.md/));
+    expect(await lookAtKernels(await findSandbox(), gpuAccess(SOFTWARE_GPU))).toEqual({ state: 'ok', detail: 'run here' });
+    expect(await lookAtKernels(await findSandbox(), gpuAccess({}))).toMatchObject(wrong('warn', /no GPU answers/, /gpus\.md/));
   });
 
   it('at GPUs names each with what keeps models off it, and a driver that fails', { timeout: 60_000 }, async () => {
