@@ -1,8 +1,12 @@
+import { availableParallelism } from 'node:os';
+
 import { defineConfig } from 'vitest/config';
 
-// Four projects, from quick to slow. Unit and contract files share a process; what starts processes gets one of its own.
-// The limits tell a hang from work, on machines many times slower than ours. What has to be quick is a benchmark's business.
-const patient = { expect: { poll: { timeout: 30_000 } } };
+// docs/testing.md describes the suites; scripts/test.ts selects the tier. Timeouts only tell a hang from work, also on a much slower machine.
+const common = { expect: { poll: { timeout: 30_000 } } };
+// Vitest's default leaves one core unused, which is half of a two-core machine.
+const parallel = { ...common, maxWorkers: availableParallelism() };
+const seeded = { setupFiles: ['tests/support/property-seed.ts'] };
 
 export default defineConfig({
   test: {
@@ -10,7 +14,8 @@ export default defineConfig({
     projects: [
       {
         test: {
-          ...patient,
+          ...parallel,
+          ...seeded,
           name: 'unit',
           include: ['tests/unit/**/*.test.ts', 'tests/simulation/**/*.test.ts'],
           exclude: ['tests/unit/ui/**'],
@@ -19,11 +24,21 @@ export default defineConfig({
           hookTimeout: 60_000,
         },
       },
-      { test: { ...patient, name: 'ui', include: ['tests/unit/ui/**/*.test.ts'], testTimeout: 60_000 } },
-      { test: { ...patient, name: 'contract', include: ['tests/contract/**/*.test.ts'], testTimeout: 180_000, hookTimeout: 180_000 } },
+      { test: { ...parallel, ...seeded, name: 'ui', include: ['tests/unit/ui/**/*.test.ts'], testTimeout: 60_000 } },
       {
         test: {
-          ...patient,
+          ...parallel,
+          ...seeded,
+          name: 'contract',
+          include: ['tests/contract/**/*.test.ts'],
+          testTimeout: 180_000,
+          hookTimeout: 180_000,
+        },
+      },
+      {
+        test: {
+          ...common,
+          ...seeded,
           name: 'integration',
           include: [
             'tests/integration/**/*.test.ts',
@@ -34,6 +49,7 @@ export default defineConfig({
           ],
           testTimeout: 600_000,
           hookTimeout: 600_000,
+          // These start real grids, whose links and leases time out when another grid takes the cores.
           fileParallelism: false,
         },
       },

@@ -1,13 +1,13 @@
 import { spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { missingTools, requiredTools } from './tools.ts';
 
 /**
- * `npm test`: everything that can run here. What cannot for want of a tool is named, and is a failure when
- * CORPGRID_REQUIRE names that tool (as .ci/run does). Ends with `N passed, N failed`.
+ * `npm test`, and with `--full` `npm run test:full` (docs/testing.md). Other arguments go to Vitest. Tests that need a missing tool are
+ * reported, and count as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
  */
 
 interface VitestReport {
@@ -23,6 +23,9 @@ interface VitestReport {
 }
 
 const ROOT = path.dirname(import.meta.dirname);
+const SLOW = 'tests/**/*.slow.test.ts';
+
+const isFull = process.argv.includes('--full');
 const folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-test-'));
 const reportFile = path.join(folder, 'report.json');
 const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
@@ -30,7 +33,7 @@ const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
 const missing = missingTools();
 for (const { name, without } of missing) process.stdout.write(`left out for want of ${name}: ${without}\n`);
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
-const excluded = missing.flatMap(({ files = [] }) => files.map((file) => `--exclude=${file}`));
+const excluded = [...missing.flatMap(({ files = [] }) => files), ...(isFull ? [] : [SLOW])];
 
 const args = [
   vitest,
@@ -38,10 +41,11 @@ const args = [
   '--reporter=default',
   '--reporter=json',
   `--outputFile.json=${reportFile}`,
-  ...excluded,
-  ...process.argv.slice(2),
+  ...excluded.map((pattern) => `--exclude=${pattern}`),
+  ...process.argv.slice(2).filter((arg) => arg !== '--full'),
 ];
-const child = spawn(process.execPath, args, { cwd: ROOT, stdio: 'inherit' });
+const env = { CORPGRID_FRESH_SEEDS: isFull ? '1' : '0', ...process.env };
+const child = spawn(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' });
 const code = await new Promise<number>((resolve) => child.once('exit', (exit) => resolve(exit ?? 1)));
 
 let passed = 0;
@@ -56,6 +60,8 @@ if (existsSync(reportFile)) {
 }
 rmSync(folder, { recursive: true, force: true });
 if (code !== 0 && failed === 0) failed = 1;
+if (!isFull)
+  process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
 for (const { name } of unmet) process.stdout.write(`FAILED: ${name} is required here (CORPGRID_REQUIRE) and not installed\n`);
 process.stdout.write(`${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}\n`);
 process.exitCode = failed > 0 || passed === 0 ? 1 : 0;

@@ -13,7 +13,7 @@ export interface Tool {
   readonly files?: readonly string[];
 }
 
-const GIVEN_SERVERS = 'tests/integration/given-servers.test.ts';
+const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
@@ -56,7 +56,7 @@ const TOOLS: readonly Tool[] = [
     command: '/usr/lib/postgresql/15/bin/postgres',
     args: ['--version'],
     without: 'the oldest PostgreSQL that is supported (tests/contract, tests/integration)',
-    files: ['tests/contract/store-postgres-15.test.ts', GIVEN_SERVERS],
+    files: ['tests/contract/store-postgres-15.slow.test.ts', GIVEN_SERVERS],
   },
 ];
 

@@ -7,7 +7,7 @@ import { BABBLER, startConformanceGrid, type ConformanceGrid } from './conforman
 
 /**
  * Answers that have to have a form have it, from a model of random weights, every one of them. The whole campaign of 1,000 each:
- * `CORPGRID_CAMPAIGN=1000 npm test -- --project integration tests/conformance/forced-answers.test.ts`.
+ * `CORPGRID_CAMPAIGN=1000 npm run test:full -- tests/conformance/forced-answers.slow.test.ts`.
  */
 const ANSWERS = Number(process.env['CORPGRID_CAMPAIGN'] ?? 40);
 const AT_ONCE = 4;
