@@ -17,8 +17,8 @@ export default defineConfig({
           ...parallel,
           ...seeded,
           name: 'unit',
-          include: ['tests/unit/**/*.test.ts', 'tests/simulation/**/*.test.ts'],
-          exclude: ['tests/unit/ui/**'],
+          // A project with its own `exclude` would ignore the --exclude flags of scripts/test.ts.
+          include: ['tests/unit/**/*.test.ts', 'tests/simulation/**/*.test.ts', '!tests/unit/ui/**'],
           isolate: false,
           testTimeout: 60_000,
           hookTimeout: 60_000,
