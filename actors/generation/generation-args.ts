@@ -38,7 +38,7 @@ export interface GenerationArgs {
   /** So many devices must agree on the answer, the one that gave it among them. Its text comes before that, its end after it. */
   readonly quorum?: number;
   readonly limits?: Partial<GenerationLimits>;
-  /** How the answer is shown, in the door's own words: a coordinator after this one may go on with it. Left out: it ends with this one. */
+  /** The dialect's state for resuming the stream on another coordinator. Without it, the generation ends with this coordinator. */
   readonly shown?: string;
   /** Id of the coordinator that it lives on: others leave the answer to that one while it answers. */
   readonly coordinator?: string;

@@ -50,7 +50,7 @@ export interface JobRunner {
 export interface DriverRequest {
   /** The module or the program. */
   modulePath: string;
-  /** What it sees after its own name. */
+  /** The arguments after the program's name. */
   args: string[];
   /** The file whose bytes are the standard input. */
   inputPath: string;
@@ -62,11 +62,11 @@ export interface DriverRequest {
   /** Ends the attempt at once. */
   signal: AbortSignal;
   checkpoints?: DriverCheckpoints;
-  /** It runs, and whoever keeps `running` may hold it for a while. */
+  /** Called when the process has started, with a handle that suspends and resumes it. */
   started?: (running: RunningProcess) => void;
 }
 
-/** Time in which it stands still counts neither for its limit nor in `seconds`. */
+/** Time spent suspended counts neither toward the time limit nor in `seconds`. */
 export interface RunningProcess {
   pause(): void;
   resume(): void;
@@ -77,26 +77,26 @@ export interface DriverCheckpoints {
   everyMs: number;
   /** An empty folder for them; the caller owns it. */
   folder: string;
-  /** Stand in each checkpoint, and must stand in the one that is restored: 64 hex digits each. */
+  /** Written into each checkpoint, and must match those of a restored one: 64 hex digits each. */
   module: string;
   inputDigest: string;
-  /** The file of a checkpoint to go on from. Refused when it is not one of this module and this input. */
+  /** The checkpoint file to resume from. It is refused unless it belongs to this module and this input. */
   from?: string;
-  /** It runs, and whoever keeps `makeOne` may ask for a checkpoint out of turn. */
+  /** Called when the process has started, with a function that requests a checkpoint at once. */
   started?: (makeOne: () => void) => void;
-  /** One lies in the folder, and the last one that was told of is not written any more. */
+  /** Called for each checkpoint that is complete in the folder. The previous one is not written to again. */
   made: (file: string, steps: number) => void;
 }
 
 export type DriverResult =
   /** `seconds`: wall time in which the attempt ran; `size`: bytes of the output. */
   | { ok: true; seconds: number; size: number }
-  /** At most 2000 characters, for people. */
+  /** `reason` is shown to users and has at most 2000 characters. */
   | {
       ok: false;
       reason: string;
-      /** The checkpoint was no good: nothing was run. */
+      /** The checkpoint was invalid, and nothing ran. */
       checkpointRefused?: boolean | undefined;
-      /** The machine's own trouble: no process, a full disk, killed by somebody. It says nothing against the job or its checkpoint. */
+      /** A fault of the machine, not of the job or its checkpoint: the process could not start, the disk is full, or it was killed from outside. */
       machineFailed?: boolean | undefined;
     };
