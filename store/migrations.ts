@@ -24,6 +24,7 @@ import { NoEvents } from './migrations/2026-12-22-no-events.ts';
 import { PartitionsOfIds } from './migrations/2026-12-22-partitions-of-ids.ts';
 import { SharedUsage } from './migrations/2026-12-22-shared-usage.ts';
 import { ListedJobs } from './migrations/2026-12-22-listed-jobs.ts';
+import { SealedAttempts } from './migrations/2026-12-26-sealed-attempts.ts';
 
 /** Steps from an empty database to `entities`, oldest first. A name is never changed: databases remember it. */
 export const migrations = [
@@ -53,4 +54,5 @@ export const migrations = [
   { name: '2026-12-22-shared-usage', class: SharedUsage },
   { name: '2026-12-22-partitions-of-ids', class: PartitionsOfIds },
   { name: '2026-12-22-listed-jobs', class: ListedJobs },
+  { name: '2026-12-26-sealed-attempts', class: SealedAttempts },
 ];

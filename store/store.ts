@@ -122,7 +122,7 @@ export interface Store
   resolveSpec(id: string, epoch: number, spec: JobSpec): Promise<boolean>;
   /** Lets the merge shard be claimed (blocked → pending). */
   unblockMerge(id: string, epoch: number): Promise<boolean>;
-  /** One transaction: all shards provisional → sealed, the manifest kept, the job done. */
+  /** One transaction: all shards provisional → sealed, live attempts ended, the manifest kept, the job done. */
   seal(manifest: ManifestRow, epoch: number): Promise<boolean>;
   /** Notes how these provisional shards were decided (null: by a plain count of votes), before their job is sealed. */
   noteDecided(job: string, epoch: number, decided: ReadonlyMap<number, Decided | null>): Promise<void>;

@@ -4,6 +4,7 @@ import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import { takesAnyMachine } from '../claim-rules.ts';
+import { NOT_NEEDED } from '../history.ts';
 import { outlineOf } from '../job-list.ts';
 import { emptyTally, type JobTally } from '../job-tally.ts';
 import { refuseWithout } from '../needed-jobs.ts';
@@ -142,6 +143,7 @@ export function jobVerbs(connection: Connection, tables: Tables): Jobs {
         if (FINAL.has(job.row.state)) return false;
         tx.set<MemoryJob>(job, { row: { ...job.row, state: 'done', finishedAt: manifest.sealedAt } });
         for (const shard of job.shards) tx.set(shard, { state: 'sealed' });
+        endLiveAttempts(tx, tables, job, manifest.sealedAt);
         tx.put(tables.manifests, manifest.job, { ...manifest });
         await tx.lock('manifest log', ['all'], 'no key update');
         tx.append(tables.manifestLog, { job: manifest.job, leaf: logLeaf(manifest, sha256) });
@@ -283,6 +285,13 @@ function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, spec
   const job: MemoryJob = { row, shards, begun: takesAnyMachine(spec) ? 0 : mapShardCount(spec), votes: [] };
   tx.put(tables.jobs, id, job);
   return job;
+}
+
+function endLiveAttempts(tx: Transaction, tables: Tables, job: MemoryJob, endedAt: number): void {
+  for (const attempt of job.shards.flatMap((shard) => attemptsOfShard(tables, shard))) {
+    if (attempt.state === 'suspect') tx.set<MemoryAttempt>(attempt, { state: 'expired', endedAt });
+    else if (attempt.state === 'leased') tx.set<MemoryAttempt>(attempt, { state: 'released', endedAt, reason: NOT_NEEDED });
+  }
 }
 
 async function stopShards(tx: Transaction, tables: Tables, job: MemoryJob, end: { reason: string; at: number }): Promise<void> {

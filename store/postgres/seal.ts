@@ -3,8 +3,10 @@ import { sql } from 'kysely';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
+import { NOT_NEEDED } from '../history.ts';
 import { partitionOf } from '../partition.ts';
 import type { ManifestRow } from '../rows.ts';
+import { unfoldWhere } from './chunks.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { isJobId } from './rows.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
@@ -32,9 +34,22 @@ export async function seal(db: Database, manifest: ManifestRow, epoch: number): 
       insert into manifests (job_id, body, signature, sealed_at)
       values (${job}, ${manifest.body}, ${manifest.signature}, ${manifest.sealedAt})
     `.execute(tx);
+    await endLiveAttempts(tx, manifest);
     await appendToLog(tx, manifest);
     return true;
   });
+}
+
+/** No actor tracks the attempts of a sealed job, so those that are still live end here: a suspect one expires, a spare one is released. */
+async function endLiveAttempts(tx: Tx, { job, sealedAt }: ManifestRow): Promise<void> {
+  await unfoldWhere(tx, sql`c.job_id = ${job} and exists (select from chunk_attempts d where d.chunk = c.first_id and d.state = 'leased')`);
+  await sql`
+    update shard_attempts set
+      state = case state when 'suspect' then 'expired' else 'released' end,
+      reason = case state when 'suspect' then reason else ${NOT_NEEDED} end,
+      ended_at = ${sealedAt}::bigint
+    where job_id = ${job} and state in ('leased', 'suspect')
+  `.execute(tx);
 }
 
 /** Positions follow each other without a gap: seals wait for each other here, for as long as it takes to commit. */

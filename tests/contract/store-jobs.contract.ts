@@ -309,6 +309,30 @@ export function storeJobsContract(open: OpenStore): void {
       expect((await scene.shard()).state).toBe('provisional');
     });
 
+    it.each([
+      ['sealed', ['voted', 'expired', 'released']],
+      ['cancelled', ['voted', 'released', 'released']],
+    ])('leaves no attempt suspect or leased in a job that is %s', async (end, states) => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ quorum: 3 });
+      const [winner, lost] = await scene.claim(['a', 'b', 'c']);
+      if (!winner || !lost) throw new Error('leases are missing');
+      await scene.one(scene.end(lost, 'suspect', 'the socket was lost'));
+      await scene.one(scene.vote(winner, 'accept'));
+      expect(await (end === 'sealed' ? scene.store.seal(manifest, scene.epoch()) : scene.move(['running'], 'cancelled'))).toBe(true);
+      expect(await scene.attemptStates()).toEqual(states);
+      expect((await scene.store.attemptsOf(JOB, 0)).map(({ endedAt }) => endedAt)).not.toContain(null);
+    });
+
+    it('releases the spare attempts of shards that were leased and accepted together', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ shards: { count: 3 }, quorum: 2 });
+      const leases = await scene.claim(['a', 'b']);
+      await scene.store.commit(leases.filter(({ device }) => device === 'a').map((lease) => scene.vote(lease, 'accept')));
+      expect(await scene.store.seal(manifest, scene.epoch())).toBe(true);
+      expect(await scene.attemptStates(null)).toEqual(['voted', 'released', 'voted', 'released', 'voted', 'released']);
+    });
+
     it('closes its shards to votes; refusals are still kept', async () => {
       const scene = await Scene.open(open);
       await scene.runningJob({ quorum: 2 });

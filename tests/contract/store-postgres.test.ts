@@ -155,6 +155,21 @@ it('jobs whose ids came in capitals get the partition of the id that the databas
   expect(rows).toEqual([JOB, jobId(2)].toSorted().map((id) => ({ id, partition: partitionOf(id) })));
 });
 
+it('expires the attempts that an earlier version left suspect in sealed jobs', async () => {
+  const { orm, close } = await databases.fresh();
+  const scene = await Scene.open(async () => ({ store: createPostgresStore(orm), close }));
+  for (const id of [JOB, jobId(2)]) {
+    await scene.runningJob({ quorum: 1 }, { id });
+    await scene.one(scene.end(await scene.lease(id), 'suspect'));
+    if (id === JOB) await scene.move(['running'], 'done');
+  }
+  const db = orm.em.fork().getKysely<unknown>();
+  await sql`delete from mikro_orm_migrations where name = '2026-12-26-sealed-attempts'`.execute(db);
+  await migrate(orm);
+  expect(await scene.store.attemptsOf(JOB, 0)).toMatchObject([{ state: 'expired', endedAt: 9_000 }]);
+  expect(await scene.attemptStates(0, jobId(2))).toEqual(['suspect']);
+});
+
 describe('beside an open transaction', () => {
   async function open(): Promise<{ scene: Scene; db: Kysely<unknown> }> {
     const { orm, close } = await databases.fresh();
