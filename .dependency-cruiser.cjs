@@ -69,6 +69,7 @@ const rules = [
         PROTOCOL,
         // Helpers that two actors share are kept beside their main user.
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
+        '^actors/ownership/',
         '^actors/retention/(sweep|want-object)\\.ts$',
       ],
       dependencyTypesNot: ['type-only'],

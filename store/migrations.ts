@@ -25,6 +25,7 @@ import { PartitionsOfIds } from './migrations/2026-12-22-partitions-of-ids.ts';
 import { SharedUsage } from './migrations/2026-12-22-shared-usage.ts';
 import { ListedJobs } from './migrations/2026-12-22-listed-jobs.ts';
 import { SealedAttempts } from './migrations/2026-12-26-sealed-attempts.ts';
+import { ObjectOwners } from './migrations/2026-12-26-object-owners.ts';
 
 /** Steps from an empty database to `entities`, oldest first. A name is never changed: databases remember it. */
 export const migrations = [
@@ -55,4 +56,5 @@ export const migrations = [
   { name: '2026-12-22-partitions-of-ids', class: PartitionsOfIds },
   { name: '2026-12-22-listed-jobs', class: ListedJobs },
   { name: '2026-12-26-sealed-attempts', class: SealedAttempts },
+  { name: '2026-12-26-object-owners', class: ObjectOwners },
 ];

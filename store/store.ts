@@ -10,6 +10,7 @@ import type { JobListVerbs } from './job-list.ts';
 import type { JobTally } from './job-tally.ts';
 import type { KeepingVerbs } from './keeping.ts';
 import type { KeyVerbs } from './key-verbs.ts';
+import type { ObjectOwnerMethods } from './object-owners.ts';
 import type { OpenWorkVerbs } from './open-work.ts';
 import type { RetentionVerbs } from './retention.ts';
 import type {
@@ -62,6 +63,7 @@ export interface Store
     KeepingVerbs,
     HistoryVerbs,
     JobListVerbs,
+    ObjectOwnerMethods,
     OpenWorkVerbs,
     RetentionVerbs,
     UsageVerbs,

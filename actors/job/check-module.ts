@@ -1,3 +1,4 @@
+import { SUBMIT_AGAIN } from '#actors/ownership/claim-objects.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MODULE_RULES } from '#contract/jobs/module-rules.ts';
 import type { ProgramArch } from '#contract/jobs/native-program.ts';
@@ -7,9 +8,6 @@ import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 
 import { deleteDamaged } from './damaged-object.ts';
-
-/** Of an object that is missing. */
-export const SUBMIT_AGAIN = 'submit the file of the job with `corpgrid submit`, or upload it yourself: POST /api/objects answers where';
 
 type Stored = Pick<Objects, 'open' | 'head' | 'verify' | 'delete'>;
 

@@ -75,7 +75,7 @@ export async function withInputs(places: { store: Store; objects: Objects }, spe
       inputs.push(output);
     }
     const outputs = shards.flatMap(({ output }) => output ?? []);
-    await store.recordObjects(outputs, at);
+    await store.grantObjects(source.tenant, outputs, at);
     await keep(places.objects, outputs, inline);
   }
   return { ...spec, needs: needsOf(spec), shards: { inputs } };

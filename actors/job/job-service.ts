@@ -1,8 +1,10 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
+import { requireObjects } from '#actors/ownership/claim-objects.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import { mapShardCount, needsOf, type JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
+import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
 import { MAX_INLINE_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -11,7 +13,7 @@ import { partitionOf } from '#store/partition.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import { barsOf, wantingShard } from './asked-shard.ts';
-import { checkModules, SUBMIT_AGAIN } from './check-module.ts';
+import { checkModules } from './check-module.ts';
 import { explainPending } from './explain-pending.ts';
 import { outputCount, specAgain } from './job-needs.ts';
 import { jobSummary, listedSummary } from './job-view.ts';
@@ -25,8 +27,6 @@ import { readShard } from './shard-detail.ts';
 
 /** How long a question to one job may take. */
 const ASK = { timeoutMs: 10_000 };
-/** Objects looked up at once when a submission names many. */
-const HEADS_AT_ONCE = 16;
 
 export interface JobServiceArgs {
   readonly services: Services;
@@ -60,26 +60,6 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   const { store, objects } = services;
   const log = new SealedLog(services);
   const receipts = new Receipts(services, log);
-
-  async function checkObject(path: string, ref: ObjectRef): Promise<void> {
-    const stored = await objects.head(ref.sha256);
-    if (stored === null) throw new GridError('OBJECT_MISSING', `${path}: object ${ref.sha256} is not here`, { path, fix: SUBMIT_AGAIN });
-    if (stored.size !== ref.size) {
-      throw new GridError('OBJECT_MISSING', `${path}: object ${ref.sha256} has ${stored.size} bytes, not ${ref.size}`, { path });
-    }
-  }
-
-  /** Every object that the spec names must be there, and be as large as it says. */
-  async function checkObjects(spec: JobSpec): Promise<void> {
-    const named: { path: string; ref: ObjectRef }[] = [{ path: 'module', ref: spec.module }];
-    if (spec.merge) named.push({ path: 'merge.module', ref: spec.merge.module });
-    if ('inputs' in spec.shards) for (const [i, ref] of spec.shards.inputs.entries()) named.push({ path: `shards.inputs[${i}]`, ref });
-    // Before the look: the sweep leaves them alone now.
-    await store.recordObjects(named.map(({ ref }) => ref), clock.wall()); // prettier-ignore
-    for (let i = 0; i < named.length; i += HEADS_AT_ONCE) {
-      await Promise.all(named.slice(i, i + HEADS_AT_ONCE).map((n) => checkObject(n.path, n.ref)));
-    }
-  }
 
   /** Jobs that it needs must be there and may still become done; how many outputs it works on is known from them. */
   async function counted(spec: JobSpec, tenant: string): Promise<JobSpec> {
@@ -151,7 +131,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     const tenant = tenantOf(submission.spec, by);
     refuseUnmet(submission.spec);
     const sent = await counted(submission.spec, tenant);
-    await checkObjects(sent);
+    await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(sent), clock.wall());
     const spec = await checkModules(sent, objects);
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });

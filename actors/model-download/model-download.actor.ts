@@ -2,6 +2,7 @@ import { createReadStream, existsSync } from 'node:fs';
 import path from 'node:path';
 
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { claimObjects } from '#actors/ownership/claim-objects.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { Services } from '#actors/services.ts';
@@ -18,7 +19,7 @@ import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
 import { missingRoom } from './disk-room.ts';
 import { download, forget, sweepParts } from './download.ts';
 import { inspectStoredAdapter, inspectStoredModel } from './inspect-object.ts';
-import { ModelDownloadProtocol } from './model-download.protocol.ts';
+import { ModelDownloadProtocol, type Uploader } from './model-download.protocol.ts';
 import { parseModelSource } from './model-source.ts';
 
 export interface ModelDownloadArgs {
@@ -111,17 +112,26 @@ export const modelDownloadActor = defineActor({
       return row;
     }
 
-    async function addUploaded(wanted: AddModel): Promise<StoredModelRow> {
+    async function addUploaded({ tenant, ...wanted }: AddModel & Uploader): Promise<StoredModelRow> {
       const { file } = wanted;
-      const stored = await refuseWhileAway(() => wantObject(services, file, context.clock.wall()));
+      const stored = await refuseWhileAway(() => uploadedFile(tenant, file));
       if (stored === null) throw new GridError('OBJECT_MISSING', `object ${file.sha256} is not in the store`, { path: 'file' });
       return keep({ ...wanted, file: stored }, UPLOADED);
     }
 
+    /** An upload of the tenant, or the file of a stored model, which may get a second name. Null for any other object. */
+    async function uploadedFile(tenant: string, file: ObjectRef): Promise<ObjectRef | null> {
+      const claimed = (await claimObjects(services, { tenant }, [file], context.clock.wall())).get(file.sha256);
+      if (claimed !== undefined) return claimed;
+      const isModel = (await store.listStoredModels()).some(({ sha256, adapter }) => [sha256, adapter?.sha256].includes(file.sha256));
+      return isModel ? wantObject(services, file, context.clock.wall()) : null;
+    }
+
     /** Puts the parts together. They are deleted once the whole file is there; what a failure leaves goes with the sweep. */
-    async function joinParts(id: string, { parts, ...wanted }: JoinModel): Promise<StoredModelRow> {
+    async function joinParts(id: string, { parts, tenant, ...wanted }: JoinModel & Uploader): Promise<StoredModelRow> {
       const { file } = wanted;
-      for (const part of parts) if ((await wantObject(services, part, context.clock.wall())) === null) throw noPart(part);
+      const claimed = await claimObjects(services, { tenant }, parts, context.clock.wall());
+      for (const part of parts) if (!claimed.has(part.sha256)) throw noPart(part);
       // Who wants a part after this keeps it.
       const wantedAt = context.clock.wall();
       await store.recordObjects([file], context.clock.wall());

@@ -3,15 +3,20 @@ import { ask, protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
+/** The tenant of the admin who uploaded the file. */
+export interface Uploader {
+  readonly tenant: string;
+}
+
 /** The grid's own model files: fetched from outside once, checked, kept in the object store, known by name. */
 export const ModelDownloadProtocol = protocol('hub', {
   /** Starts a download, or answers the one that is under way for this name. */
   pull: ask<PullModel, PullReport>(),
   pulls: ask<void, PullReport[]>(),
   /** Takes a file that was uploaded to the object store. */
-  add: ask<AddModel, StoredModelRow>(),
+  add: ask<AddModel & Uploader, StoredModelRow>(),
   /** The same for one that was uploaded in parts. They are put together like a download, which `pulls` lists. */
-  join: ask<JoinModel, PullReport>(),
+  join: ask<JoinModel & Uploader, PullReport>(),
   /** Also what a pull left that failed. False when there is nothing of that name. Devices that have the file keep it until they need the room. */
   remove: ask<string, boolean>(),
 });

@@ -33,11 +33,12 @@ export interface Outputs {
 /** Outputs that are voted for, in votes and in the object store. `comparator` null: their bytes decide. */
 export function createOutputs(
   { store, objects, patiently }: Pick<Services, 'store' | 'objects' | 'patiently'>,
+  tenant: string,
   comparator: Comparator | null,
   now: () => number,
 ): Outputs {
-  /** Before anybody looks for them: the sweep leaves them alone now. */
-  const recordWanted = (outputs: readonly ObjectRef[]): Promise<void> => store.recordObjects(outputs, now());
+  /** The job's tenant produced them. Call this before looking for them, so that the sweep keeps them. */
+  const recordWanted = (outputs: readonly ObjectRef[]): Promise<void> => store.grantObjects(tenant, outputs, now());
 
   async function valuesOf(votes: readonly Pick<VoteRow, 'output' | 'bytes'>[]): Promise<Values> {
     return comparator === null ? null : patiently(() => readOutputs(objects, comparator, votes));

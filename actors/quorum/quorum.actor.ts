@@ -92,7 +92,7 @@ export const quorumActor = defineActor({
     const maxError = maxErrorOf(job.spec);
     const rule: Rule = maxError === null ? { type: 'quorum', votes: quorumOf(job.spec) } : { type: 'belief', maxError };
     const comparator = comparatorOf(job.spec);
-    const outputs = createOutputs(services, comparator, () => context.clock.wall());
+    const outputs = createOutputs(services, job.tenant, comparator, () => context.clock.wall());
     const values = await outputs.valuesOf(args.votes);
     const ballots = new Ballots(args, trust, quorumOf(job.spec), comparator && values ? { comparator, values } : null);
     const { leases, cast, open } = ballots;

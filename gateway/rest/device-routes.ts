@@ -11,7 +11,7 @@ const ById = z.object({ id: DeviceId });
 const DrainOrder = z.strictObject({ graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() });
 const OfApp = z.strictObject({ app: Sha256 });
 
-export function deviceRoutes(app: FastifyInstance, { tenants, deviceService }: GatewayArgs): void {
+export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, services }: GatewayArgs): void {
   app.get('/api/devices', async (request) => {
     await authenticate(tenants, bearerOf(request));
     return deviceService.list();
@@ -41,8 +41,17 @@ export function deviceRoutes(app: FastifyInstance, { tenants, deviceService }: G
   app.get('/api/devices/:id/trust', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     const trust = await deviceService.trust(parse(ById, request.params).id);
-    // Which jobs there are is no business of other tenants.
-    return by.role === 'admin' ? trust : { ...trust, pauses: trust.pauses.filter(({ job }) => job === null) };
+    if (by.role === 'admin') return trust;
+    // A submitter sees only its tenant's modules, and no job ids.
+    const owned = await services.store.ownedObjects(
+      by.tenant,
+      [...trust.apps, ...trust.pauses].map(({ app }) => app),
+    );
+    return {
+      ...trust,
+      apps: trust.apps.filter(({ app }) => owned.has(app)),
+      pauses: trust.pauses.filter(({ app, job }) => job === null && owned.has(app)),
+    };
   });
 
   app.post('/api/devices/:id/pardon', async (request) => {

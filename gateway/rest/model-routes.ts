@@ -24,14 +24,16 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
   });
 
   app.post('/api/models', async (request, reply) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { name, sha256, size } = await modelDownloads.add(parse(AddModel, request.body), CHECK);
+    const by = await authenticate(tenants, bearerOf(request));
+    requireAdmin(by);
+    const { name, sha256, size } = await modelDownloads.add({ ...parse(AddModel, request.body), tenant: by.tenant }, CHECK);
     return reply.code(201).send({ name, sha256, size });
   });
 
   app.post('/api/models/parts', async (request, reply) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return reply.code(202).send(await modelDownloads.join(parse(JoinModel, request.body), ASK));
+    const by = await authenticate(tenants, bearerOf(request));
+    requireAdmin(by);
+    return reply.code(202).send(await modelDownloads.join({ ...parse(JoinModel, request.body), tenant: by.tenant }, ASK));
   });
 
   app.post('/api/models/pull', async (request, reply) => {

@@ -1,6 +1,6 @@
 import type { FastifyInstance } from 'fastify';
 
-import { wantObject } from '#actors/retention/want-object.ts';
+import { claimObjects } from '#actors/ownership/claim-objects.ts';
 import { SweepOrder } from '#contract/api/sweep-report.ts';
 import { ObjectRef } from '#contract/primitives.ts';
 
@@ -11,15 +11,15 @@ const UPLOAD_TTL_SECONDS = 3_600;
 /** A first sweep of a large store looks at every object. */
 const SWEEP = { timeoutMs: 3_600_000 };
 
-/** Bytes that submissions name, and the end of those that nobody wants. */
+/** Uploads of objects, and the sweep of those that nothing refers to. */
 export function objectRoutes(app: FastifyInstance, { tenants, services, host, retention }: GatewayArgs): void {
   app.post('/api/objects', async (request) => {
-    await authenticate(tenants, bearerOf(request));
+    const { tenant } = await authenticate(tenants, bearerOf(request));
     const ref = parse(ObjectRef, request.body);
-    const stored = await wantObject(services, ref, host.clock.wall());
-    // One of another size is damaged, or the question is wrong; the store finds out by the bytes that come.
+    const stored = (await claimObjects(services, { tenant }, [ref], host.clock.wall())).get(ref.sha256);
+    // With another size, the stored copy is damaged or the request is wrong. The uploaded bytes decide.
     if (stored?.size === ref.size) return { state: 'present' };
-    return { state: 'missing', put: await services.objects.presignPut(ref, UPLOAD_TTL_SECONDS) };
+    return { state: 'missing', put: await services.objects.presignPut(ref, UPLOAD_TTL_SECONDS, tenant) };
   });
 
   app.post('/api/objects/sweep', async (request) => {

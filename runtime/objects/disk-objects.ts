@@ -6,17 +6,20 @@ import { dirname, join } from 'node:path';
 
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { diskReader, isMissing, objectFile, openToRead } from './disk-reader.ts';
-import { checkExpectation, checkPromise, tooLarge } from './expectation.ts';
+import { checkedName, checkExpectation, checkPromise, tooLarge } from './expectation.ts';
 import { createObjectHandler } from './object-handler.ts';
 import { isSha256, type ObjectRef, type Objects } from './objects.ts';
 import { createUrlSigner } from './signed-url.ts';
+import { stagingArea } from './staging.ts';
 
 /**
  * Objects as files: the store of a grid that has no S3. Several coordinators may have one folder open.
  *
  *   tmp/<random>              an upload on its way; one that does not grow for long belongs to a process that died
+ *   staged/<area>-<sha256>    a tenant's complete upload, until the tenant names it
  *   sha256/<2 digits>/<62>    a stored object, spread over 256 folders that exist from the start
  *
  * An upload is hashed while it streams into `tmp`, synced, and only then linked to its name. `link` is atomic and fails when the
@@ -55,6 +58,7 @@ const LOOK_AGAIN_BYTES = 64 * 1024 ** 2;
 
 /** Longer than anybody waits for the rest of a body. */
 const ABANDONED_MS = 3_600_000;
+const MAX_PARALLEL_RENAMES = 8;
 
 /** Opens the folder, makes what is missing in it and removes what interrupted uploads left behind. */
 export async function openDiskObjects({
@@ -69,10 +73,13 @@ export async function openDiskObjects({
   const signer = createUrlSigner({ secret, baseUrl, clock });
   const uploads = join(folder, 'tmp');
   const stored = join(folder, 'sha256');
+  const staged = join(folder, 'staged');
+  await mkdir(staged, { recursive: true, mode: 0o700 });
   await prepare(folder, uploads, stored);
 
   const fileOf = (sha256: string): string => objectFile(folder, sha256);
   const folderOf = (sha256: string): string => dirname(fileOf(sha256));
+  const stagedFileOf = (area: string, sha256: string): string => join(staged, `${area}-${checkedName(sha256)}`);
 
   /** @throws GridError UNREACHABLE when so many bytes more would leave too little */
   async function checkRoom(bytes: number): Promise<void> {
@@ -83,11 +90,17 @@ export async function openDiskObjects({
   async function store(
     source: AsyncIterable<Uint8Array> | Uint8Array,
     expected: Partial<ObjectRef> = {},
+    area?: string,
   ): Promise<{ ref: ObjectRef; existed: boolean }> {
     checkExpectation(expected, maxSize);
     const temporary = join(uploads, randomUUID());
     try {
       const ref = await writeSynced(temporary, source, { expected, limit: Math.min(expected.size ?? maxSize, maxSize), checkRoom });
+      if (area !== undefined) {
+        await rename(temporary, stagedFileOf(area, ref.sha256));
+        await syncFolder(staged);
+        return { ref, existed: false };
+      }
       const file = fileOf(ref.sha256);
       const existed = !(await linkOnce(temporary, file));
       if (existed && !(await objects.verify(ref.sha256))) await rename(temporary, file);
@@ -134,24 +147,44 @@ export async function openDiskObjects({
       }
     },
 
-    async endUploads(before) {
-      let ended = 0;
-      for (const name of await readdir(uploads)) {
-        const file = join(uploads, name);
-        const found = await stat(file).catch((error: unknown) => (isMissing(error) ? null : Promise.reject(error as Error)));
-        if (found === null || found.mtimeMs >= before) continue;
-        await rm(file, { force: true, recursive: true });
-        ended += 1;
-      }
-      return ended;
+    endUploads: async (before) => (await removeOlder(uploads, before)) + (await removeOlder(staged, before)),
+
+    async headStaged(tenant, sha256) {
+      const found = await stat(stagedFileOf(stagingArea(tenant), sha256)).catch(nullIfMissing);
+      return found === null ? null : { sha256, size: found.size };
     },
 
-    presignPut: async (ref, ttlSeconds) => signer.sign('PUT', ref, ttlSeconds),
+    async promoteStaged(tenant, hashes) {
+      const area = stagingArea(tenant);
+      await mapBounded(hashes, MAX_PARALLEL_RENAMES, (sha256) => rename(stagedFileOf(area, sha256), fileOf(sha256)).catch(nullIfMissing));
+      await mapBounded([...new Set(hashes.map(folderOf))], MAX_PARALLEL_RENAMES, syncFolder);
+    },
+
+    presignPut: async ({ sha256, size }, ttlSeconds, stageFor) =>
+      signer.sign('PUT', { sha256, size, ...(stageFor !== undefined && { area: stagingArea(stageFor) }) }, ttlSeconds),
     presignGet: async (ref, ttlSeconds) => signer.sign('GET', ref, ttlSeconds),
   };
 
-  await objects.endUploads(clock.wall() - ABANDONED_MS);
+  await removeOlder(uploads, clock.wall() - ABANDONED_MS);
   return { ...objects, handle: createObjectHandler({ objects, store, signer, onDefect }) };
+}
+
+/** Returns the number of files that were removed. */
+async function removeOlder(folder: string, before: number): Promise<number> {
+  let removed = 0;
+  for (const name of await readdir(folder)) {
+    const file = join(folder, name);
+    const found = await stat(file).catch(nullIfMissing);
+    if (found === null || found.mtimeMs >= before) continue;
+    await rm(file, { force: true, recursive: true });
+    removed += 1;
+  }
+  return removed;
+}
+
+function nullIfMissing(error: unknown): null {
+  if (isMissing(error)) return null;
+  throw error;
 }
 
 /** Makes all folders at once, so that no upload ever has to sync a folder's parent. */

@@ -6,12 +6,12 @@ import { GridError, statusOf } from '#runtime/errors.ts';
 
 import { parseRange } from './byte-range.ts';
 import type { ObjectRef, Objects } from './objects.ts';
-import type { UrlSigner } from './signed-url.ts';
+import type { SignedTarget, UrlSigner } from './signed-url.ts';
 
 /**
  * Signed addresses over HTTP.
  *
- *   PUT   200 {sha256, size, existed}; the body must be the object that the address names, `existed` tells that it was here
+ *   PUT   200 {sha256, size, existed}; the body must be the object that the address names, `existed` is false for a staged upload
  *   GET   200, or 206 for a range; 404 when it is not here
  *   HEAD  as GET without the bytes, with a GET address
  *
@@ -21,7 +21,7 @@ import type { UrlSigner } from './signed-url.ts';
 
 export interface ObjectHandlerOptions {
   readonly objects: Objects;
-  readonly store: (source: AsyncIterable<Uint8Array>, expected: ObjectRef) => Promise<{ ref: ObjectRef; existed: boolean }>;
+  readonly store: (source: AsyncIterable<Uint8Array>, expected: ObjectRef, area?: string) => Promise<{ ref: ObjectRef; existed: boolean }>;
   readonly signer: UrlSigner;
   readonly onDefect: (error: unknown) => void;
 }
@@ -32,7 +32,7 @@ const DRAIN_BYTES = 4 * 1024 * 1024;
 const JSON_HEADERS = { 'content-type': 'application/json', 'cache-control': 'no-store' };
 
 export function createObjectHandler({ objects, store, signer, onDefect }: ObjectHandlerOptions) {
-  async function put(request: IncomingMessage, response: ServerResponse, ref: ObjectRef): Promise<void> {
+  async function put(request: IncomingMessage, response: ServerResponse, { area, ...ref }: SignedTarget): Promise<void> {
     const announced = request.headers['content-length'];
     if (announced !== undefined && Number(announced) > ref.size) {
       throw new GridError('TOO_LARGE', `${announced} bytes announced, but this address is for an object of ${ref.size}`, {
@@ -45,7 +45,7 @@ export function createObjectHandler({ objects, store, signer, onDefect }: Object
       });
     }
     // Leaving the loop early must not destroy the request: the answer goes out over the same socket.
-    const { ref: stored, existed } = await store(request.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>, ref);
+    const { ref: stored, existed } = await store(request.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>, ref, area);
     response.writeHead(200, JSON_HEADERS).end(JSON.stringify({ ...stored, existed }));
   }
 

@@ -28,10 +28,17 @@ export interface Objects {
   delete(sha256: string): Promise<boolean>;
   /** Every object that is here, in no order. One that comes or goes meanwhile may be missed. */
   list(): AsyncIterable<ObjectRef>;
-  /** Forgets uploads of which nothing was heard since this time (wall clock, ms), and their bytes. Answers how many there were. */
+  /** Deletes unfinished and staged uploads that were last written before this time (wall clock, ms). Returns their number. */
   endUploads(before: number): Promise<number>;
-  /** A request that stores exactly this object, and nothing else. */
-  presignPut(ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest>;
+  /**
+   * A request that stores exactly this object. With `stageFor`, the upload goes to that tenant's staging area instead, where only
+   * `headStaged` sees it. A staged upload proves that the tenant has the bytes, even if the store had them before.
+   */
+  presignPut(ref: ObjectRef, ttlSeconds: number, stageFor?: string): Promise<SignedRequest>;
+  /** The tenant's staged upload of this object, or null. */
+  headStaged(tenant: string, sha256: string): Promise<ObjectRef | null>;
+  /** Moves the tenant's staged uploads into the store, durably, and replaces stored copies. Hashes that are not staged are ignored. */
+  promoteStaged(tenant: string, hashes: readonly string[]): Promise<void>;
   /** A request that reads exactly this object, whole or in ranges. */
   presignGet(ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest>;
 }

@@ -22,17 +22,20 @@ import {
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 
 import type { Clock } from '#runtime/actor/host.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { boundsOf, checkedName, checkExpectation, checkPromise, checkRef, checkTtl, tooLarge } from './expectation.ts';
 import { isSha256, objectKey, type ObjectRef, type Objects, type SignedRequest } from './objects.ts';
 import { statusOfS3, unreachable } from './s3-errors.ts';
 import type { S3Settings } from './s3-settings.ts';
+import { stagingArea } from './staging.ts';
 
 /**
  * Objects in a bucket of any S3.
  *
  *   sha256/<hex>        an object. Nothing but its own bytes is ever written there, so a second write does no harm
  *   uploads/<random>    a large object whose hash is not known before its last byte; copied to its name, then deleted
+ *   uploads/<area>/<hex>   a tenant's staged upload; copied and deleted when the tenant names it
  *
  * A signed address for writing names the SHA-256 of the body in `x-amz-content-sha256` and its length, both as signed headers:
  * the server itself refuses other bytes. Checksum headers that a server may ignore are not relied upon.
@@ -60,6 +63,7 @@ const EIGHT_MIB = 8 * 1024 ** 2;
 /** S3 takes no more parts of one object. */
 const MOST_PARTS = 10_000;
 const CONNECT_MS = 30_000;
+const MAX_PARALLEL_COPIES = 32;
 
 /** @throws GridError UNREACHABLE when the server, the key or the bucket are not what the settings say */
 export async function openS3Objects({
@@ -97,17 +101,24 @@ export async function openS3Objects({
   }
 
   const keyOf = (sha256: string): string => objectKey(checkedName(sha256));
+  const stagedKeyOf = (tenant: string, sha256: string): string => `uploads/${stagingArea(tenant)}/${checkedName(sha256)}`;
 
-  async function sizeOf(sha256: string): Promise<number | null> {
-    const Key = keyOf(sha256);
+  async function sizeOf(sha256: string, Key = keyOf(sha256)): Promise<number | null> {
     const found = await askFor(() => client.send(new HeadObjectCommand({ Bucket, Key })));
     return found === null ? null : (found.ContentLength ?? 0);
   }
 
-  async function open(sha256: string): Promise<{ size: number; stream: Readable } | null> {
-    const Key = keyOf(sha256);
+  async function open(sha256: string, Key = keyOf(sha256)): Promise<{ size: number; stream: Readable } | null> {
     const found = await askFor(() => client.send(new GetObjectCommand({ Bucket, Key })));
     return found === null ? null : { size: found.ContentLength ?? 0, stream: found.Body as Readable };
+  }
+
+  async function verify(sha256: string, Key = keyOf(sha256)): Promise<boolean> {
+    const opened = await open(sha256, Key);
+    if (opened === null) return false;
+    const hash = createHash('sha256');
+    for await (const chunk of opened.stream) hash.update(chunk as Uint8Array);
+    return hash.digest('hex') === sha256;
   }
 
   /** Sends parts under `Key`; the object appears there when `finish` says so. */
@@ -229,12 +240,23 @@ export async function openS3Objects({
       return size === null ? null : { sha256, size };
     },
 
-    async verify(sha256) {
-      const opened = await open(sha256);
-      if (opened === null) return false;
-      const hash = createHash('sha256');
-      for await (const chunk of opened.stream) hash.update(chunk as Uint8Array);
-      return hash.digest('hex') === sha256;
+    verify: (sha256) => verify(sha256),
+
+    async headStaged(tenant, sha256) {
+      const Key = stagedKeyOf(tenant, sha256);
+      const size = await sizeOf(sha256, Key);
+      if (size === null) return null;
+      // This upload would unlock and replace a stored object, so the server's check of the signed hash is not relied upon.
+      if ((await sizeOf(sha256)) !== null && !(await verify(sha256, Key))) return null;
+      return { sha256, size };
+    },
+
+    async promoteStaged(tenant, hashes) {
+      await mapBounded(hashes, MAX_PARALLEL_COPIES, async (sha256) => {
+        const Key = stagedKeyOf(tenant, sha256);
+        const copy = new CopyObjectCommand({ Bucket, Key: keyOf(sha256), CopySource: `${Bucket}/${Key}` });
+        if ((await askFor(() => client.send(copy))) !== null) await ask(() => client.send(new DeleteObjectCommand({ Bucket, Key })));
+      });
     },
 
     async delete(sha256) {
@@ -265,10 +287,11 @@ export async function openS3Objects({
       return ended;
     },
 
-    async presignPut(ref, ttlSeconds): Promise<SignedRequest> {
+    async presignPut(ref, ttlSeconds, stageFor): Promise<SignedRequest> {
       checkRef(ref);
       checkTtl(ttlSeconds);
-      const command = new PutObjectCommand({ Bucket, Key: keyOf(ref.sha256), ContentLength: ref.size });
+      const Key = stageFor === undefined ? keyOf(ref.sha256) : stagedKeyOf(stageFor, ref.sha256);
+      const command = new PutObjectCommand({ Bucket, Key, ContentLength: ref.size });
       const headers = { 'x-amz-content-sha256': ref.sha256 };
       command.middlewareStack.add(
         (next) => (args) => {

@@ -4,16 +4,23 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { checkRef, checkTtl } from './expectation.ts';
-import { objectKey, type ObjectRef, type SignedRequest } from './objects.ts';
+import { isSha256, objectKey, type ObjectRef, type SignedRequest } from './objects.ts';
 
 /**
  * Addresses that permit one thing for a while: `/objects/sha256/<hex>?e=<expiry>&n=<size>&sig=<signature>`. The signature is an
  * HMAC over method, key, expiry, hash and size, so that none of them can be exchanged. Whoever holds an address may use it as
- * often as it lives; that is harmless, because the bytes are fixed by their hash.
+ * often as it lives; that is harmless, because the bytes are fixed by their hash. The URL of a staged upload also has
+ * `&area=<hex>`, which the signature covers.
  */
 
+/** The object that a signed URL names. */
+export interface SignedTarget extends ObjectRef {
+  /** The staging area that receives the upload. */
+  readonly area?: string;
+}
+
 export interface UrlSigner {
-  sign(method: 'GET' | 'PUT', ref: ObjectRef, ttlSeconds: number): SignedRequest;
+  sign(method: 'GET' | 'PUT', ref: SignedTarget, ttlSeconds: number): SignedRequest;
   /**
    * What the address of a request permits.
    *
@@ -21,7 +28,7 @@ export interface UrlSigner {
    * @param url the request's target as it came over the wire: path and query
    * @throws GridError BAD_REQUEST when it is no such address; FORBIDDEN when it was not signed for this, or has expired
    */
-  check(method: string, url: string): ObjectRef;
+  check(method: string, url: string): SignedTarget;
 }
 
 export interface UrlSignerOptions {
@@ -38,9 +45,9 @@ export function createUrlSigner({ secret, baseUrl, clock }: UrlSignerOptions): U
   if (secret.length < 32) throw new RangeError(`the secret for signed addresses needs 32 bytes, not ${secret.length}`);
 
   // Every field has a fixed alphabet without line breaks, so the text can be read in one way only.
-  const signatureOf = (method: string, { sha256, size }: ObjectRef, expires: number): Buffer =>
+  const signatureOf = (method: string, { sha256, size, area }: SignedTarget, expires: number): Buffer =>
     createHmac('sha256', secret)
-      .update(['corpgrid.objects.v1', method, objectKey(sha256), expires, sha256, size].join('\n'))
+      .update(['corpgrid.objects.v1', method, objectKey(sha256), expires, sha256, size, ...(area === undefined ? [] : [area])].join('\n'))
       .digest();
 
   return {
@@ -49,7 +56,8 @@ export function createUrlSigner({ secret, baseUrl, clock }: UrlSignerOptions): U
       checkTtl(ttlSeconds);
       const expires = Math.floor(clock.wall() / 1000) + ttlSeconds;
       const signature = signatureOf(method, ref, expires).toString('base64url');
-      const url = `${baseUrl().replace(/\/+$/, '')}/objects/${objectKey(ref.sha256)}?e=${expires}&n=${ref.size}&sig=${signature}`;
+      const area = ref.area === undefined ? '' : `&area=${ref.area}`;
+      const url = `${baseUrl().replace(/\/+$/, '')}/objects/${objectKey(ref.sha256)}?e=${expires}&n=${ref.size}${area}&sig=${signature}`;
       return { method, url, headers: method === 'PUT' ? { 'content-type': 'application/octet-stream' } : {} };
     },
 
@@ -60,7 +68,8 @@ export function createUrlSigner({ secret, baseUrl, clock }: UrlSignerOptions): U
       if (sha256 === undefined) throw new GridError('BAD_REQUEST', 'not the address of an object', { path: 'url' });
       const parameters = new URLSearchParams(query);
       const expires = wholeNumber(parameters.get('e'));
-      const ref = { sha256, size: wholeNumber(parameters.get('n')) };
+      const area = parameters.get('area');
+      const ref = { sha256, size: wholeNumber(parameters.get('n')), ...(isSha256(area) && { area }) };
       const expected = signatureOf(method === 'HEAD' ? 'GET' : method, ref, expires);
       const given = Buffer.from(parameters.get('sig') ?? '', 'base64url');
       if (given.length !== expected.length || !timingSafeEqual(given, expected)) {

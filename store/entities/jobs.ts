@@ -20,6 +20,13 @@ export const StoredObject = defineEntity({
   properties: { sha256: p.text().primary(), size: p.bigint('number'), recordedAt: p.bigint('number') },
 });
 
+/** A tenant that may name an object, because it uploaded or produced it. */
+export const ObjectOwner = defineEntity({
+  name: 'ObjectOwner',
+  tableName: 'object_owners',
+  properties: { sha256: p.text().primary(), tenant: p.text().primary() },
+});
+
 /** The one row about deleting objects that nobody wants: when it is due, and who is at it until when. */
 export const Sweep = defineEntity({
   name: 'Sweep',

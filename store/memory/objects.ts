@@ -1,6 +1,7 @@
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import { ONES_OWN, type KeepingVerbs } from '../keeping.ts';
+import type { ObjectOwnerMethods } from '../object-owners.ts';
 import { FINAL } from './jobs.ts';
 import type { Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
@@ -43,7 +44,7 @@ function sorted(objects: readonly ObjectRef[]): readonly ObjectRef[] {
   return [...new Map(objects.map((object) => [object.sha256, object])).values()].sort((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
 }
 
-export function objectVerbs(connection: Connection, tables: Tables): Objects {
+export function objectVerbs(connection: Connection, tables: Tables): Objects & ObjectOwnerMethods {
   function unwanted(before: number): ObjectRef[] {
     const keep = wanted(tables);
     return [...tables.objects]
@@ -52,16 +53,23 @@ export function objectVerbs(connection: Connection, tables: Tables): Objects {
       .sort((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
   }
 
+  function record(objects: readonly ObjectRef[], at: number, owner?: string): Promise<void> {
+    return connection.transaction(owner === undefined ? 'recordObjects' : 'grantObjects', async (tx) => {
+      await tx.statement();
+      for (const { sha256, size } of sorted(objects)) {
+        await tx.lock('object', [sha256], 'update');
+        const known = tables.objects.get(sha256);
+        tx.put(tables.objects, sha256, { size: known?.size ?? size, recordedAt: Math.max(at, known?.recordedAt ?? at) });
+        if (owner !== undefined) tx.put(tables.objectOwners, sha256, new Set(tables.objectOwners.get(sha256)).add(owner));
+      }
+    });
+  }
+
   return {
-    recordObjects: (objects, at) =>
-      connection.transaction('recordObjects', async (tx) => {
-        await tx.statement();
-        for (const { sha256, size } of sorted(objects)) {
-          await tx.lock('object', [sha256], 'update');
-          const known = tables.objects.get(sha256);
-          tx.put(tables.objects, sha256, { size: known?.size ?? size, recordedAt: Math.max(at, known?.recordedAt ?? at) });
-        }
-      }),
+    recordObjects: (objects, at) => record(objects, at),
+    grantObjects: (tenant, objects, at) => record(objects, at, tenant),
+    ownedObjects: (tenant, hashes) =>
+      connection.read('ownedObjects', () => new Set(hashes.filter((sha256) => tables.objectOwners.get(sha256)?.has(tenant)))),
     adoptObjects: (objects, at) =>
       connection.transaction('adoptObjects', async (tx) => {
         await tx.statement();
@@ -98,7 +106,10 @@ export function objectVerbs(connection: Connection, tables: Tables): Objects {
         if (gone.length === 0) return [];
         await remove(gone);
         await tx.statement();
-        for (const { sha256 } of gone) tx.remove(tables.objects, sha256);
+        for (const { sha256 } of gone) {
+          tx.remove(tables.objects, sha256);
+          tx.remove(tables.objectOwners, sha256);
+        }
         return gone;
       }),
     recordOwnObject: ({ sha256, size }) =>

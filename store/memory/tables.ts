@@ -94,6 +94,8 @@ export interface Tables {
   /** In the order of the seals. */
   readonly manifestLog: { readonly job: string; readonly leaf: Uint8Array }[];
   readonly objects: Map<string, { readonly size: number; readonly recordedAt: number }>;
+  /** The tenants that own each object. */
+  readonly objectOwners: Map<string, ReadonlySet<string>>;
   readonly sweep: { dueAt: number; holder: string | null; heldUntil: number };
   /** By job, shard and device. Null: dropped. */
   readonly checkpoints: Map<string, CheckpointRow | null>;
@@ -136,6 +138,7 @@ export function emptyTables(): Tables {
     manifests: new Map(),
     manifestLog: [],
     objects: new Map(),
+    objectOwners: new Map(),
     sweep: { dueAt: 0, holder: null, heldUntil: 0 },
     checkpoints: new Map(),
     models: new Map(),

@@ -3,6 +3,7 @@ import { sql } from 'kysely';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import { ONES_OWN, type KeepingVerbs } from '../keeping.ts';
+import type { ObjectOwnerMethods } from '../object-owners.ts';
 import { chunkedAttempts } from './chunks.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
@@ -49,13 +50,30 @@ function asRows(objects: readonly ObjectRef[]) {
   return sql`unnest(${objects.map((o) => o.sha256)}::text[], ${objects.map((o) => o.size)}::bigint[])`;
 }
 
-export function objectVerbs(db: Database): Objects {
+function record(objects: readonly ObjectRef[], at: number) {
+  return sql`
+    insert into objects (sha256, size, recorded_at) select *, ${at}::bigint from ${asRows(sorted(objects))}
+    on conflict (sha256) do update set recorded_at = greatest(objects.recorded_at, excluded.recorded_at)
+  `;
+}
+
+export function objectVerbs(db: Database): Objects & ObjectOwnerMethods {
   return {
     async recordObjects(objects, at) {
+      await record(objects, at).execute(db);
+    },
+    async grantObjects(tenant, objects, at) {
+      // An owner's row is written only under the lock of its object's row, which the sweep also takes.
       await sql`
-        insert into objects (sha256, size, recorded_at) select *, ${at}::bigint from ${asRows(sorted(objects))}
-        on conflict (sha256) do update set recorded_at = greatest(objects.recorded_at, excluded.recorded_at)
+        with recorded as (${record(objects, at)} returning sha256)
+        insert into object_owners (sha256, tenant) select sha256, ${tenant} from recorded on conflict do nothing
       `.execute(db);
+    },
+    async ownedObjects(tenant, hashes) {
+      const { rows } = await sql<{ sha256: string }>`
+        select sha256 from object_owners where sha256 = any(${[...hashes]}::text[]) and tenant = ${tenant}
+      `.execute(db);
+      return new Set(rows.map(({ sha256 }) => sha256));
     },
     async adoptObjects(objects, at) {
       const { rows } = await sql`
@@ -92,7 +110,10 @@ export function objectVerbs(db: Database): Objects {
         );
         if (gone.length === 0) return [];
         await remove(gone);
-        await sql`delete from objects where sha256 = any(${gone.map((o) => o.sha256)}::text[])`.execute(tx);
+        await sql`
+          with deleted as (delete from objects where sha256 = any(${gone.map((o) => o.sha256)}::text[]) returning sha256)
+          delete from object_owners w using deleted where w.sha256 = deleted.sha256
+        `.execute(tx);
         return gone;
       }),
     async recordOwnObject({ sha256, size }) {

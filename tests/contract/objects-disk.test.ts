@@ -68,7 +68,7 @@ async function makeDisk(options: { maxSize?: number; reserveBytes?: number } = {
       await Promise.all(pending);
       const left = { base: readdirSync(base), folder: readdirSync(folder).toSorted(), uploads: readdirSync(join(folder, 'tmp')), defects };
       rmSync(base, { recursive: true, force: true });
-      expect(left).toEqual({ base: ['objects'], folder: ['sha256', 'tmp'], uploads: [], defects: [] });
+      expect(left).toEqual({ base: ['objects'], folder: ['sha256', 'staged', 'tmp'], uploads: [], defects: [] });
     },
   };
 }

@@ -176,6 +176,36 @@ export function objectsContract(name: string, make: () => Promise<ObjectsUnderTe
       });
     });
 
+    describe('staged uploads', () => {
+      async function stage(tenant: string, bytes: Uint8Array): Promise<number> {
+        const response = await send(await objects.presignPut(ref, 60, tenant), bytes);
+        await response.body?.cancel();
+        return response.status;
+      }
+
+      it('are visible only to their tenant until they are promoted', async () => {
+        expect(await stage('../ours', body)).toBe(200);
+        expect(await objects.headStaged('../ours', ref.sha256)).toEqual(ref);
+        expect(await objects.headStaged('theirs', ref.sha256)).toBeNull();
+        await objects.promoteStaged('theirs', [ref.sha256]);
+        expect(await objects.head(ref.sha256)).toBeNull();
+        await objects.promoteStaged('../ours', [absent.sha256, ref.sha256]);
+        expect(await objects.verify(ref.sha256)).toBe(true);
+        expect(await objects.headStaged('../ours', ref.sha256)).toBeNull();
+      });
+
+      it('need the right bytes even if the object is stored, and expire', async () => {
+        await objects.put(body);
+        expect(await stage('ours', randomBytes(body.length))).toBe(test.otherBytes);
+        expect(await objects.headStaged('ours', ref.sha256)).toBeNull();
+        expect(await stage('ours', body)).toBe(200);
+        expect(await objects.endUploads(Date.now() - 3_600_000)).toBe(0);
+        expect(await objects.headStaged('ours', ref.sha256)).toEqual(ref);
+        expect(await objects.endUploads(Date.now() + 3_600_000)).toBe(1);
+        expect(await objects.headStaged('ours', ref.sha256)).toBeNull();
+      });
+    });
+
     describe('signed addresses', () => {
       it('store once, read whole, in part and not at all', async () => {
         const stored = await send(await objects.presignPut(ref, 60), body);

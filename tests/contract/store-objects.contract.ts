@@ -18,6 +18,21 @@ const hash = (name: string): string => object(name).sha256;
 
 export function storeObjectsContract(open: OpenStore): void {
   describe('objects', () => {
+    it('records each owner of an object, and deletes the owners with it', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      await store.grantObjects('ours', [object('a'), object('b'), object('a')], 1);
+      await store.grantObjects('theirs', [object('b')], NOW);
+      await store.grantObjects('theirs', [object('b')], 1);
+      await store.grantObjects('theirs', [], 1);
+      const all = ['a', 'b', 'c'].map(hash);
+      expect(await store.ownedObjects('ours', all)).toEqual(new Set([hash('a'), hash('b')]));
+      expect(await store.ownedObjects('theirs', all)).toEqual(new Set([hash('b')]));
+      expect(await store.ownedObjects('theirs', [])).toEqual(new Set());
+      expect(await swept(scene)).toEqual([hash('a')]);
+      expect(await store.ownedObjects('ours', all)).toEqual(new Set([hash('b')]));
+    });
+
     it('are swept when nobody has wanted them for long, and then are unknown', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

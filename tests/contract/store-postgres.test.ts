@@ -170,6 +170,39 @@ it('expires the attempts that an earlier version left suspect in sealed jobs', a
   expect(await scene.attemptStates(0, jobId(2))).toEqual(['suspect']);
 });
 
+it('existing objects are migrated to the tenants whose specs, outputs and files refer to them', async () => {
+  const { orm, close } = await databases.empty();
+  onTestFinished(close);
+  await orm.migrator.up({ to: '2026-12-22-listed-jobs' });
+  const db = orm.em.fork().getKysely<unknown>();
+  const hash = (name: string): string => object(name).sha256;
+  const ours = spec({
+    module: object('module'),
+    merge: { module: object('merge') },
+    shards: { inputs: [object('input')] },
+    args: [JSON.stringify(object('file'))],
+  });
+  const theirs = { ...spec({ module: object('module') }), name: 'U+0000 is \0' };
+  for (const [id, tenant, body] of [[JOB, 'ours', ours] as const, [jobId(2), 'theirs', theirs] as const]) {
+    await sql`
+      insert into jobs (id, partition, tenant, submitted_by, spec, priority, state, epoch, submitted_at)
+      values (${id}, ${partitionOf(id)}, ${tenant}, 'key', ${JSON.stringify(body)}::json, 0, 'done', 1, 1)
+    `.execute(db);
+  }
+  await sql`
+    insert into shard_attempts (epoch, seq, job_id, shard_id, shard_index, device, state, leased_at, signature_seq, sha256, size)
+    values (1, 1, ${JOB}, 1, 0, 'a', 'voted', 1, 1, ${hash('output')}, 5000)
+  `.execute(db);
+  await sql`
+    insert into api_files (id, tenant, purpose, filename, sha256, size, created_at) values ('f', 'theirs', 'batch', 'f', ${hash('file')}, 3, 1)
+  `.execute(db);
+  await migrate(orm);
+  const store = createPostgresStore(orm);
+  const all = ['module', 'merge', 'input', 'output', 'file'].map(hash);
+  expect(await store.ownedObjects('ours', all)).toEqual(new Set(['module', 'merge', 'input', 'output'].map(hash)));
+  expect(await store.ownedObjects('theirs', all)).toEqual(new Set(['module', 'file'].map(hash)));
+});
+
 describe('beside an open transaction', () => {
   async function open(): Promise<{ scene: Scene; db: Kysely<unknown> }> {
     const { orm, close } = await databases.fresh();

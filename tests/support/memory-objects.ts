@@ -3,21 +3,31 @@ import { Readable } from 'node:stream';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 
-/** Objects in memory: the outermost port of the simulation. Addresses are names that the simulated device understands. */
+/** Objects in memory: the outermost port of the simulation. URLs are names that the simulated device understands. Every tenant counts as having uploaded what a test stores with `keep`. */
 export function memoryObjects(): Objects & { keep(bytes: Uint8Array): { sha256: string; size: number } } {
   const stored = new Map<string, Uint8Array>();
-  function keep(bytes: Uint8Array): { sha256: string; size: number } {
+  const uploaded = new Set<string>();
+  function save(bytes: Uint8Array): { sha256: string; size: number } {
     const ref = { sha256: sha256Hex(bytes), size: bytes.length };
     stored.set(ref.sha256, bytes);
     return ref;
   }
   return {
-    keep,
+    keep(bytes) {
+      const ref = save(bytes);
+      uploaded.add(ref.sha256);
+      return ref;
+    },
+    async headStaged(_tenant, sha256) {
+      const bytes = uploaded.has(sha256) ? stored.get(sha256) : undefined;
+      return bytes === undefined ? null : { sha256, size: bytes.length };
+    },
+    promoteStaged: async () => {},
     async put(source) {
-      if (source instanceof Uint8Array) return keep(source);
+      if (source instanceof Uint8Array) return save(source);
       const parts: Uint8Array[] = [];
       for await (const part of source) parts.push(part);
-      return keep(Buffer.concat(parts));
+      return save(Buffer.concat(parts));
     },
     async open(sha256) {
       const bytes = stored.get(sha256);

@@ -51,6 +51,7 @@ export async function saveFile(
   const { sha256, size } = await ('bytes' in content
     ? keepBytes(args.services, content.bytes, createdAt)
     : keepStream(args.services, content.read, createdAt));
+  await args.services.store.grantObjects(tenant, [{ sha256, size }], createdAt);
   const file = { id: `file-${args.randomId()}`, tenant, purpose, filename, sha256, size, createdAt };
   await args.services.store.saveFile(file);
   return file;

@@ -55,6 +55,8 @@ it.runIf(process.platform !== 'win32')(
     }
 
     const bytes = Buffer.from('an object');
+    await upload(grid.client, bytes);
+    // The second call claims the staged upload.
     const { sha256: name } = await upload(grid.client, bytes);
     const object = path.join(data, 'objects', 'sha256', name.slice(0, 2), name.slice(2));
     await rm(object);

@@ -12,7 +12,7 @@ import { endWithoutLeak, startAgents } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-import { call, newKey, wordCount, type Answered, type Request, type Visitor } from './visitors.ts';
+import { call, clientOf, newKey, wordCount, type Answered, type Request, type Visitor } from './visitors.ts';
 
 const NOWHERE = '00000000-0000-4000-8000-000000000000';
 
@@ -41,7 +41,7 @@ describe('the HTTP API', () => {
     return { status: answer.statusCode ?? 0, body };
   }
   /** One device and quorum 2: it can never be done. */
-  const endless = (): Promise<Submission> => wordCount(grid.client, ['one two', 'three'], 2);
+  const endless = (): Promise<Submission> => wordCount(clientOf(grid, ours), ['one two', 'three'], 2);
 
   it.each([
     ['GET', '/api/whoami'],
@@ -208,6 +208,7 @@ describe('the HTTP API', () => {
     expect(answers.map(({ status, body }) => [status, body['id']])).toEqual(Array.from({ length: 3 }, () => [201, submission.id]));
     const list = (await ask('GET', '/api/jobs', { key: ours.key })).body as unknown as JobSummary[];
     expect(list.filter((job) => job.id === submission.id)).toHaveLength(1);
+    await wordCount(clientOf(grid, theirs), ['one two', 'three'], 2);
     expect(await submit(submission, theirs.key)).toMatchObject({ status: 409, body: { code: 'CONFLICT', path: 'id' } });
     await ask('POST', `/api/jobs/${submission.id}/cancel`, { key: ours.key });
   });
@@ -243,7 +244,7 @@ describe('the HTTP API', () => {
   });
 
   it('shows a job of quorum 1 as unverified, with one signed vote', async () => {
-    const submission = await wordCount(grid.client, ['a b a'], 1);
+    const submission = await wordCount(clientOf(grid, ours), ['a b a'], 1);
     await submit(submission);
     const job = await followJob(grid.client, submission.id);
     expect(job).toMatchObject({ state: 'done', quorum: 1, verified: false, votes: 1, counts: { sealed: 1 } });
@@ -263,7 +264,7 @@ describe('the HTTP API', () => {
   });
 
   it('ends a job whose id came in capitals, and knows it by either: it never ended', async () => {
-    const { id, spec } = await wordCount(grid.client, ['a b a'], 1);
+    const { id, spec } = await wordCount(clientOf(grid, ours), ['a b a'], 1);
     const capitals = id.toUpperCase();
     expect(await submit({ id: capitals, spec })).toMatchObject({ status: 201, body: { id } });
     expect(await followJob(grid.client, capitals)).toMatchObject({ id, state: 'done' });

@@ -10,7 +10,7 @@ import { endWithoutLeak, startAgents } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-import { newKey, wordCount, type Visitor } from './visitors.ts';
+import { clientOf, newKey, wordCount, type Visitor } from './visitors.ts';
 
 const TEXTS = Array.from({ length: 8 }, (_, n) => `text number ${n}`);
 
@@ -71,7 +71,7 @@ describe('the socket.io door', () => {
     const changed: JobSummary[] = [];
     socket.on('job', (delta: unknown) => deltas.push(JobDelta.parse(delta)));
     socket.on('jobs:changed', (summary: unknown) => changed.push(JobSummary.parse(summary)));
-    const submission = await wordCount(grid.client, TEXTS, 2);
+    const submission = await wordCount(clientOf(grid, ours), TEXTS, 2);
     // Nobody works on it before it is watched.
     const devices = grid.agents.map(({ device }) => device);
     for (const device of devices) await grid.client.deviceAction(device, 'drain');
@@ -107,12 +107,14 @@ describe('the socket.io door', () => {
     const seen: JobSummary[] = [];
     stranger.on('job', (delta) => overheard.push(delta)).on('jobs:changed', (summary) => overheard.push(summary));
     admin.on('jobs:changed', (summary: JobSummary) => seen.push(summary));
-    const submission = await wordCount(grid.client, ['a secret'], 2);
+    const submission = await wordCount(clientOf(grid, ours), ['a secret'], 2);
     await value(mine, 'submit', submission);
     const job = submission.id;
     expect(await ask(stranger, 'watch', { job })).toEqual(refusal('NOT_FOUND', { fix: expect.any(String) as string }));
     expect(await ask(stranger, 'shard', { job, index: 0 })).toEqual(refusal('NOT_FOUND', { fix: expect.any(String) as string }));
     expect(await value(stranger, 'jobs')).toEqual([]);
+    expect(await ask(stranger, 'submit', submission)).toMatchObject(refusal('OBJECT_MISSING', { path: 'module' }));
+    await wordCount(clientOf(grid, theirs), ['a secret'], 2);
     expect(await ask(stranger, 'submit', submission)).toMatchObject(refusal('CONFLICT', { path: 'id' }));
     await waitUntil('the administrator hears of its end', () => seen.some((summary) => summary.id === job && summary.state === 'done'));
     expect(overheard).toEqual([]);
@@ -131,7 +133,7 @@ describe('the socket.io door', () => {
     const socket = await enter(ours.key);
     const deltas: unknown[] = [];
     const ends: JobSummary[] = [];
-    const submission = await wordCount(grid.client, ['x', 'y'], 2);
+    const submission = await wordCount(clientOf(grid, ours), ['x', 'y'], 2);
     socket.on('jobs:changed', (summary: JobSummary) => summary.state === 'done' && ends.push(summary));
     const { spec } = submission;
     await value(socket, 'submit', { ...submission, spec: { ...spec, quorum: 3 } });
@@ -203,7 +205,7 @@ describe('the socket.io door', () => {
     expect(await ask(socket, 'shard', { job: '00000000-0000-4000-8000-000000000000', index: -1 })).toMatchObject(
       refusal('BAD_REQUEST', { path: 'index' }),
     );
-    const { spec } = await wordCount(grid.client, ['z'], 1);
+    const { spec } = await wordCount(clientOf(grid, ours), ['z'], 1);
     expect(await ask(socket, 'submit', { id: 'seven', spec })).toMatchObject(refusal('BAD_SPEC', { path: 'id' }));
     expect(await ask(socket, 'submit', { id: '00000000-0000-4000-8000-000000000001', spec: { ...spec, quorum: 'two' } })).toMatchObject(
       refusal('BAD_SPEC', { path: 'spec.quorum' }),

@@ -5,7 +5,7 @@ import path from 'node:path';
 import type { ProblemJson } from '#contract/api/live.ts';
 import { JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
-import type { GridClient } from '#sdk/client/grid-client.ts';
+import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 import type { Grid } from '#tests/support/grid.ts';
 
 /** Who comes to a grid's doors, and with what. */
@@ -49,6 +49,10 @@ export interface Visitor {
 /** A key of a tenant's own, as an administrator makes it. */
 export async function newKey({ client }: Grid, tenant: string, role: 'admin' | 'submitter' = 'submitter'): Promise<Visitor> {
   return (await client.post('/api/keys', { name: `${role} of ${tenant}`, tenant, role })) as Visitor;
+}
+
+export function clientOf({ url }: Grid, { key }: Visitor): GridClient {
+  return createGridClient({ url, key });
 }
 
 export async function newToken({ client }: Grid, uses = 1): Promise<string> {

@@ -68,13 +68,13 @@ describe('the hub', () => {
   it('keeps the context that somebody wants for a model, and none that the model was not made for', async () => {
     const { hub, objects, told } = await setUp();
     const file = objects.keep(encodeGguf(tinyLlama({ contextLength: 1_024 })));
-    expect(await hub.add({ name: 'tiny', file }, ASK)).toMatchObject({ contextSize: null });
-    expect(await hub.add({ name: 'tiny', file, contextSize: 512 }, ASK)).toMatchObject({ contextSize: 512 });
-    expect(await hub.add({ name: 'tiny', file }, ASK)).toMatchObject({ contextSize: 512 });
+    expect(await hub.add({ tenant: 'default', name: 'tiny', file }, ASK)).toMatchObject({ contextSize: null });
+    expect(await hub.add({ tenant: 'default', name: 'tiny', file, contextSize: 512 }, ASK)).toMatchObject({ contextSize: 512 });
+    expect(await hub.add({ tenant: 'default', name: 'tiny', file }, ASK)).toMatchObject({ contextSize: 512 });
     const source = 'http://127.0.0.1:1/tiny.gguf';
     expect(await hub.pull({ source, name: 'tiny', contextSize: 1_024 }, ASK)).toMatchObject({ state: 'done' });
     expect(told.map(({ contextSize }) => contextSize)).toEqual([null, 512, 512, 1_024]);
-    await expect(hub.add({ name: 'tiny', file, contextSize: 2_048 }, ASK)).rejects.toMatchObject({
+    await expect(hub.add({ tenant: 'default', name: 'tiny', file, contextSize: 2_048 }, ASK)).rejects.toMatchObject({
       code: 'BAD_REQUEST',
       path: 'contextSize',
     });
@@ -85,7 +85,7 @@ describe('the hub', () => {
     const bytes = encodeGguf(tinyLlama());
     const parts = [bytes.subarray(0, 100_000), bytes.subarray(100_000)].map((part) => objects.keep(part));
     const file = { sha256: sha256Hex(bytes), size: bytes.length };
-    const { id } = await hub.join({ name: 'large', file, parts }, ASK);
+    const { id } = await hub.join({ tenant: 'default', name: 'large', file, parts }, ASK);
     expect(await endOf(hub, id)).toMatchObject({ state: 'done', received: bytes.length });
     expect(told).toMatchObject([{ name: 'large', ...file }]);
     expect(await Promise.all([file, ...parts].map(async ({ sha256 }) => (await objects.head(sha256)) !== null))).toEqual([
@@ -95,7 +95,7 @@ describe('the hub', () => {
     ]);
 
     const missing = { sha256: 'd'.repeat(64), size: 1 };
-    const { id: second } = await hub.join({ name: 'other', file, parts: [missing] }, ASK);
+    const { id: second } = await hub.join({ tenant: 'default', name: 'other', file, parts: [missing] }, ASK);
     expect(await endOf(hub, second)).toMatchObject({ state: 'failed', reason: expect.stringContaining('is not in the store') });
   });
 
@@ -110,12 +110,12 @@ describe('the hub', () => {
       await disk.promise;
       return open(sha256, range);
     };
-    const added = hub.add({ name: 'tiny', file }, ASK);
+    const added = hub.add({ tenant: 'default', name: 'tiny', file }, ASK);
     await read.promise;
     expect(await hub.pulls(undefined, ASK)).toEqual([]);
     disk.resolve();
     expect(await added).toMatchObject({ name: 'tiny' });
-    await expect(hub.add({ name: 'none', file: { sha256: 'd'.repeat(64), size: 1 } }, ASK)).rejects.toMatchObject({
+    await expect(hub.add({ tenant: 'default', name: 'none', file: { sha256: 'd'.repeat(64), size: 1 } }, ASK)).rejects.toMatchObject({
       code: 'OBJECT_MISSING',
     });
   });

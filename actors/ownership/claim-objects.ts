@@ -1,0 +1,103 @@
+import type { NamedObject } from '#contract/jobs/spec-objects.ts';
+import { GridError } from '#runtime/errors.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
+import type { ObjectOwnerMethods } from '#store/object-owners.ts';
+
+/**
+ * A tenant may name only objects that it uploaded or produced. Any other object is missing for it, whether it is stored or not.
+ *
+ * Clients upload with a signed PUT that the coordinator may never see, so an upload is staged per tenant and claimed when the tenant
+ * first names it. Code that stores bytes for a tenant itself, such as a job's output, calls `store.grantObjects` instead.
+ */
+
+export interface OwnershipServices {
+  readonly store: ObjectOwnerMethods;
+  readonly objects: Pick<Objects, 'head' | 'headStaged' | 'promoteStaged'>;
+}
+
+export interface Claimant {
+  /** The tenant that will own the objects. */
+  readonly tenant: string;
+  /** The tenant of an admin who acts for `tenant`. Its objects may be named too. */
+  readonly uploader?: string;
+}
+
+/** The fix for a missing object of a job. */
+export const SUBMIT_AGAIN = 'submit the file of the job with `corpgrid submit`, or upload it yourself: POST /api/objects answers where';
+
+/** Objects per database statement. A claim that is interrupted keeps the batches that it finished. */
+const BATCH_SIZE = 2_000;
+const MAX_PARALLEL_LOOKUPS = 32;
+
+/**
+ * Claims the objects for a tenant, and fails unless all of them are available to it with the stated size.
+ *
+ * @throws GridError OBJECT_MISSING with the path of the first object that is not
+ */
+export async function requireObjects(
+  services: OwnershipServices,
+  claimant: Claimant,
+  named: readonly NamedObject[],
+  at: number,
+): Promise<void> {
+  const available = await claimObjects(services, claimant, named.map(({ ref }) => ref), at); // prettier-ignore
+  for (const { path, ref } of named) {
+    const stored = available.get(ref.sha256);
+    if (stored === undefined)
+      throw new GridError('OBJECT_MISSING', `${path}: object ${ref.sha256} is not here`, { path, fix: SUBMIT_AGAIN });
+    if (stored.size !== ref.size) {
+      throw new GridError('OBJECT_MISSING', `${path}: object ${ref.sha256} has ${stored.size} bytes, not ${ref.size}`, { path });
+    }
+  }
+}
+
+/**
+ * Claims the tenant's staged uploads among `refs`. Returns those of `refs` that the tenant now owns and that are stored, by hash and with
+ * their stored size. The sweep keeps them for two days, in which the caller makes something durable refer to them.
+ */
+export async function claimObjects(
+  services: OwnershipServices,
+  { tenant, uploader = tenant }: Claimant,
+  refs: readonly ObjectRef[],
+  at: number,
+): Promise<ReadonlyMap<string, ObjectRef>> {
+  const unique = [...new Map(refs.map((ref) => [ref.sha256, ref])).values()];
+  const available = new Map<string, ObjectRef>();
+  for (let start = 0; start < unique.length; start += BATCH_SIZE) {
+    const batch = unique.slice(start, start + BATCH_SIZE);
+    for (const ref of await claimBatch(services, tenant, batch, at)) available.set(ref.sha256, ref);
+    const rest = batch.filter(({ sha256 }) => !available.has(sha256));
+    if (uploader === tenant || rest.length === 0) continue;
+    const shared = await claimBatch(services, uploader, rest, at);
+    await services.store.grantObjects(tenant, shared, at);
+    for (const ref of shared) available.set(ref.sha256, ref);
+  }
+  return available;
+}
+
+/**
+ * The order makes concurrent and interrupted claims safe. Ownership is written before an upload leaves the staging area, and read after
+ * the staging area was checked, so one of the two always shows the upload. The grant also precedes the lookup of the bytes, as the sweep
+ * requires (store/keeping.ts). The store is never asked about an object that the tenant does not own.
+ */
+async function claimBatch(
+  { store, objects }: OwnershipServices,
+  tenant: string,
+  refs: readonly ObjectRef[],
+  at: number,
+): Promise<ObjectRef[]> {
+  const staged = await lookUp(refs, (sha256) => objects.headStaged(tenant, sha256));
+  const stagedHashes = new Set(staged.map(({ sha256 }) => sha256));
+  const others = refs.filter(({ sha256 }) => !stagedHashes.has(sha256));
+  const ownedHashes = others.length === 0 ? new Set() : await store.ownedObjects(tenant, others.map(({ sha256 }) => sha256)); // prettier-ignore
+  const owned = [...staged, ...others.filter(({ sha256 }) => ownedHashes.has(sha256))];
+  if (owned.length === 0) return [];
+  await store.grantObjects(tenant, owned, at);
+  await objects.promoteStaged(tenant, [...stagedHashes]);
+  return lookUp(owned, (sha256) => objects.head(sha256));
+}
+
+async function lookUp(refs: readonly ObjectRef[], head: (sha256: string) => Promise<ObjectRef | null>): Promise<ObjectRef[]> {
+  return (await mapBounded(refs, MAX_PARALLEL_LOOKUPS, ({ sha256 }) => head(sha256))).filter((ref) => ref !== null);
+}

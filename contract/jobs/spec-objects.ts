@@ -1,0 +1,17 @@
+import type { ObjectRef } from '../primitives.ts';
+import type { JobSpec } from './job-spec.ts';
+
+/** An object that a request refers to. */
+export interface NamedObject {
+  /** The field that names it, such as `shards.inputs[3]`. */
+  readonly path: string;
+  readonly ref: ObjectRef;
+}
+
+/** Every object that a spec names. A submission checks the ownership of exactly these, so each new object field must be listed here. */
+export function objectsOfSpec(spec: JobSpec): NamedObject[] {
+  const named: NamedObject[] = [{ path: 'module', ref: spec.module }];
+  if (spec.merge) named.push({ path: 'merge.module', ref: spec.merge.module });
+  if ('inputs' in spec.shards) for (const [i, ref] of spec.shards.inputs.entries()) named.push({ path: `shards.inputs[${i}]`, ref });
+  return named;
+}

@@ -1,0 +1,9 @@
+import type { ObjectRef } from '#contract/primitives.ts';
+
+/** Which tenants may name an object. Storage is deduplicated, so an object can have several owners. They are deleted with the object. */
+export interface ObjectOwnerMethods {
+  /** Makes the tenant an owner of the objects and, like `recordObjects`, protects them from the sweep. Idempotent. */
+  grantObjects(tenant: string, objects: readonly ObjectRef[], at: number): Promise<void>;
+  /** Those of the hashes that the tenant owns. Their bytes may still be missing. */
+  ownedObjects(tenant: string, hashes: readonly string[]): Promise<ReadonlySet<string>>;
+}
