@@ -11,6 +11,7 @@ import { fairModels } from './fair-models.ts';
 import { fairness } from './fairness.ts';
 import { failoverStream } from './failover-stream.ts';
 import { fencing } from './fencing.ts';
+import { grammar } from './grammar.ts';
 import { inference } from './inference.ts';
 import { leases } from './leases.ts';
 import { link } from './link.ts';
@@ -33,6 +34,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   fairness,
   'failover-stream': failoverStream,
   fencing,
+  grammar,
   inference,
   leases,
   link,

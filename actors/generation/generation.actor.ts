@@ -16,7 +16,9 @@ import {
   aboutTokens,
   asOlderAgentsDo,
   chargeable,
+  isEngineLoss,
   LIMITS,
+  MAX_ENGINES_LOST,
   mostValues,
   pauseBefore,
   requestAt,
@@ -70,6 +72,7 @@ export const generationActor = defineActor({
     /** Devices that it left without having been lost there. */
     let left = 0;
     let attempts = 0;
+    let enginesLost = 0;
     let tried: string[] = [];
     /** Devices whose engines cannot do what the request asks. Others may. */
     const unable: string[] = [...(args.notOn ?? [])];
@@ -418,6 +421,12 @@ export const generationActor = defineActor({
         const reason = end.reason ?? 'the generation failed';
         const failure: Failure = { code, reason, promptTokens: end.promptTokens, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) };
         if (outcome === 'failed' && code === 'UNSUPPORTED') return unfit(failure, end.tooOld === true);
+        if (outcome === 'failed' && isEngineLoss(code)) {
+          if (!retryable) return finish(() => sink.refused(failure), 'refused', told());
+          // The agent could not tell which request was the cause, or is too old to say so.
+          if (++enginesLost >= MAX_ENGINES_LOST)
+            return fail(`${enginesLost} engines failed while they ran this request; the last: ${reason}`);
+        }
         if (outcome === 'failed' && retryable) return lost(failure, false);
         // Cancelled by somebody, and not by us: the agent lets go of its work.
         if (outcome === 'cancelled') return lost({ ...failure, code: 'UNLOADED', reason: 'the device gave it back' }, false);

@@ -30,6 +30,14 @@ export const LIMITS: GenerationLimits = {
   judgeMs: 600_000,
 };
 
+/** A request ends when so many engines have failed under it: it may be the cause. */
+export const MAX_ENGINES_LOST = 2;
+
+/** Whether an agent's failure code says that the engine's process is gone. */
+export function isEngineLoss(code: GenerationFailure): boolean {
+  return code === 'HOST_LOST' || code === 'HOST_SILENT' || code === 'OUT_OF_MEMORY';
+}
+
 export interface Failure {
   readonly code: GenerationFailure;
   readonly reason: string;

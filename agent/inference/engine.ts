@@ -22,8 +22,8 @@ export interface EngineEvents {
   onNonsense(reason: string): void;
   /** A line that it wrote to its output. */
   onLine(line: string): void;
-  /** It is gone, however that came. Nothing follows. `reason` says how, and the last line it wrote. */
-  onExit(reason: string): void;
+  /** It is gone, however that came. Nothing follows. `reason` says how, and the last line it wrote; `crashed`: see `isCrash`. */
+  onExit(reason: string, crashed?: boolean): void;
 }
 
 /** @param visible variables that show it its GPUs and no others */

@@ -21,8 +21,8 @@ import { createWatchdog } from './watchdog.ts';
  *
  * `loading` checks the file first and only then starts the process. `draining` takes nothing new, lets what runs finish for
  * `drainMs`, cancels the rest, and kills the process when it has not ended `killMs` later. However the process ends, every
- * generation that still ran ends with a failure that may be retried, and `load` may be called again. Only `absent` and
- * `ready` last; nothing is persisted.
+ * generation that still ran ends with a failure, and `load` may be called again. The failure may be retried, except by the
+ * generation that made the engine crash or hang (`failCause`). Only `absent` and `ready` last; nothing is persisted.
  */
 
 export interface GenerateRequest {
@@ -77,7 +77,7 @@ interface Session {
   readonly process: EngineProcess;
   phase: 'loading' | 'ready' | 'draining';
   /** Why it was killed; otherwise its exit says why it ended. */
-  verdict: { code: GenerationFailure; reason: string } | undefined;
+  verdict: { code: GenerationFailure; reason: string; crashed?: boolean } | undefined;
   readonly ended: PromiseWithResolvers<void>;
   readonly loaded: PromiseWithResolvers<void>;
   readonly timers: Set<Cancellable>;
@@ -101,7 +101,8 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   let threadsNow = options.threads ?? defaultThreads();
 
   const watchdog = createWatchdog(host, limits.silenceMs, () =>
-    condemn('HOST_SILENT', `the engine gave no sign of life for ${limits.silenceMs} ms`),
+    // An upstream is silent for reasons of its own too, such as loading a model.
+    condemn('HOST_SILENT', `the engine gave no sign of life for ${limits.silenceMs} ms`, session?.process.pid !== undefined),
   );
   const pulse = createWatchdog(host, limits.frozenMs, () => condemn('HOST_SILENT', `its process stood still for ${limits.frozenMs} ms`));
   let computes = false;
@@ -111,9 +112,10 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     pulse.disarm();
   }
 
-  function condemn(code: GenerationFailure, reason: string): void {
+  /** @param crashed the engine failed at its work, so a request may be the cause */
+  function condemn(code: GenerationFailure, reason: string, crashed = false): void {
     if (session === undefined) return;
-    session.verdict ??= { code, reason: shortReason(reason) };
+    session.verdict ??= { code, reason: shortReason(reason), crashed };
     session.process.kill();
   }
 
@@ -183,24 +185,25 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
           `its process took ${mib(message.usedBytes)} MiB of memory, and may have ${mib(message.allowedBytes)}`,
         );
       case 'defect':
-        return condemn('HOST_LOST', `the inference host failed: ${message.reason}`);
+        return condemn('HOST_LOST', `the inference host failed: ${message.reason}`, true);
       case 'unloaded':
         return undefined;
     }
   }
 
-  function onExit(own: Session, reason: string): void {
+  function onExit(own: Session, reason: string, crashed: boolean): void {
     rest();
     computes = false;
     for (const timer of own.timers) timer.cancel();
     session = undefined;
     memoryBytes = 0;
-    const verdict = own.verdict ?? { code: 'HOST_LOST' as const, reason };
+    const verdict = own.verdict ?? { code: 'HOST_LOST' as const, reason, crashed };
     if (own.phase === 'draining') {
       running.failAll('UNLOADED', 'the model was unloaded');
       options.onState('unloaded', 0);
     } else {
       log.warn({ model: name }, verdict.reason);
+      if (verdict.crashed === true) running.failCause(verdict.code, verdict.reason);
       running.failAll(verdict.code, verdict.reason);
       options.onState('failed', 0, verdict.reason);
     }
@@ -229,7 +232,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
           onMessage: (message) => onMessage(own, message),
           onNonsense: (reason) => condemn('HOST_LOST', reason),
           onLine: (line) => log.info({ model: name }, line),
-          onExit: (reason) => onExit(own, reason),
+          onExit: (reason, crashed = false) => onExit(own, reason, crashed),
         },
         visible,
       ),
@@ -327,7 +330,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       host.scheduler.microtask(() => sink.ended(outcome)); // never before the caller has its handle
       return { cancel() {}, credit() {} };
     }
-    running.add(generation, sink, first);
+    running.add(generation, sink, first, message.type === 'generate' && message.request.grammar !== undefined);
     own.unconfirmed.add(generation);
     own.process.send(message);
     watchdog.arm();

@@ -1,6 +1,6 @@
 import { type GenerationFailure, isRetryable, type TokenLogprob } from '#contract/inference/generation.ts';
 
-import type { AnswerProof, GenerationEnd, TaskValues } from './host-protocol.ts';
+import { type AnswerProof, type GenerationEnd, shortReason, type TaskValues } from './host-protocol.ts';
 
 /** How a generation ended, as the agent reports it. */
 export type GenerationOutcome =
@@ -43,6 +43,7 @@ export interface TokenBatch {
 
 interface Running {
   readonly sink: GenerationSink;
+  readonly hasGrammar: boolean;
   received: number;
   cancelled: boolean;
 }
@@ -60,8 +61,8 @@ export class RunningGenerations {
   }
 
   /** @param first position of the first token to come: not 0 for an answer that began elsewhere */
-  add(id: string, sink: GenerationSink, first = 0): void {
-    this.#running.set(id, { sink, received: first, cancelled: false });
+  add(id: string, sink: GenerationSink, first = 0, hasGrammar = false): void {
+    this.#running.set(id, { sink, hasGrammar, received: first, cancelled: false });
   }
 
   /** Marks it as no longer wanted; its `ended` will say so. */
@@ -102,6 +103,20 @@ export class RunningGenerations {
     else if (end.outcome === 'cancelled' && whileUnloading && !running.cancelled) {
       running.sink.ended({ ...end, outcome: 'failed', code: 'UNLOADED', reason: 'the model was unloaded', retryable: true });
     } else running.sink.ended({ ...end, retryable: false });
+  }
+
+  /**
+   * After the engine crashed or hung: ends the generation that caused it, so that it is not retried on another replica. That is the only one
+   * that ran, or the only one with a grammar, which the engine executes for the client. If there is no such generation, none is blamed.
+   */
+  failCause(code: GenerationFailure, reason: string): void {
+    const all = [...this.#running];
+    const [suspect, ...others] = all.length === 1 ? all : all.filter(([, { hasGrammar }]) => hasGrammar);
+    if (suspect === undefined || others.length > 0) return;
+    const [id, { sink, received }] = suspect;
+    this.#running.delete(id);
+    const why = shortReason(`it stopped the inference engine and is not tried on another replica (${reason})`);
+    sink.ended({ outcome: 'failed', code, reason: why, promptTokens: 0, completionTokens: received, retryable: false });
   }
 
   /** Ends all of them with one reason. */

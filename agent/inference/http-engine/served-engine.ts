@@ -47,7 +47,7 @@ export interface ServedBackend {
 export function serveEngine(
   host: Host,
   events: EngineEvents,
-  makeBackend: (onExit: (reason: string) => void) => ServedBackend,
+  makeBackend: (onExit: EngineEvents['onExit']) => ServedBackend,
 ): EngineProcess {
   const generations = new Map<string, { readonly cancel: AbortController; readonly credit: Credit }>();
   /** How many of them wait for their consumer, and for nothing of the server. */
@@ -61,7 +61,7 @@ export function serveEngine(
     if (backend.living === undefined) alive();
     else backend.living(life.signal).then(alive, () => {});
   });
-  const backend = makeBackend((reason) => {
+  const backend = makeBackend((reason, crashed) => {
     if (over) return;
     over = true;
     signs.rests();
@@ -70,7 +70,7 @@ export function serveEngine(
       cancel.abort();
       credit.close();
     }
-    events.onExit(reason);
+    events.onExit(reason, crashed);
   });
 
   /** Nothing is heard of an engine that is gone. */

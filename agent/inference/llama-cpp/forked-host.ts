@@ -3,6 +3,7 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 
+import { isCrash } from '../engine-crash.ts';
 import type { EngineEvents, EngineProcess } from '../engine.ts';
 import { FromHost } from '../host-protocol.ts';
 
@@ -34,13 +35,13 @@ export function forkHost(environment: Readonly<Record<string, string>>, events: 
     lastLine = line;
     events.onLine(line);
   };
-  const exit = (how: string): void => {
+  const exit = (how: string, crashed = false): void => {
     if (over) return;
     over = true;
-    events.onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`);
+    events.onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`, crashed);
   };
   child.on('exit', (code, signal) =>
-    exit(signal === null ? `the inference host ended with code ${code}` : `the inference host ended by ${signal}`),
+    exit(signal === null ? `the inference host ended with code ${code}` : `the inference host ended by ${signal}`, isCrash(code, signal)),
   );
   // Only a process that could not be started has no exit; other errors concern a channel whose end the exit reports.
   child.on('error', (error) => {

@@ -5,6 +5,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
+import { isCrash } from '#agent/inference/engine-crash.ts';
 import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
 import { readModelPurpose } from '#agent/inference/gguf-header.ts';
 import { hostEnvironment } from '#agent/inference/host-environment.ts';
@@ -57,7 +58,7 @@ type Launch = LlamaServerOptions & { readonly visible: Readonly<Record<string, s
 function createBackend(
   { host, program, file, mayBeUsed = false, visible }: Launch,
   events: EngineEvents,
-  onExit: (reason: string) => void,
+  onExit: EngineEvents['onExit'],
 ): ServedBackend {
   let child: ChildProcess | undefined;
   let http: HttpClient | undefined;
@@ -100,9 +101,10 @@ function createBackend(
     const batch = purpose === 'text' ? {} : { batchSize: contextSize };
     const allowedBytes = mostBytes(memoryOf(load, batch), load.overheadBytes);
     guardServer(started, allowedBytes, (usedBytes) => events.onMessage({ type: 'outgrown', usedBytes, allowedBytes }));
-    const exit = (how: string): void => onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`);
+    const exit = (how: string, crashed = false): void =>
+      onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`, crashed);
     started.on('exit', (code, signal) =>
-      exit(signal === null ? `llama-server ended with code ${code}` : `llama-server ended by ${signal}`),
+      exit(signal === null ? `llama-server ended with code ${code}` : `llama-server ended by ${signal}`, isCrash(code, signal)),
     );
     started.on('error', (error) => {
       if (started.pid === undefined) exit(`llama-server could not be started: ${error.message}`);

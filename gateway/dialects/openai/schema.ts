@@ -9,6 +9,7 @@ import {
   type ToolUse,
 } from '#contract/inference/generation.ts';
 import { answerGrammar, UnsupportedAnswer } from '#gateway/inference/grammar/answer-grammar.ts';
+import { typeOnly } from '#gateway/inference/grammar/json-schema.ts';
 
 import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
 import { BadChatRequest } from './errors.ts';
@@ -223,14 +224,19 @@ function checkSizes(schema: string | undefined, toolUse: ToolUse | undefined): v
 }
 
 /** @throws BadChatRequest that names where in a strict schema something cannot be enforced */
-function grammarOf({ response_format: format, tools }: Body, schema: unknown, toolUse: ToolUse | undefined): string | undefined {
+function grammarOf(
+  { response_format: format, tools }: Body,
+  schema: unknown,
+  toolUse: ToolUse | undefined,
+  onAmbiguous: () => void,
+): string | undefined {
   const isStrict = format?.type === 'json_schema' && format.json_schema.strict === true;
   const toolSchemas = (tools ?? []).map(({ function: { parameters, strict } }) => ({
     schema: parameters ?? NO_PARAMETERS,
     isStrict: strict === true,
   }));
   try {
-    return answerGrammar({ schema, isStrict, toolUse, toolSchemas });
+    return answerGrammar({ schema, isStrict, toolUse, toolSchemas, onAmbiguous });
   } catch (error) {
     if (!(error instanceof UnsupportedAnswer)) throw error;
     const where = error.tool === null ? 'response_format.json_schema.schema' : `tools[${error.tool}].function.parameters`;
@@ -289,9 +295,9 @@ export function parseChatRequest(body: unknown, randomSeed: () => number): ChatR
   const thinking = thinkingOf(data, refuse);
   const toolUse = toolUseOf(data);
   const schema = schemaOf(data.response_format);
-  const jsonSchema = schema === undefined ? undefined : JSON.stringify(schema);
+  let jsonSchema = schema === undefined ? undefined : JSON.stringify(schema);
   checkSizes(jsonSchema, toolUse);
-  const grammar = grammarOf(data, schema, toolUse);
+  const grammar = grammarOf(data, schema, toolUse, () => (jsonSchema = JSON.stringify(typeOnly(schema))));
   const calls = toolUse !== undefined && toolUse.choice !== 'none';
   const request: GenerationRequest = {
     messages: withSchema(withOneSystem(data.messages.map(messageOf)), data.response_format),

@@ -3,7 +3,7 @@ import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/infe
 
 import { Effort } from './effort.ts';
 import { either, Gbnf, literal, TooLong } from './gbnf.ts';
-import { SchemaWriter, UnsupportedSchema } from './json-schema.ts';
+import { AmbiguousSchema, SchemaWriter, UnsupportedSchema } from './json-schema.ts';
 
 export interface AnswerShape {
   /** The schema that the text of the answer follows; undefined: any text. */
@@ -13,6 +13,8 @@ export interface AnswerShape {
   readonly toolUse?: ToolUse | undefined;
   /** What each of its tools takes. It has that in writing, which takes long to read when there are megabytes of it. */
   readonly toolSchemas: readonly ToolSchema[];
+  /** Called when `schema` is not strict and too ambiguous to enforce: only its type is enforced, and no engine may be given the rest. */
+  readonly onAmbiguous?: () => void;
 }
 
 export interface ToolSchema {
@@ -53,11 +55,16 @@ export function answerGrammar(shape: AnswerShape): string | undefined {
 }
 
 /** @param isLoose only what is strict is held to more than being JSON */
-function grammarOf({ schema, isStrict = false, toolUse, toolSchemas }: AnswerShape, gbnf: Gbnf, isLoose: boolean): string | undefined {
+function grammarOf(
+  { schema, isStrict = false, toolUse, toolSchemas, onAmbiguous }: AnswerShape,
+  gbnf: Gbnf,
+  isLoose: boolean,
+): string | undefined {
   const callable = toolUse === undefined || toolUse.choice === 'none' ? undefined : toolUse;
   if (schema === undefined && callable === undefined) return undefined;
   gbnf.define('root', '""');
-  const json = schema === undefined ? undefined : written(gbnf, isLoose && !isStrict ? true : schema, { tool: null, isStrict });
+  const json =
+    schema === undefined ? undefined : written(gbnf, isLoose && !isStrict ? true : schema, { tool: null, isStrict }, onAmbiguous);
   const parametersOf = (tool: number): string => {
     const { schema: parameters, isStrict: strict } = toolSchemas[tool] ?? { schema: true, isStrict: false };
     return written(gbnf, isLoose && !strict ? { type: 'object' } : parameters, { tool, isStrict: strict });
@@ -66,10 +73,20 @@ function grammarOf({ schema, isStrict = false, toolUse, toolSchemas }: AnswerSha
   return gbnf.toString();
 }
 
-function written(gbnf: Gbnf, schema: unknown, { tool, isStrict }: { tool: number | null; isStrict: boolean }): string {
+function written(
+  gbnf: Gbnf,
+  schema: unknown,
+  { tool, isStrict }: { tool: number | null; isStrict: boolean },
+  onAmbiguous?: () => void,
+): string {
+  const writer = new SchemaWriter(gbnf, schema, isStrict);
   try {
-    return new SchemaWriter(gbnf, schema, isStrict).write();
+    return writer.write();
   } catch (error) {
+    if (error instanceof AmbiguousSchema && !isStrict) {
+      onAmbiguous?.();
+      return writer.writeTypeOnly();
+    }
     throw error instanceof UnsupportedSchema ? new UnsupportedAnswer(tool, error) : error;
   }
 }

@@ -1,4 +1,5 @@
 import { Effort } from './effort.ts';
+import type { ValueShape } from './value-shape.ts';
 
 /** So many take as long as writing one schema, which is a step. */
 export const NAMES_IN_STEP = 10;
@@ -18,7 +19,11 @@ export class Gbnf {
   #length = 0;
   /** For the patterns of the whole grammar, of which there may be thousands. Any one may take two thirds: what is refused leaves some to the others. */
   readonly patterns = new Effort(90_000);
+  /** For counting the parse paths of all schemas of the grammar. */
+  readonly pathSearch = new Effort(300_000);
   readonly effort: Effort;
+  /** Of the rules that describe a JSON value. */
+  readonly shapes = new Map<string, ValueShape>();
 
   /** @param most characters of the whole grammar */
   constructor(effort = new Effort(), most = Infinity) {
@@ -36,6 +41,17 @@ export class Gbnf {
     }
     this.effort.spend(body.length / CHARACTERS_IN_STEP);
     return known;
+  }
+
+  /** As `rule`, for one that describes a JSON value. */
+  value(hint: string, body: string, shape: ValueShape): string {
+    return this.shaped(this.rule(hint, body), shape);
+  }
+
+  /** Records the shape of a rule, and returns its name. */
+  shaped(name: string, shape: ValueShape): string {
+    this.shapes.set(name, shape);
+    return name;
   }
 
   /** As `rule`, for what takes long to write. Answers the name that `write` gave for this key. */

@@ -1,8 +1,11 @@
 import { combined, isSchema, jsonOf, type Schema } from './combined-schema.ts';
 import { TooComplex } from './effort.ts';
 import { CHARACTERS_IN_STEP, either, Gbnf, literal, NAMES_IN_STEP } from './gbnf.ts';
+import { literalTree } from './literal-tree.ts';
 import { numberRule } from './number-schema.ts';
+import { hasBoundedPaths, MAX_PARSE_PATHS } from './parse-paths.ts';
 import { limitedText } from './text-schema.ts';
+import type { ValueShape } from './value-shape.ts';
 
 /**
  * JSON Schema as a grammar: every word of the grammar is JSON that the schema allows. Not the other way round: members come in the
@@ -19,6 +22,17 @@ export class UnsupportedSchema extends Error {
   constructor(at: string, message: string) {
     super(message);
     this.at = at;
+  }
+}
+
+/** A schema whose grammar could take too long for a token; see `parse-paths.ts`. It is thrown whether or not the schema is strict. */
+export class AmbiguousSchema extends UnsupportedSchema {
+  constructor() {
+    super(
+      '',
+      `more than ${MAX_PARSE_PATHS} of its alternatives could fit an answer at the same time. Start each branch of an 'anyOf' or 'oneOf' with ` +
+        "a property that has a 'const' of its own, merge branches that are arrays, or make optional properties required",
+    );
   }
 }
 
@@ -46,6 +60,9 @@ const MOST_DEPTH = 64;
 // may stand: with a negated one the engine refuses every first byte that might begin a surrogate, and a sixth of Hangul with it.
 const CHAR = String.raw`[\x20\x21\x23-\x5B\x5D-\x7E\x80-\uD7FF\uE000-\U0010FFFF] | "\\" ["\\/bfnrt]`;
 const NUMBER = '"-"? ("0" | [1-9] [0-9]{0,14}) ("." [0-9]{1,15})? ([eE] [-+]? [0-9]{1,2})?';
+/** The alternatives at one character of a number or a string, about. */
+const NUMBER_SHAPE: ValueShape = { type: 'number', paths: 4 };
+const STRING_SHAPE: ValueShape = { type: 'string', paths: 3 };
 
 interface Place {
   readonly at: string;
@@ -75,12 +92,19 @@ export class SchemaWriter {
   /** Answers the name of the rule for the whole schema. @throws UnsupportedSchema */
   write(): string {
     try {
-      return this.#value(this.#root, { at: '', depth: 0, within: 0 });
+      const rule = this.#value(this.#root, { at: '', depth: 0, within: 0 });
+      if (hasBoundedPaths(this.#gbnf.shapes, rule, this.#gbnf.pathSearch)) return rule;
+      throw new AmbiguousSchema();
     } catch (error) {
       // A RangeError: schemas of thousands of levels come to the end of the stack.
       if (!(error instanceof TooComplex || error instanceof RangeError)) throw error;
       throw new UnsupportedSchema('', 'it is too large to be enforced, or put together of too many others');
     }
+  }
+
+  /** The rule of any JSON value of the schema's type, for a schema that cannot be enforced at all. */
+  writeTypeOnly(): string {
+    return this.#value(typeOnly(this.#root), { at: '', depth: 0, within: 0 });
   }
 
   /** Refuses a keyword, or goes on without it. */
@@ -102,7 +126,14 @@ export class SchemaWriter {
     for (const union of ['anyOf', 'oneOf'] as const) if (schema[union] !== undefined) return this.#union(schema, union, place);
     const { type } = schema;
     if (!Array.isArray(type)) return this.#typed(schema, type, place);
-    return this.#gbnf.rule('type', either(typesIn(type, place).map((each) => this.#typed(schema, each, place))));
+    return this.#either(
+      'type',
+      typesIn(type, place).map((each) => this.#typed(schema, each, place)),
+    );
+  }
+
+  #either(hint: string, branches: readonly string[]): string {
+    return this.#gbnf.value(hint, either(branches), { type: 'union', branches });
   }
 
   #typed(schema: Schema, given: unknown, place: Place): string {
@@ -123,12 +154,12 @@ export class SchemaWriter {
       case 'number': {
         const cannot = (key: string): void => this.#cannot(place, key);
         const bounded = numberRule(schema, type === 'integer', cannot, (key, why) => wrong(place, key, why));
-        return this.#gbnf.rule(type, bounded ?? NUMBER);
+        return this.#gbnf.value(type, bounded ?? NUMBER, NUMBER_SHAPE);
       }
       case 'boolean':
-        return this.#gbnf.rule('boolean', '"true" | "false"');
+        return this.#gbnf.value('boolean', '"true" | "false"', { type: 'literal', values: ['true', 'false'], paths: 2 });
       case 'null':
-        return this.#gbnf.rule('null', '"null"');
+        return this.#gbnf.value('null', '"null"', { type: 'literal', values: ['null'], paths: 1 });
       default:
         return this.#anything();
     }
@@ -151,7 +182,9 @@ export class SchemaWriter {
       (value) => types === undefined || types.some((each) => isOfType(value, each)),
     );
     if (values.length === 0) throw wrong(place, 'const' in schema ? 'const' : 'enum', 'it allows nothing');
-    return this.#gbnf.rule('enum', either(values.map((value) => literal(jsonOf(value, effort)))));
+    const texts = values.map((value) => jsonOf(value, effort));
+    const { body, paths } = literalTree(texts);
+    return this.#gbnf.value('enum', body, { type: 'literal', values: texts, paths });
   }
 
   #union(schema: Schema, key: 'anyOf' | 'oneOf', place: Place): string {
@@ -166,7 +199,7 @@ export class SchemaWriter {
       const there = { ...under(place, `${key}[${index}]`), within: place.within };
       return [beside === undefined ? this.#value(whole, there) : this.#whole(whole, there)];
     });
-    if (rules.length > 0) return this.#gbnf.rule('union', either(rules));
+    if (rules.length > 0) return this.#either('union', rules);
     this.#cannot(place, beside ?? key, `'${beside ?? key}' beside '${key}' cannot be enforced here`);
     return this.#value(own, place);
   }
@@ -205,7 +238,7 @@ export class SchemaWriter {
     this.#shared.set(key, rule);
     const body = this.#value(schema, { ...place, depth: place.depth + 1 });
     rule.within = null;
-    return this.#gbnf.define(rule.name, body);
+    return this.#gbnf.shaped(this.#gbnf.define(rule.name, body), { type: 'union', branches: [body] });
   }
 
   /** What a schema that is only a reference stands for. */
@@ -267,15 +300,13 @@ export class SchemaWriter {
     if (Number(least) > required.size) this.#cannot(place, 'minProperties');
     if (Number(most) < members.size || (most !== Infinity && extra !== false && members.size > 0)) this.#cannot(place, 'maxProperties');
     const isClosed = extra === false || (extra === undefined && members.size > 0);
-    const other = isClosed ? undefined : this.#other(schema, members, place);
+    const { member: other, value: otherValue } = (isClosed ? undefined : this.#other(schema, members, place)) ?? {};
     const many = members.size > 0 || most === Infinity ? '*' : `{0,${Math.max(0, Math.min(MOST_REPEATS, Number(most)) - 1)}}`;
-    const rules = Array.from(members, ([name, value]) => ({
-      isRequired: required.has(name),
-      member: this.#gbnf.rule(
-        'member',
-        `${literal(`${JSON.stringify(name)}:`)} " "? ${this.#value(value, under(place, `properties.${name}`))}`,
-      ),
-    }));
+    const rules = Array.from(members, ([name, value]) => {
+      const rule = this.#value(value, under(place, `properties.${name}`));
+      const member = this.#gbnf.rule('member', `${literal(`${JSON.stringify(name)}:`)} " "? ${rule}`);
+      return { name, isRequired: required.has(name), rule, member };
+    });
     // From the last member to the first: what may follow when something stands before (`later`), and when nothing does (`first`).
     let later = other === undefined ? '""' : this.#gbnf.rule('others', `("," " "? ${other})${many}`);
     let first = other === undefined || most === 0 ? '""' : this.#gbnf.rule('first', `(${other} ${later})?`);
@@ -284,15 +315,15 @@ export class SchemaWriter {
       first = this.#gbnf.rule('begin', `${member} ${later}${isRequired ? '' : ` | ${first}`}`);
       later = next;
     }
-    return this.#gbnf.rule('object', `"{" ${first} "}"`);
+    return this.#gbnf.value('object', `"{" ${first} "}"`, { type: 'object', members: rules, other: otherValue });
   }
 
   /** A member that has no schema of its own; undefined where no name is left for one. */
-  #other(schema: Schema, members: ReadonlyMap<string, unknown>, place: Place): string | undefined {
+  #other(schema: Schema, members: ReadonlyMap<string, unknown>, place: Place): { member: string; value: string } | undefined {
     const key = this.#otherName(this.#target(schema['propertyNames'] ?? true), new Set(members.keys()), under(place, 'propertyNames'));
     if (key === undefined) return undefined;
-    const extra = schema['additionalProperties'] ?? true;
-    return this.#gbnf.rule('member', `${key} ":" " "? ${this.#value(extra, under(place, 'additionalProperties'))}`);
+    const value = this.#value(schema['additionalProperties'] ?? true, under(place, 'additionalProperties'));
+    return { member: this.#gbnf.rule('member', `${key} ":" " "? ${value}`), value };
   }
 
   #otherName(names: unknown, taken: ReadonlySet<string>, place: Place): string | undefined {
@@ -329,12 +360,14 @@ export class SchemaWriter {
       .map((item, index) => this.#value(item, under(place, `${isOld ? 'items' : 'prefixItems'}[${index}]`)));
     const isOver = rest === false || (rest === undefined && first.length > 0 && least <= first.length) || most === first.length;
     if (isOver && least > first.length) throw wrong(place, 'minItems', 'is more than there are items');
-    if (isOver) return this.#gbnf.rule('array', `"[" ${first.join(' "," " "? ') || '""'} "]"`);
+    const members = first.map((rule, index) => ({ name: String(index), isRequired: true, rule }));
+    const array = (body: string, other?: string): string => this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other });
+    if (isOver) return array(first.join(' "," " "? ') || '""');
     const item = rest === undefined ? this.#anything() : this.#value(rest, under(place, 'items'));
     const more = (already: number): string =>
       `("," " "? ${item}){${Math.max(0, least - already)},${most === Infinity ? '' : most - already}}`;
-    if (first.length > 0) return this.#gbnf.rule('array', `"[" ${first.join(' "," " "? ')} ${more(first.length)} "]"`);
-    return this.#gbnf.rule('array', least === 0 ? `"[" (${item} ${more(1)})? "]"` : `"[" ${item} ${more(1)} "]"`);
+    if (first.length > 0) return array(`${first.join(' "," " "? ')} ${more(first.length)}`, item);
+    return array(least === 0 ? `(${item} ${more(1)})?` : `${item} ${more(1)}`, item);
   }
 
   #string(schema: Schema, place: Place): string {
@@ -349,7 +382,7 @@ export class SchemaWriter {
     if (limited !== undefined) return limited;
     const isLong = [least, most].map((bound) => bound > MOST_REPEATS && bound < Infinity);
     if (isLong.includes(true)) this.#cannot(place, isLong[0] === true ? 'minLength' : 'maxLength', `more than ${MOST_REPEATS}`);
-    return this.#gbnf.rule('string', this.#text(isLong[0] === true ? 0 : least, isLong[1] === true ? Infinity : most));
+    return this.#gbnf.value('string', this.#text(isLong[0] === true ? 0 : least, isLong[1] === true ? Infinity : most), STRING_SHAPE);
   }
 
   #text(least: number, most: number): string {
@@ -359,16 +392,26 @@ export class SchemaWriter {
 
   #anything(): string {
     return this.#gbnf.once('any', () => {
-      const name = this.#gbnf.reserve('any');
+      const gbnf = this.#gbnf;
+      const name = gbnf.reserve('any');
       const text = this.#text(0, Infinity);
       const member = `${text} ":" " "? ${name}`;
-      const object = `"{" (${member} ("," " "? ${member})*)? "}"`;
-      return this.#gbnf.define(
-        name,
-        `${object} | "[" (${name} ("," " "? ${name})*)? "]" | ${text} | ${NUMBER} | "true" | "false" | "null"`,
-      );
+      const branches = [
+        gbnf.value('object', `"{" (${member} ("," " "? ${member})*)? "}"`, { type: 'object', members: [], other: name }),
+        gbnf.value('array', `"[" (${name} ("," " "? ${name})*)? "]"`, { type: 'array', members: [], other: name }),
+        gbnf.value('string', text, STRING_SHAPE),
+        gbnf.value('number', NUMBER, NUMBER_SHAPE),
+        gbnf.value('word', '"true" | "false" | "null"', { type: 'literal', values: ['true', 'false', 'null'], paths: 3 }),
+      ];
+      return gbnf.shaped(gbnf.define(name, branches.join(' | ')), { type: 'union', branches });
     });
   }
+}
+
+/** A schema that keeps only the type of an object or array. */
+export function typeOnly(schema: unknown): Schema {
+  const type = isSchema(schema) ? schema['type'] : undefined;
+  return type === 'object' || type === 'array' ? { type } : {};
 }
 
 function wrong(place: Place, key: string, why: string): UnsupportedSchema {

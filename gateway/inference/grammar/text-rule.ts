@@ -48,7 +48,8 @@ export function textRule(gbnf: Gbnf, { sets, states }: Automaton): string {
     const ways = moves.map(({ by, to }) => `${written[by]} ${behind(to)}`);
     gbnf.define(name, [...ways, ...(ends ? [QUOTE] : [])].join(' | '));
   }
-  return gbnf.rule('string', `${QUOTE} ${names.get(0) ?? QUOTE}`);
+  const paths = states.reduce((widest, state) => Math.max(widest, waysOut(state)), 1);
+  return gbnf.value('string', `${QUOTE} ${names.get(0) ?? QUOTE}`, { type: 'string', paths });
 }
 
 function waysOut(state: State | undefined): number {

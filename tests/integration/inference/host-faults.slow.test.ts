@@ -84,7 +84,7 @@ describe('a host that falls silent', () => {
   const SILENCE_MS = 1_500;
 
   it('is killed when work is due', async () => {
-    const { model, generate } = await modelOnTrial({}, { limits: { silenceMs: SILENCE_MS } });
+    const { model, generate } = await modelOnTrial({}, { limits: { frozenMs: SILENCE_MS } });
     await model.load();
     const answer = generate('a', { maxTokens: 100_000 });
     await answer.arrived(5);
@@ -94,7 +94,7 @@ describe('a host that falls silent', () => {
   });
 
   it('is killed when it does not even take the work', async () => {
-    const { model, generate } = await modelOnTrial({}, { limits: { silenceMs: SILENCE_MS } });
+    const { model, generate } = await modelOnTrial({}, { limits: { frozenMs: SILENCE_MS } });
     await model.load();
     process.kill(model.pid ?? 0, 'SIGSTOP');
     expect(await generate('a').ended).toMatchObject({ outcome: 'failed', code: 'HOST_SILENT', retryable: true });

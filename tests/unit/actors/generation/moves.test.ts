@@ -116,6 +116,34 @@ describe('a generation that moves', () => {
     });
   });
 
+  it('ends where it stopped an engine, and is not carried to the next replica', async () => {
+    await withSystem(async (stage) => {
+      const [a, b] = [heldDevice(stage, 'a'), heldDevice(stage, 'b')];
+      const play = await setUp(stage, [a, b]);
+      const answer = play.ask(1);
+      await stage.host.settle();
+      a.emit(2);
+      a.end({ outcome: 'failed', code: 'HOST_SILENT', reason: 'it stopped the inference engine', retryable: false });
+      await stage.host.settle();
+      expect(answer.result).toMatch(/^refused/);
+      expect(b.asked).toEqual([]);
+      expect(await play.usage()).toEqual({ requests: 1, completionTokens: 2 });
+    });
+  });
+
+  it('ends with the second engine that fails under it when no agent names it as the cause', async () => {
+    await withSystem(async (stage) => {
+      const devices = ['a', 'b', 'c'].map((name) => heldDevice(stage, name));
+      const answer = (await setUp(stage, devices)).ask(1);
+      for (const device of devices) {
+        await stage.host.settle();
+        device.end({ ...LOST, code: 'HOST_LOST' });
+      }
+      expect(answer.result).toMatch(/^failed: MODEL_FAILED .*2 engines failed/);
+      expect(answer.devices).toEqual(['a', 'b']);
+    });
+  });
+
   it('goes on when its device is lost after it has made way to three owners: it failed, though nobody had failed before', async () => {
     await withSystem(async (stage) => {
       const devices = ['a', 'b', 'c', 'd', 'e'].map((name) => heldDevice(stage, name));
