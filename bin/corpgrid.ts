@@ -13,6 +13,7 @@ import { logsCommand } from './commands/logs-command.ts';
 import { modelCommands } from './commands/model-commands.ts';
 import { objectCommands } from './commands/object-commands.ts';
 import { version } from './commands/settings.ts';
+import { submitCommand } from './commands/submit-command.ts';
 import { tenantCommands } from './commands/tenant-commands.ts';
 import { upCommand } from './commands/up-command.ts';
 import { usageCommand } from './commands/usage-commands.ts';
@@ -22,7 +23,7 @@ import { EXIT, exitCodeOf, printError } from './terminal/print.ts';
 /** The help shows them in this order. */
 const GROUPS: readonly (readonly [heading: string, commands: readonly ((program: Command) => void)[]])[] = [
   ['Run a grid:', [upCommand, agentCommand, doctorCommand, dbCommands]],
-  ['Jobs:', [jobCommands, logsCommand, verifyCommand, logCommand]],
+  ['Jobs:', [submitCommand, jobCommands, logsCommand, verifyCommand, logCommand]],
   ['Devices:', [deviceCommands]],
   ['Models:', [modelCommands, batchCommands, usageCommand]],
   ['Who may do what:', [adminCommands, tenantCommands]],

@@ -3,10 +3,10 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import { decidedWord, showJobProgress } from '#bin/terminal/job-progress.ts';
+import { showJobProgress } from '#bin/terminal/job-progress.ts';
+import { exitFor, sayJob } from '#bin/terminal/job-summary.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
-import { EXIT, say, sayJson, sayTable } from '#bin/terminal/print.ts';
-import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
+import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
 import { CONTROLLED, findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
@@ -15,30 +15,11 @@ import { fetchResults } from '#sdk/client/results-folder.ts';
 
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
-type SubmitOptions = GridOptions & { readonly name?: string; readonly quorum?: string; readonly root?: string; readonly wait: boolean };
-
 export function withGrid(command: Command): Command {
   return command
     .option('--url <url>', 'address of the grid, or of several coordinators with commas between (or CORPGRID_URL)')
     .option('--key <key>', 'who is asking (or CORPGRID_KEY)')
     .option('--json', 'one JSON document on stdout');
-}
-
-/** A job is a success when it is done; any other end is a failure of the work. */
-function exitFor(summary: JobSummary): void {
-  if (summary.state === 'failed' || summary.state === 'cancelled') process.exitCode = EXIT.failed;
-}
-
-function sayJob(job: JobSummary, waiting: string | null = null): void {
-  const settled = job.counts.sealed + job.counts.provisional;
-  const trusted = restsOnTrusted(job);
-  say(`${job.name} (${job.id})`);
-  say(
-    `  ${job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${job.votes} votes, ${job.maxError === undefined ? `quorum ${job.quorum}` : `error at most ${job.maxError}`}${job.verified ? '' : ' (unverified: nobody checked the results)'}`,
-  );
-  if (trusted) say('  where fewer devices than the quorum agreed, one that the grid trusts decided');
-  if (waiting !== null) return say(`  ${waiting}`);
-  for (const { reason, shards } of job.reasons) say(`  ${shards > 1 ? `${shards} shards: ` : ''}${reason}`);
 }
 
 function sayWhy({ pending, text, reasons, eligible, devices }: WhyPending, shard: number | undefined): void {
@@ -48,45 +29,6 @@ function sayWhy({ pending, text, reasons, eligible, devices }: WhyPending, shard
 }
 
 export function jobCommands(program: Command): void {
-  withGrid(
-    program
-      .command('submit')
-      .argument('<spec>', 'job file (YAML or JSON)')
-      .description('submit the jobs of a file and follow them to their ends'),
-  )
-    .option('--name <name>', 'another name than the job file’s')
-    .option('--quorum <n>', 'another quorum than the job file’s')
-    .option('--root <dir>', 'another folder of input files than the job file’s')
-    .option('--no-wait', 'answer as soon as the grid has it')
-    .action(async (file: string, options: SubmitOptions) => {
-      const { submitJobFile } = await import('#sdk/client/submit-job.ts');
-      const client = clientOf(options);
-      const quorum = options.quorum === undefined ? {} : { quorum: parseWhole(options.quorum, '--quorum', 1, 9) };
-      const name = options.name === undefined ? {} : { name: options.name };
-      const root = options.root === undefined ? {} : { root: path.resolve(options.root) };
-      const submitted = await withProgress((progress) =>
-        submitJobFile(
-          client,
-          file,
-          { ...name, ...quorum, ...root },
-          {
-            onUpload: (done, total) => progress.update(`uploading ${done} of ${total} objects`),
-            onUploaded({ leftOut }) {
-              progress.end();
-              for (const { path, reason } of leftOut) process.stderr.write(`left out: ${path} ${reason}\n`);
-            },
-          },
-        ),
-      );
-      const summaries: JobSummary[] = [];
-      for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);
-      if (options.json) sayJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
-      else for (const summary of summaries) sayJob(summary);
-      const result = summaries.at(-1);
-      if (!options.json && result?.state === 'done') say(`  results: corpgrid results ${result.id} --out ./results`);
-      for (const summary of summaries) exitFor(summary);
-    });
-
   withGrid(
     program
       .command('jobs')
