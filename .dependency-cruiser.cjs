@@ -54,9 +54,9 @@ const rules = [
   },
   {
     name: 'contract-is-browser-safe',
-    comment: 'contract/ may import only zod and runtime/identity/canonical.ts (docs/decisions/0001), and no Node module.',
+    comment: 'contract/ may import only zod and three pure files of runtime/ (docs/decisions/0001), and no Node module.',
     from: { path: '^contract/' },
-    to: { pathNot: '^contract/|^runtime/identity/canonical\\.ts$|(^|/)node_modules/zod/' },
+    to: { pathNot: '^contract/|^runtime/(identity/canonical|files/(glob|relative-path))\\.ts$|(^|/)node_modules/zod/' },
   },
   {
     name: 'actors-use-protocols',
@@ -97,7 +97,7 @@ const rules = [
     name: 'agent-runtime-parts',
     comment: 'The agent uses no database, cluster, presence or object store code.',
     from: { path: '^agent/' },
-    to: { path: '^runtime/', pathNot: ['^runtime/(actor|link|identity|observe|os)/', '^runtime/(host|errors)\\.ts$'] },
+    to: { path: '^runtime/', pathNot: ['^runtime/(actor|files|link|identity|observe|os)/', '^runtime/(host|errors)\\.ts$'] },
   },
   {
     name: 'ui-is-browser-safe',

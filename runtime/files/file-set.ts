@@ -1,0 +1,170 @@
+import { createHash } from 'node:crypto';
+
+import { z } from 'zod';
+
+import { comparePaths, linkProblem, parentsOf, pathProblem } from './relative-path.ts';
+
+/**
+ * A file set is a tree of files as one byte stream. Bundles, declared outputs and the checkpoints of commands use it.
+ *
+ *   line 1   `corpgrid.files.v1`
+ *   line 2   the listing: a JSON array of entries, sorted by path
+ *   rest     the contents of the regular files in that order, without separators
+ *
+ * Equal trees give equal bytes, and devices vote on those bytes, so the encoding must never change. There is no compression, so a set
+ * takes no more disk space than its size and its entries.
+ */
+
+const MAGIC = 'corpgrid.files.v1\n';
+export const MAX_FILE_SET_ENTRIES = 100_000;
+const MAX_LISTING_BYTES = 32 * 1024 * 1024;
+
+const FileEntry = z.strictObject({
+  type: z.literal('file'),
+  path: z.string(),
+  size: z.number().int().nonnegative(),
+  sha256: z.string().regex(/^[0-9a-f]{64}$/),
+  executable: z.boolean(),
+});
+export type FileEntry = z.infer<typeof FileEntry>;
+
+/** Folders need an entry only if they are empty. */
+const Entry = z.discriminatedUnion('type', [
+  FileEntry,
+  z.strictObject({ type: z.literal('folder'), path: z.string() }),
+  z.strictObject({ type: z.literal('link'), path: z.string(), target: z.string() }),
+]);
+export type Entry = z.infer<typeof Entry>;
+
+/** The bytes are not a valid file set, or the entries cannot form one. */
+export class FileSetError extends Error {
+  override readonly name = 'FileSetError';
+}
+
+export function sortEntries<E extends Entry>(entries: readonly E[]): E[] {
+  return entries.toSorted((a, b) => comparePaths(a.path, b.path));
+}
+
+/** @throws FileSetError unless the entries are sorted, unique, and safe to create below a folder */
+function checkEntries(entries: readonly Entry[]): void {
+  const leaves = new Set<string>();
+  const folders = new Set<string>();
+  let previous: string | null = null;
+  for (const entry of entries) {
+    const { path } = entry;
+    const refuse = (problem: string): never => {
+      throw new FileSetError(`${JSON.stringify(path.slice(0, 200))}: ${problem}`);
+    };
+    const problem = pathProblem(path) ?? (entry.type === 'link' ? linkProblem(path, entry.target) : null);
+    if (problem !== null) refuse(problem);
+    if (previous !== null && comparePaths(previous, path) >= 0) refuse('the path is repeated or out of order');
+    for (const parent of parentsOf(path)) {
+      if (leaves.has(parent)) refuse('the path is below a file or a link');
+      folders.add(parent);
+    }
+    (entry.type === 'folder' ? folders : leaves).add(path);
+    if (leaves.size + folders.size > MAX_FILE_SET_ENTRIES) refuse(`there are more than ${MAX_FILE_SET_ENTRIES} files and folders`);
+    previous = path;
+  }
+}
+
+/** The first two lines of the set with these entries. @throws FileSetError */
+export function encodeListing(entries: readonly Entry[]): Buffer {
+  checkEntries(entries);
+  const inFieldOrder = entries.map((entry) => {
+    const { type, path } = entry;
+    if (entry.type === 'file') return { type, path, size: entry.size, sha256: entry.sha256, executable: entry.executable };
+    return entry.type === 'link' ? { type, path, target: entry.target } : { type, path };
+  });
+  const bytes = Buffer.from(`${MAGIC}${JSON.stringify(inFieldOrder)}\n`);
+  if (bytes.length > MAX_LISTING_BYTES) throw new FileSetError(`the list of files is larger than ${MAX_LISTING_BYTES} bytes`);
+  return bytes;
+}
+
+/** A file set that is being read. */
+export interface FileSetReader {
+  /** Validated: sorted, unique, and safe to create below a folder. */
+  readonly entries: readonly Entry[];
+  /** The size of the first two lines, and of the whole set according to its listing. */
+  readonly listingBytes: number;
+  readonly totalBytes: number;
+  /** The contents of the next regular file. Read every file, in order. Throws FileSetError at the end if the SHA-256 differs. */
+  contents(entry: FileEntry): AsyncGenerator<Uint8Array>;
+  /** Reads the source to its end. @throws FileSetError if bytes follow the last file */
+  finish(): Promise<void>;
+}
+
+type Source = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
+/** Reads the listing of a file set, passes a reader to `use`, and closes the source however that ends. @throws FileSetError */
+export async function readFileSet<T>(source: Source, use: (reader: FileSetReader) => T | Promise<T>): Promise<T> {
+  const chunks = (async function* () {
+    yield* source;
+  })();
+  let rest: Uint8Array = new Uint8Array();
+
+  /** Up to `max` bytes; none at the end of the source. */
+  async function take(max: number): Promise<Uint8Array> {
+    while (rest.length === 0) {
+      const next = await chunks.next();
+      if (next.done === true) break;
+      rest = next.value;
+    }
+    const taken = rest.subarray(0, max);
+    rest = rest.subarray(taken.length);
+    return taken;
+  }
+
+  async function line(maxBytes: number): Promise<Buffer> {
+    const parts: Uint8Array[] = [];
+    for (let size = 0; size < maxBytes;) {
+      const part = await take(rest.indexOf(0x0a) + 1 || rest.length || 1);
+      parts.push(part);
+      size += part.length;
+      if (part.length === 0 || part.at(-1) === 0x0a) break;
+    }
+    return Buffer.concat(parts);
+  }
+
+  async function* contents({ path, size, sha256 }: FileEntry): AsyncGenerator<Uint8Array> {
+    const hash = createHash('sha256');
+    for (let left = size; left > 0;) {
+      const chunk = await take(left);
+      if (chunk.length === 0) throw new FileSetError(`${JSON.stringify(path)}: the data ends before the file does`);
+      left -= chunk.length;
+      hash.update(chunk);
+      yield chunk;
+    }
+    if (hash.digest('hex') !== sha256) throw new FileSetError(`${JSON.stringify(path)}: the contents do not match their SHA-256`);
+  }
+
+  async function finish(): Promise<void> {
+    if ((await take(1)).length > 0) throw new FileSetError('there is data after the last file');
+  }
+
+  try {
+    const magic = await line(MAGIC.length);
+    if (magic.toString('latin1') !== MAGIC) throw new FileSetError('the data is not a CorpGrid file set');
+    const listing = await line(MAX_LISTING_BYTES);
+    const entries = parseListing(listing);
+    const listingBytes = magic.length + listing.length;
+    const totalBytes = entries.reduce((sum, entry) => sum + (entry.type === 'file' ? entry.size : 0), listingBytes);
+    return await use({ entries, listingBytes, totalBytes, contents, finish });
+  } finally {
+    await chunks.return();
+  }
+}
+
+/** Accepts only the canonical encoding, so that a tree on disk determines the bytes of its set. */
+function parseListing(listing: Buffer): Entry[] {
+  let entries: Entry[];
+  try {
+    const parsed: unknown = JSON.parse(listing.toString('utf8'));
+    if (!Array.isArray(parsed) || parsed.length > MAX_FILE_SET_ENTRIES) throw new RangeError('not a list, or too long');
+    entries = parsed.map((entry) => Entry.parse(entry));
+  } catch (cause) {
+    throw new FileSetError('the list of files is malformed or too long', { cause });
+  }
+  if (!encodeListing(entries).subarray(MAGIC.length).equals(listing)) throw new FileSetError('the list of files is not in canonical form');
+  return entries;
+}
