@@ -2,6 +2,7 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { type JobSpec, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 
 import type { JobTally } from './job-tally.ts';
+import { programOf } from './program.ts';
 import type { JobRow } from './rows.ts';
 
 /** What people see of a spec, which itself may be megabytes. The spec that a queued job's needs come to has the same. */
@@ -38,7 +39,7 @@ export function outlineOf(spec: JobSpec): JobOutline {
     quorum,
     ...(maxError === null ? {} : { maxError }),
     verified: maxError !== null || quorum > 1,
-    module: spec.module.sha256,
+    module: programOf(spec).sha256,
     view: spec.view ?? null,
     hasMerge: spec.merge !== undefined,
   };

@@ -291,6 +291,8 @@ export const deviceActor = defineActor({
           return relay.heard(message);
         case 'attemptFailed':
           return gaveUp(message, message.reason === LOWER_EPOCH ? 'released' : 'failed');
+        case 'attemptReport':
+          return;
         case 'attemptReleased':
           return gaveUp(message, condition.mayGiveBack ? 'released' : 'failed');
         case 'drained':

@@ -2,6 +2,7 @@ import { maxErrorOf } from '#contract/jobs/job-spec.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import { barredFrom, boundClass } from '#store/claim-rules.ts';
+import { programOf } from '#store/program.ts';
 import type { DeviceRow, JobRow, ShardRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
@@ -26,7 +27,7 @@ export async function barsOf(
 ): Promise<{ readonly barred: ReadonlyMap<string, DeviceReason>; readonly machineClass: string | null }> {
   if (shard === undefined) return { barred: new Map(), machineClass: null };
   const attempts = await store.attemptsOf(id, shard.index);
-  const standings = maxErrorOf(spec) === null ? null : await store.standings({ app: spec.module.sha256 });
+  const standings = maxErrorOf(spec) === null ? null : await store.standings({ app: programOf(spec).sha256 });
   const principals = new Map(devices.map((device) => [device.id, device.principal]));
   const known = standings && {
     asking: devices,

@@ -17,7 +17,7 @@ type Stored = Pick<Objects, 'open' | 'head' | 'verify' | 'delete'>;
  * @throws GridError BAD_BUNDLE, BAD_SPEC, OBJECT_MISSING
  */
 export async function checkModules(spec: JobSpec, objects: Stored): Promise<JobSpec> {
-  const named = [{ path: 'module', ref: spec.module }];
+  const named = spec.module === undefined ? [] : [{ path: 'module', ref: spec.module }];
   if (spec.merge) named.push({ path: 'merge.module', ref: spec.merge.module });
   const rule = MODULE_RULES[spec.kind];
   let only: ProgramArch | undefined;

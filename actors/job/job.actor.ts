@@ -15,6 +15,7 @@ import type { Body, ObjectRef } from '#contract/primitives.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Lease } from '#store/claims.ts';
+import { programOf } from '#store/program.ts';
 import type { JobRow, ShardRange } from '#store/rows.ts';
 import { isStaleEpoch } from '#store/stale-epoch.ts';
 
@@ -104,7 +105,7 @@ export const jobActor = defineActor({
     let reviews = 0;
     let beginning = false;
     let begunAgain = false;
-    const trust = await services.patiently(() => args.book.page(job.spec.module.sha256, job.spec.kind));
+    const trust = await services.patiently(() => args.book.page(programOf(job.spec).sha256, job.spec.kind));
 
     if (isFinal(job.state)) context.stop();
     if (job.state === 'queued' && needsOf(job.spec).length === 0) await move(['queued'], 'running');

@@ -7,6 +7,7 @@ import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';
+import { programOf } from '#store/program.ts';
 import type { JobRow, ManifestRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 import { inputDigest, isMergeShard, moduleOf } from './run-command.ts';
@@ -130,7 +131,7 @@ export function makeManifest(job: JobRow, { root, plain }: Sealed, epoch: number
         }),
     job: job.id,
     tenant: job.tenant,
-    module: job.spec.module.sha256,
+    module: programOf(job.spec).sha256,
     mergeModule: job.spec.merge?.module.sha256 ?? null,
     spec: specDigestOf(job.spec, sha256),
     shards: shardCount(job.spec),

@@ -8,6 +8,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
+import { programOf } from '#store/program.ts';
 
 /** Long enough for an agent that was offline over a weekend; the object's hash is checked by the agent anyway. */
 const URL_TTL_SECONDS = 72 * 3600;
@@ -17,7 +18,7 @@ export function isMergeShard(spec: JobSpec, index: number): boolean {
 }
 
 export function moduleOf(spec: JobSpec, index: number): ObjectRef {
-  return isMergeShard(spec, index) && spec.merge ? spec.merge.module : spec.module;
+  return isMergeShard(spec, index) && spec.merge ? spec.merge.module : programOf(spec);
 }
 
 /** The input objects of one shard, in order. `outputs` are those of the map shards, needed for the merge shard only. */

@@ -2,6 +2,7 @@ import { classByOf, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import { Constraints, SANDBOX_GRADES, type GpuBackend, type JobKind, type SandboxGrade } from '#contract/jobs/requirements.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { programOf } from '#store/program.ts';
 
 /** What one attempt of a job needs of its machine, in the units that placement counts in. */
 export interface Demand {
@@ -36,7 +37,7 @@ export function demandOf(spec: DemandingSpec): Demand {
   const { resources = {} } = spec;
   return {
     kind: spec.kind,
-    app: spec.module.sha256,
+    app: programOf(spec).sha256,
     work: workOf(spec),
     cores: resources.cores ?? 1,
     memoryMiB: Math.max(resources.memoryMiB ?? 0, spec.limits.memoryMiB),

@@ -1,8 +1,11 @@
 import type { GpuAccess, Sandbox } from '#agent/sandbox/sandbox.ts';
+import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
+import type { CheckpointSignal } from '#contract/jobs/process-fields.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import type { Entry } from '#runtime/files/file-set.ts';
 
 /**
  * Runs the attempts of one kind of job. A driver is one folder beside this file and one line in `registry.ts`.
@@ -48,7 +51,9 @@ export interface JobRunner {
 
 /** One attempt. All paths are absolute; the caller owns the files. */
 export interface DriverRequest {
-  /** The module or the program. */
+  /** The id of the job. A driver may keep a sandbox or a runner warm for further attempts of the same job, and for no other job. */
+  job?: string | undefined;
+  /** The module or the program. Empty if `process.argv` is given. */
   modulePath: string;
   /** The arguments after the program's name. */
   args: string[];
@@ -59,11 +64,45 @@ export interface DriverRequest {
   limits: Limits;
   /** How a kernel is launched. */
   kernel?: KernelLaunch | undefined;
+  /** How a program runs. Left out: the module runs with an empty working directory and the default environment. */
+  process?: ProcessRequest | undefined;
+  /** Receives what the attempt writes to stdout and stderr, within 250 ms and before `run` resolves, also if the attempt fails. */
+  log?: ((stream: LogStream, bytes: Uint8Array) => void) | undefined;
   /** Ends the attempt at once. */
   signal: AbortSignal;
   checkpoints?: DriverCheckpoints;
   /** Called when the process has started, with a handle that suspends and resumes it. */
   started?: (running: RunningProcess) => void;
+}
+
+export interface ProcessRequest {
+  /** The command, in place of the module and `args`. A program name without a slash is looked up in the sandbox's PATH. */
+  readonly argv?: readonly string[] | undefined;
+  /** Added to the default environment, which it overrides. */
+  readonly env: Readonly<Record<string, string>>;
+  /** The working directory starts as the union of these trees. A later one takes precedence. */
+  readonly layers: readonly Layer[];
+  readonly okExitCodes: readonly number[];
+  /** The cores and the number of GPUs that placement reserved for the attempt. */
+  readonly cores: number;
+  readonly gpus: number;
+  /**
+   * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
+   * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
+   * changed in its working directory. It resolves to null, or to the reason why the attempt failed.
+   */
+  readonly collect?: ((workdir: string) => Promise<string | null>) | undefined;
+}
+
+/** A folder on the agent's disk that the attempt must not change. Its symbolic links stay inside it. */
+export interface Layer {
+  readonly folder: string;
+  /** What the folder contains, sorted by path. */
+  readonly entries: readonly Entry[];
+  /** The files may be large: they are not copied, and the program need not be able to change them. It can create files beside them. */
+  readonly readOnly: boolean;
+  /** The layer belongs to this attempt alone. Other layers are the same for all attempts of the job. */
+  readonly isOwn: boolean;
 }
 
 /** Time spent suspended counts neither toward the time limit nor in `seconds`. */
@@ -72,9 +111,11 @@ export interface RunningProcess {
   resume(): void;
 }
 
-/** Checkpoints of an attempt, for a module that can make them. */
+/** Checkpoints of an attempt, for a module or a program that can make them. */
 export interface DriverCheckpoints {
   everyMs: number;
+  /** Asks a program to write its state. Without it the program writes its state when it chooses to. */
+  signal?: CheckpointSignal | undefined;
   /** An empty folder for them; the caller owns it. */
   folder: string;
   /** Written into each checkpoint, and must match those of a restored one: 64 hex digits each. */
@@ -88,13 +129,22 @@ export interface DriverCheckpoints {
   made: (file: string, steps: number) => void;
 }
 
-export type DriverResult =
+/** What a driver measured. A field is left out if it is not known. */
+interface Measured {
+  exitCode?: number | undefined;
+  peakMemoryBytes?: number | undefined;
+}
+
+export type DriverResult = Measured & DriverOutcome;
+
+type DriverOutcome =
   /** `seconds`: wall time in which the attempt ran; `size`: bytes of the output. */
   | { ok: true; seconds: number; size: number }
   /** `reason` is shown to users and has at most 2000 characters. */
   | {
       ok: false;
       reason: string;
+      seconds?: number | undefined;
       /** The checkpoint was invalid, and nothing ran. */
       checkpointRefused?: boolean | undefined;
       /** A fault of the machine, not of the job or its checkpoint: the process could not start, the disk is full, or it was killed from outside. */

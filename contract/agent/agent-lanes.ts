@@ -30,6 +30,7 @@ const REPORTS: { readonly [T in FromAgent['type']]: Lane } = {
   vote: 'data',
   votes: 'data',
   attemptFailed: 'data',
+  attemptReport: 'data',
   attemptReleased: 'data',
   drained: 'data',
   offer: 'data',

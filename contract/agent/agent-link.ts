@@ -14,6 +14,7 @@ import {
 import { ContextSize } from '../inference/models.ts';
 import { KernelLaunch } from '../jobs/gpu-kernel.ts';
 import { Limits } from '../jobs/job-spec.ts';
+import { CheckpointSignal, MAX_BUNDLES, MAX_RUN_ARGUMENTS, OkExitCodes } from '../jobs/process-fields.ts';
 import { GpuBackend, JobKind, ModelEngine, SandboxGrade } from '../jobs/requirements.ts';
 import {
   Body,
@@ -30,6 +31,7 @@ import {
   SignedRequest,
 } from '../primitives.ts';
 import { MAX_VOTE_BATCH, VoteBatch } from '../receipts/vote-batch.ts';
+import { AttemptReportMessage, Fault } from './attempt-report.ts';
 import { Disturbance, UNKNOWN_VITALS, Vitals } from './vitals.ts';
 
 /**
@@ -125,7 +127,25 @@ const CheckpointOrder = z.strictObject({
   everySeconds: z.number().min(1).max(86_400),
   /** To go on from. The agent checks it and begins anew when it is no good. */
   from: Body.optional(),
+  signal: CheckpointSignal.optional(),
 });
+
+/** How a shard of `kind: process` runs, for agents with the feature `process-tree`. All placeholders are filled in. */
+const ProcessOrder = z.strictObject({
+  /** The program and its arguments, in place of the module and `args`. The module then has no bytes; the vote signs its hash. */
+  argv: z.array(z.string()).min(1).max(MAX_RUN_ARGUMENTS).optional(),
+  env: z.record(z.string(), z.string()),
+  /** File sets that all shards of the job share. */
+  bundles: z.array(z.strictObject({ body: Body, readOnly: z.boolean() })).max(MAX_BUNDLES),
+  /** The shard's own input: one file, or a file set. */
+  file: z.strictObject({ path: z.string(), executable: z.boolean(), body: Body }).optional(),
+  fileSet: Body.optional(),
+  outputs: z.array(z.string()).optional(),
+  okExitCodes: OkExitCodes,
+  cores: z.number().positive(),
+  gpus: z.number().int().nonnegative(),
+});
+export type ProcessOrder = z.infer<typeof ProcessOrder>;
 
 /** One execution of one shard. */
 export const RunCommand = z.strictObject({
@@ -148,7 +168,10 @@ export const RunCommand = z.strictObject({
   limits: Limits,
   /** How a kernel is launched; of the others there is nothing to say. */
   kernel: KernelLaunch.optional(),
+  process: ProcessOrder.optional(),
   checkpoint: CheckpointOrder.optional(),
+  /** The coordinator accepts `attemptReport` messages, and `fault` in `attemptFailed`. For agents with the feature `attempt-reports`. */
+  reports: z.literal(true).optional(),
   /**
    * The grid takes it back when the machine is wanted back, but for these reasons. Left out: it takes nothing back. For agents with the
    * feature `gives-way`.
@@ -168,12 +191,30 @@ export function resultPatienceMs({ timeoutSeconds }: Limits): number {
 /** Executions of many shards of one job in one message: what they share is said once. For agents with the feature `batches`. */
 export const RunsCommand = z.strictObject({
   type: z.literal('runs'),
-  ...RunCommand.pick({ partition: true, job: true, kind: true, module: true, framed: true, limits: true, kernel: true, through: true })
-    .shape,
+  ...RunCommand.pick({
+    partition: true,
+    job: true,
+    kind: true,
+    module: true,
+    framed: true,
+    limits: true,
+    kernel: true,
+    through: true,
+    reports: true,
+  }).shape,
   shards: z
     .array(
       z.strictObject(
-        RunCommand.pick({ fence: true, shard: true, args: true, input: true, inputList: true, inputDigest: true, checkpoint: true }).shape,
+        RunCommand.pick({
+          fence: true,
+          shard: true,
+          args: true,
+          input: true,
+          inputList: true,
+          inputDigest: true,
+          process: true,
+          checkpoint: true,
+        }).shape,
       ),
     )
     .max(4096),
@@ -324,7 +365,10 @@ export const FromAgent = z.discriminatedUnion('type', [
     job: JobId,
     shard: z.number().int().nonnegative(),
     reason: z.string().max(2000),
+    /** Left out: the cause is unknown, and the failure counts against both the shard and the machine. */
+    fault: Fault.optional(),
   }),
+  AttemptReportMessage,
   /** Given back unfinished by a machine that drains or is wanted back. Sent only to a coordinator that has given it a grace, or said `through`. */
   z.strictObject({
     type: z.literal('attemptReleased'),

@@ -1,45 +1,73 @@
 import { z } from 'zod';
 
 import { unlastingText } from '../lasting-text.ts';
-import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, ObjectRef } from '../primitives.ts';
+import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef } from '../primitives.ts';
 import { Comparator } from './comparator.ts';
 import { KernelLaunch, setsConstant } from './gpu-kernel.ts';
+import { indexCount, IndexRanges } from './index-ranges.ts';
 import { ClassBy } from './machine-class.ts';
 import { combinationOf, gridSize, longestValues, ParameterGrid } from './parameter-grid.ts';
+import {
+  Bundle,
+  CheckpointSignal,
+  Env,
+  MAX_BUNDLES,
+  OkExitCodes,
+  OnFailure,
+  OutputPatterns,
+  Run,
+  withRunDefaults,
+} from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
+import { ShardTable } from './shard-table.ts';
 
 /**
- * What a job is, as it crosses the wire: every file is already an object in the store.
- * People write the friendlier job file (`job-file.ts`); the CLI packs its files and sends this.
- *
- * Arguments may hold `{shard}` and `{shards}`: the shard's index, from 0, and their number; with a grid also the names of its
- * parameters.
+ * A job as it is submitted and stored: every file is already an object in the store. Users write a job file (`job-file.ts`) or a
+ * `corpgrid run` command, which the client packs into this. `shard-command.ts` fills in the placeholders.
  */
+
+/** The limits that agents without the process-tree sandbox accept. */
+const RELEASED_LIMITS = { timeoutSeconds: 24 * 3600, outputMiB: 1024 };
 
 const Argument = z.string().max(4096);
 
 export const Limits = z.strictObject({
-  /** Linear memory that a module may grow to; of a program all memory that it writes to. */
+  /** The linear memory of a module, or the memory of all processes of a program. */
   memoryMiB: z.number().int().min(1).max(1_048_576).default(256),
-  /** Wall time of one attempt. Running out of it is a failed attempt, never a result. */
+  /** Wall time of one attempt. An attempt that exceeds it fails. */
   timeoutSeconds: z
     .number()
     .int()
     .min(1)
-    .max(24 * 3600)
+    .max(14 * 86_400)
     .default(300),
-  outputMiB: z.number().int().min(1).max(1024).default(64),
+  outputMiB: z
+    .number()
+    .int()
+    .min(1)
+    .max(OBJECT_LIMIT / MIB)
+    .default(64),
+  /** Processes and threads of a program together. */
+  processes: z.number().int().min(1).max(32_768).optional(),
+  /** What a program may write to its working directory and to /tmp together. */
+  scratchMiB: z.number().int().min(1).max(16_777_216).optional(),
 });
 export type Limits = z.infer<typeof Limits>;
 
 /**
- * Map shards: a plain count; one for each input object (its bytes are the module's standard input); one for each combination of
- * parameters; or one for each output of another job (its merged result is one), which becomes `inputs` when that job is done.
+ * Map shards: a plain count; one for each input object, which is its standard input; one for each combination of parameters, index or
+ * table row; or one for each output of another job (a merged result is one), which becomes `inputs` when that job is done.
  */
 export const Shards = z.union(
   [
     z.strictObject({ count: z.number().int().min(1).max(MAX_SHARDS) }),
-    z.strictObject({ inputs: z.array(ObjectRef).min(1).max(MAX_INLINE_SHARDS) }),
+    z.strictObject({
+      inputs: z.array(ObjectRef).min(1).max(MAX_INLINE_SHARDS),
+      /** The inputs are file sets, which are extracted into the working directory. */
+      extract: z.literal(true).optional(),
+    }),
+    z.strictObject({ array: IndexRanges }),
+    z.strictObject({ table: ShardTable }),
     z.strictObject({ grid: ParameterGrid }),
     z.strictObject({
       outputsOf: JobId,
@@ -47,7 +75,7 @@ export const Shards = z.union(
       count: z.number().int().min(1).max(MAX_INLINE_SHARDS).optional(),
     }),
   ],
-  { error: 'expected `count`, `inputs`, `grid` or `outputsOf`' },
+  { error: 'expected `count`, `inputs`, `array`, `table`, `grid` or `outputsOf`' },
 );
 
 /** Pause before a shard runs again after an attempt failed: doubles with each failure up to the most. */
@@ -57,8 +85,11 @@ export const Retry = z.strictObject({
 });
 export type Retry = z.infer<typeof Retry>;
 
-/** A module that runs in steps is kept where it is this often, so that a lost attempt need not begin anew. */
-export const CheckpointRule = z.strictObject({ everySeconds: z.number().min(1).max(86_400).default(30) });
+/** How often the state of a shard is saved, so that a lost attempt need not start again. `signal` asks a program to write its state. */
+export const CheckpointRule = z.strictObject({
+  everySeconds: z.number().min(1).max(86_400).default(30),
+  signal: CheckpointSignal.optional(),
+});
 export type CheckpointRule = z.infer<typeof CheckpointRule>;
 
 /** Jobs that one job may wait for. */
@@ -103,9 +134,9 @@ type Refuse = (path: (string | number)[], message: string) => void;
 
 /** The rules that only one kind of job has. */
 const KIND_CHECKS: Readonly<Record<RunnableKind, readonly ((fields: KindFields, refuse: Refuse) => void)[]>> = {
-  wasm: [fitsWasmMemory, hasNoKernel],
-  process: [hasNoCheckpoint, hasNoKernel],
-  kernel: [hasNoCheckpoint, fitsKernel],
+  wasm: [fitsWasmMemory, hasNoKernel, hasNoProcessFields],
+  process: [hasNoKernel, fitsProcess],
+  kernel: [hasNoCheckpoint, fitsKernel, hasNoProcessFields],
 };
 
 /** Adds an issue for each field that the job's kind does not support. */
@@ -118,7 +149,40 @@ function fitsWasmMemory({ limits }: KindFields, refuse: Refuse): void {
 }
 
 function hasNoCheckpoint({ checkpoint }: KindFields, refuse: Refuse): void {
-  if (checkpoint !== undefined) refuse(['checkpoint'], 'only WebAssembly modules that run in steps make checkpoints: leave it out');
+  if (checkpoint !== undefined) refuse(['checkpoint'], 'kernels make no checkpoints: leave it out');
+}
+
+const PROCESS_FIELDS = ['run', 'env', 'outputs', 'okExitCodes', 'bundles', 'workdir', 'inputs'] as const;
+
+/** The paths of the settings that only the process-tree sandbox supports. */
+function processSettingsOf(fields: KindFields): string[][] {
+  const { limits, checkpoint } = fields;
+  return [
+    ...PROCESS_FIELDS.filter((name) => fields[name] !== undefined).map((name) => [name]),
+    ...(['processes', 'scratchMiB'] as const).filter((name) => limits[name] !== undefined).map((name) => ['limits', name]),
+    ...(checkpoint?.signal === undefined ? [] : [['checkpoint', 'signal']]),
+  ];
+}
+
+function raisedLimitsOf(limits: Limits): (keyof typeof RELEASED_LIMITS)[] {
+  return (['timeoutSeconds', 'outputMiB'] as const).filter((name) => limits[name] > RELEASED_LIMITS[name]);
+}
+
+function hasNoProcessFields(fields: KindFields, refuse: Refuse): void {
+  if (fields.module === undefined && fields.run === undefined) refuse(['module'], MISSING_MODULE);
+  for (const path of processSettingsOf(fields)) refuse(path, 'only `kind: process` supports this: change the kind, or leave it out');
+  for (const name of raisedLimitsOf(fields.limits)) refuse(['limits', name], `expected at most ${RELEASED_LIMITS[name]}`);
+}
+
+const MISSING_MODULE = 'is missing: name the file to run, or give a command in `run`';
+
+function fitsProcess({ module, run, args, merge, outputs }: KindFields, refuse: Refuse): void {
+  if (run === undefined && module === undefined) refuse(['module'], MISSING_MODULE);
+  if (run !== undefined && module !== undefined) refuse(['run'], '`run` replaces `module`: leave one of the two out');
+  if (run !== undefined && args.length > 0) refuse(['args'], '`args` belongs to `module`: write the arguments in `run`');
+  if (merge !== undefined && (run !== undefined || outputs !== undefined)) {
+    refuse(['merge'], 'cannot be combined with `run` or `outputs`: use a second job with `shards: { outputsOf: … }`');
+  }
 }
 
 function hasNoKernel({ kernel }: KindFields, refuse: Refuse): void {
@@ -136,11 +200,11 @@ function fitsKernel({ args, limits, merge, kernel }: KindFields, refuse: Refuse)
   }
 }
 
-interface KindFields {
+interface KindFields extends Readonly<Partial<Record<(typeof PROCESS_FIELDS)[number] | 'module', unknown>>> {
   readonly kind: RunnableKind;
   readonly args: readonly string[];
   readonly limits: Limits;
-  readonly checkpoint?: unknown;
+  readonly checkpoint?: CheckpointRule | undefined;
   readonly merge?: unknown;
   readonly kernel?: KernelLaunch | undefined;
 }
@@ -149,8 +213,16 @@ const Fields = z.strictObject({
   version: z.literal(1, 'expected 1, the only version of job specs'),
   name: Label,
   kind: RunnableKind,
-  module: ObjectRef,
+  /** A job has either `module` or `run`. */
+  module: ObjectRef.optional(),
   args: z.array(Argument).max(64).default([]),
+  run: Run.optional(),
+  env: Env.optional(),
+  bundles: z.array(Bundle).min(1).max(MAX_BUNDLES).optional(),
+  /** With these, a shard's result is the file set of the matching files. Without them it is the standard output. */
+  outputs: OutputPatterns.optional(),
+  /** Default: 0. */
+  okExitCodes: OkExitCodes.optional(),
   kernel: KernelLaunch.optional(),
   shards: Shards,
   merge: Merge.optional(),
@@ -159,8 +231,13 @@ const Fields = z.strictObject({
   quorum: z.number().int().min(1).max(9).default(2),
   /** Takes the place of `quorum` when it is given. */
   trust: Trust.optional(),
-  /** Attempts that may fail before the shard, and with it the job, fails. */
+  /** The number of failed attempts at which a shard fails. */
   maxFailures: z.number().int().min(1).max(100).default(5),
+  onFailure: OnFailure.optional(),
+  /** Attempts of this job that may run at the same time. */
+  maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
+  /** Set by the coordinator: the job whose accepted shards this one inherited. */
+  retryOf: JobId.optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),
   /** Higher first, among the jobs of one tenant. */
@@ -179,10 +256,13 @@ const Fields = z.strictObject({
 /** What the arguments of one shard have at most, in characters, when their placeholders are filled in: as many as they may have without any. */
 const MOST_FILLED = 64 * 4096;
 
-export const JobSpec = Fields.superRefine(fitsKind).superRefine((spec, context) => {
+const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) => {
   const { shards, args } = spec;
   const path = unlastingText(spec);
   if (path !== null) context.addIssue({ code: 'custom', path, message: 'it has U+0000 or half of a character: such text cannot be kept' });
+  if (spec.kind !== 'process' && writesInputFiles(spec)) {
+    context.addIssue({ code: 'custom', path: ['shards'], message: 'only `kind: process` has a working directory for input files' });
+  }
   if (!('grid' in shards)) return;
   const longest = longestValues(shards.grid);
   const length = args.reduce((sum, arg) => sum + filledLength(arg, longest), 0);
@@ -190,7 +270,8 @@ export const JobSpec = Fields.superRefine(fitsKind).superRefine((spec, context) 
     const message = `with the longest values of the grid they have ${length} characters; ${MOST_FILLED} are allowed for one shard`;
     context.addIssue({ code: 'custom', path: ['args'], message });
   }
-  for (const name of Object.keys(shards.grid)) {
+  // A program may read a parameter from its environment variable instead.
+  for (const name of needsProcessTree(spec) ? [] : Object.keys(shards.grid)) {
     if (args.some((arg) => arg.includes(`{${name}}`))) continue;
     context.addIssue({
       code: 'custom',
@@ -199,7 +280,23 @@ export const JobSpec = Fields.superRefine(fitsKind).superRefine((spec, context) 
     });
   }
 });
-export type JobSpec = z.infer<typeof JobSpec>;
+export const JobSpec = z.preprocess(withRunDefaults, CheckedFields);
+export type JobSpec = z.infer<typeof Fields>;
+
+function writesInputFiles({ shards }: Pick<JobSpec, 'shards'>): boolean {
+  return ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);
+}
+
+/** Whether only agents with the process-tree sandbox can run the job. */
+export function needsProcessTree(spec: KindFields & Pick<JobSpec, 'shards'>): boolean {
+  if (spec.kind !== 'process') return false;
+  return processSettingsOf(spec).length + raisedLimitsOf(spec.limits).length > 0 || spec.checkpoint !== undefined || writesInputFiles(spec);
+}
+
+/** Whether the other shards keep running after one has failed. */
+export function continuesOnFailure({ onFailure, run }: Pick<JobSpec, 'onFailure' | 'run'>): boolean {
+  return onFailure === undefined ? run !== undefined : onFailure === 'continue';
+}
 
 /** A submission: the spec and the submitter's own id for it, so that sending it twice makes one job. */
 export const Submission = z.strictObject({ id: JobId, spec: JobSpec });
@@ -235,6 +332,8 @@ export function quorumOf({ quorum, trust }: Pick<JobSpec, 'quorum' | 'trust'>): 
 export function mapShardCount({ shards }: Pick<JobSpec, 'shards'>): number {
   if ('inputs' in shards) return shards.inputs.length;
   if ('grid' in shards) return gridSize(shards.grid);
+  if ('array' in shards) return indexCount(shards.array);
+  if ('table' in shards) return shards.table.count;
   if (shards.count === undefined) throw new Error('a job over the outputs of another one is not counted yet');
   return shards.count;
 }
@@ -249,7 +348,10 @@ export function inputOf(spec: JobSpec, index: number): ObjectRef | undefined {
   return 'inputs' in spec.shards ? spec.shards.inputs[index] : undefined;
 }
 
-/** Arguments of one shard with `{shard}` and `{shards}` filled in. */
+/**
+ * The arguments of one shard with `{shard}`, `{shards}` and grid parameters filled in. Votes sign these, so the rule must not change.
+ * `shard-command.ts` fills in the other placeholders, whose values follow from the spec.
+ */
 export function argumentsOf(spec: JobSpec, index: number): string[] {
   const shards = mapShardCount(spec);
   if (index === shards && spec.merge) return spec.merge.args.map((arg) => filled(arg, shards, index));

@@ -6,6 +6,7 @@ import { NO_QUOTAS, Quotas } from '../quota.ts';
 import { OPEN_SHARD_STATES, type ShardUnderChange } from '../shard-rules.ts';
 import type { JobRow } from '../rows.ts';
 import type { Candidate, ClaimRequest, Draw, Lease } from '../claims.ts';
+import { programOf } from '../program.ts';
 import { DEFAULT_POLICY, type TenantPolicy } from '../tenant-policy.ts';
 import { bySubmission } from './jobs.ts';
 import { addAttempt, attemptsOfShard, checkEpoch, hasRow, type MemoryJob, type Tables } from './tables.ts';
@@ -191,7 +192,7 @@ function barsOf(tables: Tables, job: JobRow | undefined, { devices, classes }: A
 
 function knownDevices(tables: Tables, job: JobRow | undefined, devices: readonly string[]): KnownDevices | null {
   if (job === undefined || maxErrorOf(job.spec) === null) return null;
-  const app = job.spec.module.sha256;
+  const app = programOf(job.spec).sha256;
   return {
     asking: devices.flatMap((id) => tables.devices.get(id)?.row ?? []),
     principalOf: (id) => tables.devices.get(id)?.row.principal,

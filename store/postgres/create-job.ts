@@ -5,6 +5,7 @@ import { classByOf, mapShardCount, maxErrorOf, needsOf, quorumOf, shardCount } f
 import { takesAnyMachine } from '../claim-rules.ts';
 import { refuseWithout } from '../needed-jobs.ts';
 import { partitionOf } from '../partition.ts';
+import { programOf } from '../program.ts';
 import { idOfDeleted } from '../retention.ts';
 import type { JobRow, NewJob } from '../rows.ts';
 import { holdEpochs } from './hold-epochs.ts';
@@ -19,7 +20,7 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
     const { rows } = await sql<JobRecord>`
       insert into jobs as j (id, partition, tenant, submitted_by, spec, priority, app, class_by, state, epoch, submitted_at)
       values (${job.id}, ${partition}, ${job.tenant}, ${job.submittedBy}, ${JSON.stringify(job.spec)}::json, ${job.spec.priority},
-        ${maxErrorOf(job.spec) === null ? null : job.spec.module.sha256}, ${classByOf(job.spec)}, 'queued', ${epoch}, ${job.at})
+        ${maxErrorOf(job.spec) === null ? null : programOf(job.spec).sha256}, ${classByOf(job.spec)}, 'queued', ${epoch}, ${job.at})
       on conflict (id) do nothing
       returning ${JOB_COLUMNS}
     `.execute(tx);

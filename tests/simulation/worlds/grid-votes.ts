@@ -82,7 +82,7 @@ export class VotePromises {
   /** By the record: one that a fail-over has taken back is no excuse. */
   #isInQuarantine({ device, vote }: Acknowledged): boolean {
     const { jobs, standings } = this.#database.tables;
-    const app = jobs.get(vote.job)?.row.spec.module.sha256;
+    const app = jobs.get(vote.job)?.row.spec.module?.sha256;
     return app !== undefined && (standings.get(`${app} ${device}`)?.quarantine ?? null) !== null;
   }
 

@@ -1,0 +1,46 @@
+import { z } from 'zod';
+
+import { Bytes, Fence } from '../primitives.ts';
+
+/** What an agent reports about an attempt besides its result: logs, progress and resource usage. None of it is signed. */
+
+/** The feature of an agent that sends these reports when a command asks for them. */
+export const ATTEMPT_REPORTS = 'attempt-reports';
+
+/** Of each stream of an attempt, the first and the last so many bytes are kept. */
+export const LOG_HEAD_BYTES = 512 * 1024;
+export const LOG_TAIL_BYTES = 512 * 1024;
+
+export const LogStream = z.enum(['stdout', 'stderr']);
+export type LogStream = z.infer<typeof LogStream>;
+
+/** `offset` is the position in the stream. It skips the bytes that the agent omitted. */
+export const LogChunk = z.strictObject({
+  stream: LogStream,
+  offset: z.number().int().nonnegative(),
+  bytes: Bytes.refine(({ length }) => length > 0 && length <= Math.max(LOG_HEAD_BYTES, LOG_TAIL_BYTES)),
+});
+export type LogChunk = z.infer<typeof LogChunk>;
+
+/** Null: not known, such as the exit code of a process that was killed. */
+export const AttemptUsage = z.strictObject({
+  exitCode: z.number().int().min(0).max(255).nullable(),
+  seconds: z.number().nonnegative().max(1e9).nullable(),
+  peakMemoryBytes: z.number().int().nonnegative().nullable(),
+});
+export type AttemptUsage = z.infer<typeof AttemptUsage>;
+
+export const AttemptReportMessage = z.strictObject({
+  type: z.literal('attemptReport'),
+  fence: Fence,
+  logs: z.array(LogChunk).max(4),
+  /** The share of its work that the program says is done. */
+  progress: z.number().min(0).max(1).optional(),
+  /** Present in the last report of an attempt. */
+  usage: AttemptUsage.optional(),
+});
+export type AttemptReportMessage = z.infer<typeof AttemptReportMessage>;
+
+/** Who caused a failure. A fault of the machine does not count toward the shard's attempts. */
+export const Fault = z.enum(['program', 'machine']);
+export type Fault = z.infer<typeof Fault>;

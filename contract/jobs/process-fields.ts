@@ -1,0 +1,87 @@
+import { z } from 'zod';
+
+import { ObjectRef } from '../primitives.ts';
+
+/** The fields that only `kind: process` has. Job files and job specs share them. */
+
+/** The feature of an agent whose sandbox runs process trees with a working directory. */
+export const PROCESS_TREE = 'process-tree';
+
+export const MAX_RUN_ARGUMENTS = 1024;
+export const MAX_RUN_ARGUMENT_LENGTH = 32_768;
+export const MAX_BUNDLES = 64;
+
+/** A command: shell text for `/bin/sh -c`, or a program and its arguments, which no shell interprets. */
+export const Run = z.union(
+  [
+    z.string().min(1).max(MAX_RUN_ARGUMENT_LENGTH),
+    z
+      .array(z.string().max(MAX_RUN_ARGUMENT_LENGTH))
+      .min(1)
+      .max(MAX_RUN_ARGUMENTS)
+      .refine(([program]) => program !== '', 'the name of the program is empty'),
+  ],
+  {
+    error: `expected shell text, or a list of at most ${MAX_RUN_ARGUMENTS} arguments, each of at most ${MAX_RUN_ARGUMENT_LENGTH} characters`,
+  },
+);
+export type Run = z.infer<typeof Run>;
+
+export const VariableName = z
+  .string()
+  .max(200)
+  .regex(/^[A-Za-z_]\w*$/, 'expected a variable name of letters, digits and _ that does not start with a digit')
+  .refine((name) => !name.startsWith('CORPGRID_'), 'names that start with CORPGRID_ are reserved');
+
+export const Env = z
+  .record(VariableName, z.string().max(MAX_RUN_ARGUMENT_LENGTH))
+  .refine((env) => Object.keys(env).length <= 256, 'expected at most 256 variables');
+
+/** Globs for the files to collect from the working directory. A pattern that matches a folder takes all files in it. */
+export const OutputPatterns = z
+  .array(
+    z
+      .string()
+      .min(1)
+      .max(1000)
+      .refine((pattern) => !pattern.startsWith('/') && !pattern.split('/').includes('..'), 'expected a path inside the working directory'),
+  )
+  .min(1)
+  .max(64);
+
+export const OkExitCodes = z.array(z.number().int().min(0).max(255)).min(1).max(256);
+
+/** A file set (runtime/files/file-set.ts) that every shard finds in its working directory. Later bundles take precedence. */
+export const Bundle = z.strictObject({
+  object: ObjectRef,
+  /** Its files are mounted instead of copied, so their size costs a shard nothing. */
+  readOnly: z.boolean().optional(),
+});
+export type Bundle = z.infer<typeof Bundle>;
+
+/** Signals that can ask a command for a checkpoint. */
+export const CheckpointSignal = z.enum(['SIGUSR1', 'SIGUSR2', 'SIGHUP']);
+export type CheckpointSignal = z.infer<typeof CheckpointSignal>;
+
+/** What a failed shard means for the others. The default is `continue` with `run`, and `stop` otherwise. */
+export const OnFailure = z.enum(['stop', 'continue']);
+
+const RUN_DEFAULTS = { kind: 'process', quorum: 1, maxFailures: 1 };
+const RUN_LIMITS = { memoryMiB: 2048, timeoutSeconds: 24 * 3600, outputMiB: 4096 };
+
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function withDefaults(given: Record<string, unknown>, defaults: Record<string, unknown>): Record<string, unknown> {
+  return { ...defaults, ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) };
+}
+
+/** Gives an unparsed job with `run` the defaults that suit real programs. Returns any other value unchanged. */
+export function withRunDefaults(job: unknown): unknown {
+  if (!isRecord(job) || job['run'] === undefined) return job;
+  const { limits = {}, trust } = job;
+  const { quorum: _quorum, ...withoutQuorum } = RUN_DEFAULTS;
+  const filled = withDefaults(job, trust === undefined ? RUN_DEFAULTS : withoutQuorum);
+  return { ...filled, limits: isRecord(limits) ? withDefaults(limits, RUN_LIMITS) : limits };
+}

@@ -1,0 +1,105 @@
+import { escapeGlob } from '#runtime/files/glob.ts';
+
+import { indexAt } from './index-ranges.ts';
+import { type JobSpec, mapShardCount } from './job-spec.ts';
+import { combinationOf } from './parameter-grid.ts';
+import { fillPlaceholders, placeholdersIn, resolverOf } from './placeholders.ts';
+import type { Run } from './process-fields.ts';
+import type { TableRow } from './shard-table.ts';
+import { fillScript, scriptPositions } from './shell-script.ts';
+
+/** What one shard runs once its placeholders are filled in. The coordinator and `corpgrid run --local` both use this. */
+
+type Template = Pick<JobSpec, 'shards' | 'args' | 'run' | 'env' | 'outputs'>;
+
+export interface ShardCommand {
+  /** With `run`: the program and its arguments. Otherwise the arguments of the module. */
+  readonly argv: string[];
+  readonly env: Record<string, string>;
+  /** Globs in which the values are escaped. */
+  readonly outputs: string[] | undefined;
+}
+
+/** The shard's own values by name: its grid combination, array index or CSV columns. `row` is its row if the job has a table. */
+export function parametersOf({ shards }: Pick<JobSpec, 'shards'>, index: number, row: TableRow | null): ReadonlyMap<string, string> {
+  if ('grid' in shards) return combinationOf(shards.grid, index);
+  if ('array' in shards) return new Map([['index', indexAt(shards.array, index)]]);
+  return new Map('table' in shards ? shards.table.columns.map((name, n) => [name, row?.values?.[n] ?? '']) : []);
+}
+
+interface Value {
+  readonly text: string;
+  /** The environment variable that holds it. */
+  readonly variable: string;
+}
+
+function valuesOf(spec: Template, index: number, row: TableRow | null): ReadonlyMap<string, Value> {
+  const builtIn = new Map([
+    ['shard', String(index)],
+    ['shards', String(mapShardCount(spec))],
+  ]);
+  if ('table' in spec.shards && spec.shards.table.placeFiles === true) {
+    const path = row?.path ?? '';
+    const name = path.slice(path.lastIndexOf('/') + 1);
+    // A program would take a path that starts with a hyphen for an option.
+    builtIn.set('file', path.startsWith('-') ? `./${path}` : path);
+    builtIn.set('name', name).set('stem', name.replace(/(?<=.)\.[^.]*$/s, ''));
+  }
+  const values = new Map(Array.from(builtIn, ([name, text]) => [name, { text, variable: `CORPGRID_${name.toUpperCase()}` }]));
+  const taken = new Set(Array.from(values.values(), ({ variable }) => variable));
+  for (const [name, text] of parametersOf(spec, index, row)) {
+    if (values.has(name)) continue;
+    let variable = 'array' in spec.shards ? 'CORPGRID_INDEX' : `CORPGRID_PARAM_${name.replaceAll(/\W/g, '_').toUpperCase()}`;
+    while (taken.has(variable)) variable += '_';
+    taken.add(variable);
+    values.set(name, { text, variable });
+  }
+  return values;
+}
+
+function argvOf(run: Run): readonly string[] {
+  return typeof run === 'string' ? ['/bin/sh', '-c', run] : run;
+}
+
+/** Fills in the placeholders of one map shard. `row` is its row if the job has a table. */
+export function shardCommandOf(spec: Template, index: number, row: TableRow | null): ShardCommand {
+  const values = valuesOf(spec, index, row);
+  const resolve = resolverOf([...values.keys()]);
+  const valueOf = (written: string): Value | undefined => values.get(resolve(written) ?? '');
+  const fill = (template: string): string => fillPlaceholders(template, (written) => valueOf(written)?.text);
+  const env = Object.fromEntries([
+    ...Object.entries(spec.env ?? {}).map(([name, template]) => [name, fill(template)] as const),
+    ...Array.from(values.values(), ({ variable, text }) => [variable, text] as const),
+  ]);
+
+  function variableOf(written: string, isArithmetic: boolean): string | undefined {
+    const value = valueOf(written);
+    if (value === undefined || !isArithmetic) return value?.variable;
+    const checked = value.variable.replace('CORPGRID_', 'CORPGRID_INTEGER_');
+    env[checked] = /^[-+]?\d+$/.test(value.text) ? value.text : 'not an integer';
+    return checked;
+  }
+
+  const words = spec.run === undefined ? spec.args : argvOf(spec.run);
+  const scripts = scriptPositions(spec.run === undefined ? [] : words);
+  const argv = words.map((word, n) => (scripts.has(n) ? fillScript(word, variableOf) : fill(word)));
+  const escaped = (written: string): string | undefined => {
+    const value = valueOf(written);
+    return value && escapeGlob(value.text);
+  };
+  return { argv, env, outputs: spec.outputs?.map((pattern) => fillPlaceholders(pattern, escaped)) };
+}
+
+/** The texts of a job that may hold placeholders. */
+export function templatesOf({ run, args, env = {}, outputs = [] }: Omit<Template, 'shards'>): string[] {
+  return [...(run === undefined ? args : argvOf(run)), ...Object.values(env), ...outputs];
+}
+
+/** Placeholders that look like names but have no value, and the names that do. An unknown one reaches the program as it was typed. */
+export function unknownPlaceholders(spec: Template): { readonly unknown: string[]; readonly known: string[] } {
+  // The count of a job over another job's outputs is not known before its submission.
+  const known = [...valuesOf('outputsOf' in spec.shards ? { ...spec, shards: { count: 1 } } : spec, 0, null).keys()];
+  const resolve = resolverOf(known);
+  const written = new Set(templatesOf(spec).flatMap(placeholdersIn));
+  return { unknown: [...written].filter((name) => /^\p{L}[\p{L}\p{N}_-]*$/u.test(name) && resolve(name) === undefined), known };
+}

@@ -1,0 +1,27 @@
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import { canonicalJson } from '#runtime/identity/canonical.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+
+type Program = Pick<JobSpec, 'module' | 'run' | 'env' | 'bundles' | 'outputs' | 'okExitCodes'>;
+
+const settings = new WeakMap<Program, ObjectRef | null>();
+
+/** The hash and size of the canonical JSON of a job's process settings; null if it has none. No object with this hash is stored. */
+export function settingsOf(spec: Program): ObjectRef | null {
+  const known = settings.get(spec);
+  if (known !== undefined) return known;
+  const { run, env, bundles, outputs, okExitCodes } = spec;
+  const given = Object.entries({ run, env, bundles, outputs, okExitCodes }).filter(([, value]) => value !== undefined);
+  const bytes = Buffer.from(canonicalJson(Object.fromEntries(given)));
+  const ref = given.length === 0 ? null : { sha256: sha256Hex(bytes), size: bytes.length };
+  settings.set(spec, ref);
+  return ref;
+}
+
+/** What votes and manifests name as the module of a job's map shards, and what devices earn reputation with. For `run` it is the settings. */
+export function programOf(spec: Program): ObjectRef {
+  const program = spec.module ?? settingsOf(spec);
+  if (program === null) throw new TypeError('the job has neither a module nor a command');
+  return program;
+}
