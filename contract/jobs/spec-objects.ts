@@ -10,8 +10,13 @@ export interface NamedObject {
 
 /** Every object that a spec names. A submission checks the ownership of exactly these, so each new object field must be listed here. */
 export function objectsOfSpec(spec: JobSpec): NamedObject[] {
-  const named: NamedObject[] = [{ path: 'module', ref: spec.module }];
+  const named: NamedObject[] = spec.module === undefined ? [] : [{ path: 'module', ref: spec.module }];
   if (spec.merge) named.push({ path: 'merge.module', ref: spec.merge.module });
   if ('inputs' in spec.shards) for (const [i, ref] of spec.shards.inputs.entries()) named.push({ path: `shards.inputs[${i}]`, ref });
+  if ('table' in spec.shards) {
+    named.push({ path: 'shards.table.object', ref: spec.shards.table.object });
+    for (const [i, ref] of spec.shards.table.packs.entries()) named.push({ path: `shards.table.packs[${i}]`, ref });
+  }
+  for (const [i, { object }] of (spec.bundles ?? []).entries()) named.push({ path: `bundles[${i}].object`, ref: object });
   return named;
 }
