@@ -274,6 +274,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       name: membership.name,
       async stop() {
         await system.shutdown();
+        await runner.close();
         tracing?.close();
         watch.stop();
         windows?.stop();

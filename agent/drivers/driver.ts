@@ -20,6 +20,8 @@ export interface Driver {
    * failures. Never rejects. When the promise resolves, no process of the attempt is left.
    */
   run(request: DriverRequest): Promise<DriverResult>;
+  /** Ends what the driver keeps warm between attempts. An attempt that is still running leaves nothing warm afterwards. Never rejects. */
+  close?(): Promise<void>;
 }
 
 export type Fingerprint =

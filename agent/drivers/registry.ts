@@ -16,6 +16,8 @@ export function createDrivers(context: DriverContext): readonly Driver[] {
 export interface SelectedDrivers extends JobRunner {
   /** The kinds that the agent advertises to the coordinator. */
   readonly kinds: readonly RunnableKind[];
+  /** Closes every selected driver. */
+  close(): Promise<void>;
 }
 
 export interface DriverSelection {
@@ -43,6 +45,9 @@ export async function selectDrivers(drivers: readonly Driver[], { allowed, log }
       const driver = selected.get(kind);
       if (driver !== undefined) return driver.run(request);
       return { ok: false, reason: `this machine takes no jobs of the kind ${kind}`, machineFailed: true };
+    },
+    async close() {
+      await Promise.all(Array.from(selected.values(), async (driver) => driver.close?.()));
     },
   };
 }
