@@ -121,7 +121,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
   stored: tell<StoredModelRow | null>(),
   /** Its name is free for others: it unloads what is idle now, the rest once nothing runs there, and ends. Who waits does so at the successor. */
   close: tell<{ successor: ModelPoolRef | null }>(),
-  /** From people: one more replica, on this device or on the best one. */
+  /** From an administrator: one more replica, on this device or on the best one. */
   load: ask<{ device: string | undefined }>(),
   /** From people: no replica on this device, or none at all. What generates there goes on elsewhere or ends. */
   unload: ask<{ device: string | undefined }>(),

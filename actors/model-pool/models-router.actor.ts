@@ -139,6 +139,7 @@ export const modelsRouterActor = defineActor({
       },
       removed(name) {
         looking.clear();
+        foundModels.remember(name, null, context.clock.now());
         for (const models of all()) models.removed(name);
       },
       reload: () => void local.reload(),

@@ -118,11 +118,10 @@ export const modelsActor = defineActor({
     function removed(name: string): void {
       const entry = pools.get(name);
       if (entry === undefined) return;
-      // Replicas that are loaded serve on; nothing brings the file to another device any more.
       entry.ref.stored(null);
       entry.stored = null;
-      entry.missed = true;
-      review(entry);
+      // A device that offers its own copy of the file keeps the model available. Otherwise only running completions go on.
+      if (!isHeld(entry)) close(name);
     }
 
     /** What another coordinator says does not arrive while the two do not hear each other. The store knows. */

@@ -152,7 +152,7 @@ export class Replicas {
     const given = device === undefined || this.stored === null ? undefined : this.#args.serving.get(device);
     const entry = device === undefined ? this.#next(() => true) : (this.#all.get(device) ?? (given && this.enter(given)));
     if (entry === undefined || entry.draining) {
-      const why = entry === undefined ? this.#whyNone() : 'the device is being drained, was paused by its owner or is too hot';
+      const why = entry === undefined ? this.#whyNotOn(device) : 'the device is being drained, was paused by its owner or is too hot';
       const where = device === undefined ? 'anywhere' : 'there';
       throw new GridError('CONFLICT', `model ${this.#args.model.name} cannot be loaded ${where}: ${why}`, {
         path: 'device',
@@ -296,10 +296,10 @@ export class Replicas {
 
   /** MODEL_FAILED when it was tried and never ran, else UNREACHABLE: who can wait may find somebody later. */
   whyNot(): GridError {
-    const reasons = this.all.filter((r) => r.reason !== '').map((r) => `${r.device}: ${r.reason}`);
+    const reasons = this.#failures();
     const { name } = this.#args.model;
-    const code = reasons.length > 0 && !this.#hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
-    return new GridError(code, `model ${name} cannot be served now: ${reasons.join('; ') || this.#whyNone()}`, {
+    const code = reasons !== '' && !this.#hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
+    return new GridError(code, `model ${name} cannot be served now: ${reasons || this.#whyNone()}`, {
       fix: '`corpgrid models` shows what it needs, `corpgrid devices` who could serve it',
     });
   }
@@ -401,6 +401,17 @@ export class Replicas {
     context.after(entry.retryMs, () => {
       if (this.#all.get(entry.device) === entry && entry.state === 'failed' && !entry.draining) this.load(entry);
     });
+  }
+
+  /** Why `loadOn` found no device. */
+  #whyNotOn(device: string | undefined): string {
+    if (device === undefined) return this.#failures() || this.#whyNone();
+    if (this.#args.serving.has(device)) return `${device} does not have its file, and the grid keeps no copy`;
+    return `${device} is not connected, or serves no models`;
+  }
+
+  #failures(): string {
+    return this.all.flatMap(({ device, reason }) => (reason === '' ? [] : [`${device}: ${reason}`])).join('; ');
   }
 
   #whyNone(): string {

@@ -51,19 +51,22 @@ export function modelCommands(program: Command): void {
     .option('--scale <number>', 'how much the adapter counts (default: 1, as it was trained)', parseScale)
     .action(pull);
 
-  withGrid(models.command('load').argument('<name>').description('load a model now instead of at its first request'))
-    .option('--device <id>', 'on this device (default: the best one)')
+  withGrid(models.command('load').argument('<name>').description('load a model now instead of at its first request, unless it is loaded'))
+    .option('--device <id>', 'on this device, also when it is loaded elsewhere (default: the best one)')
     .action(async (name: string, options: LoadOptions) => act(name, 'load', options));
 
   withGrid(models.command('unload').argument('<name>').description('give its memory back; the next request loads it again'))
     .option('--device <id>', 'only there (default: everywhere)')
     .action(async (name: string, options: LoadOptions) => act(name, 'unload', options));
 
-  withGrid(models.command('rm').argument('<name>').description('delete the grid’s copy of a model file')).action(
+  withGrid(models.command('rm').argument('<name>').description('unload a model and delete the grid’s copy of its file')).action(
     async (name: string, options: GridOptions) => {
-      const removed = await clientOf(options).remove(`/api/models/${encodeURIComponent(name)}`);
+      const removed = (await clientOf(options).remove(`/api/models/${encodeURIComponent(name)}`)) as { offeredBy?: string[] };
+      const { offeredBy = [] } = removed;
       if (options.json) sayJson(removed);
-      else say(`${name} is deleted; devices keep their copies until they need the room`);
+      else if (offeredBy.length > 0)
+        say(`the grid’s copy of ${name} is deleted; it is still served from the agents’ own files: ${offeredBy.join(', ')}`);
+      else say(`${name} is deleted and takes no more requests; devices keep their copies of the file until they need the space`);
     },
   );
 }

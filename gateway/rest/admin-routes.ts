@@ -47,8 +47,9 @@ export function adminRoutes(app: FastifyInstance, { tenants, services }: Gateway
     requireAdmin(by);
     const { id } = parse(ById, request.params);
     if (id === by.keyId) throw new GridError('CONFLICT', 'a key cannot revoke itself', { path: 'id', fix: 'use another admin key' });
-    if (!(await tenants.revokeKey(id, ASK))) throw new GridError('NOT_FOUND', `no key ${id} that is not revoked`);
-    return { id, revoked: true };
+    if (await tenants.revokeKey(id, ASK)) return { id, revoked: true };
+    const exists = (await tenants.listKeys(undefined, ASK)).some((key) => key.id === id);
+    throw new GridError('NOT_FOUND', exists ? `key ${id} is already revoked` : `there is no key ${id}`);
   });
 
   app.post('/api/tokens', async (request, reply) => {
@@ -68,7 +69,10 @@ export function adminRoutes(app: FastifyInstance, { tenants, services }: Gateway
     requireAdmin(by);
     const { id } = parse(ById, request.params);
     if (!(await tenants.revokeToken(id, ASK))) {
-      throw new GridError('NOT_FOUND', `no token ${id} that lets machines in`, { path: 'id', fix: '`corpgrid tokens list` names them' });
+      throw new GridError('NOT_FOUND', `no token ${id} that lets machines in: it is unknown, used up, expired or already revoked`, {
+        path: 'id',
+        fix: '`corpgrid tokens list` names them',
+      });
     }
     services.log.info({ id, by: by.name }, 'enrolment token revoked');
     return { id, revoked: true };

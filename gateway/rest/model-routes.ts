@@ -16,7 +16,7 @@ const ASK = { timeoutMs: 10_000 };
 const CHECK = { timeoutMs: 600_000 };
 
 /** The models that the grid serves or could serve. Everybody may look, administrators change. */
-export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownloads }: GatewayArgs): void {
+export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownloads, deviceService }: GatewayArgs): void {
   app.get('/api/models', async (request) => {
     await authenticate(tenants, bearerOf(request));
     const reports = await models.list(undefined, ASK);
@@ -57,20 +57,43 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
   app.delete('/api/models/:name', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { name } = parse(ByName, request.params);
-    if (!(await modelDownloads.remove(name, ASK))) throw unknown(name);
-    return { name, removed: true };
+    const removed = await modelDownloads.remove(name, ASK);
+    const left = (await models.list(undefined, ASK)).find(({ model }) => model.name === name);
+    const offeredBy = left?.replicas.map(({ device }) => device) ?? [];
+    if (removed) return { name, removed, offeredBy };
+    if (left === undefined) throw unknown(name);
+    throw new GridError(
+      'NOT_FOUND',
+      `the grid keeps no copy of ${name}: agents offer it themselves (${offeredBy.join(', ') || 'none now'})`,
+      {
+        path: 'name',
+        fix: 'restart those agents without it in --models or --upstream',
+      },
+    );
   });
 
-  for (const action of ['load', 'unload'] as const) {
-    app.post(`/api/models/:name/${action}`, async (request) => {
-      requireAdmin(await authenticate(tenants, bearerOf(request)));
-      const { name } = parse(ByName, request.params);
-      const { device } = parse(LoadModel, request.body ?? {});
-      const pool = await poolOf(name);
-      await pool[action]({ device }, ASK);
-      return modelReport(await pool.report(undefined, ASK));
-    });
-  }
+  app.post('/api/models/:name/load', async (request) => {
+    requireAdmin(await authenticate(tenants, bearerOf(request)));
+    const { name } = parse(ByName, request.params);
+    const { device } = parse(LoadModel, request.body ?? {});
+    const pool = await poolOf(name);
+    const before = await pool.report(undefined, ASK);
+    // Without a device, one replica anywhere is what was asked for.
+    if (device === undefined && before.replicas.some(({ state }) => state !== 'offered' && state !== 'failed')) return modelReport(before);
+    await pool.load({ device }, ASK);
+    return modelReport(await pool.report(undefined, ASK));
+  });
+
+  app.post('/api/models/:name/unload', async (request) => {
+    requireAdmin(await authenticate(tenants, bearerOf(request)));
+    const { name } = parse(ByName, request.params);
+    const { device } = parse(LoadModel, request.body ?? {});
+    const pool = await poolOf(name);
+    // It throws for a mistyped id, which must not pass for a device without a replica.
+    if (device !== undefined) await deviceService.find(device);
+    await pool.unload({ device }, ASK);
+    return modelReport(await pool.report(undefined, ASK));
+  });
 
   async function poolOf(name: string): Promise<ModelPoolRef> {
     const found = await models.find(name, ASK);

@@ -85,6 +85,33 @@ describe('models that are pulled', () => {
     expect((await models()).find((m) => m.name === 'mine')?.facts).toMatchObject({ contextLength: 2_048 });
   });
 
+  it('are loaded once however often that is asked, and answer no more once they are removed', async () => {
+    expect(await grid.corpgrid('models', 'pull', file, '--name', 'brief')).toMatchObject({ code: 0 });
+    for (let n = 0; n < 3; n++) {
+      expect(await grid.corpgrid('models', 'load', 'brief')).toMatchObject({ code: 0, stderr: '' });
+      await waitUntil('it is ready', async () => (await readyOn('brief')).length > 0);
+    }
+    const { replicas = [] } = (await models()).find(({ name }) => name === 'brief') ?? {};
+    expect(replicas).toHaveLength(1);
+    const unknown = (devices[0] ?? '').replace(/.{4}$/, 'aaaa');
+    expect(await grid.corpgrid('models', 'load', 'brief', '--device', unknown)).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining(`${unknown} is not connected`),
+    });
+    expect(await grid.corpgrid('models', 'unload', 'brief', '--device', unknown)).toMatchObject({ code: 2 });
+
+    const openai = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: grid.adminKey, maxRetries: 0 });
+    const ask = (): Promise<unknown> =>
+      openai.chat.completions.create({ model: 'brief', messages: [{ role: 'user', content: 'Hi' }], max_tokens: 1 });
+    await ask();
+    expect(await grid.client.remove('/api/models/brief')).toEqual({ name: 'brief', removed: true, offeredBy: [] });
+    await expect(ask()).rejects.toMatchObject({ status: 404, code: 'model_not_found' });
+    expect((await models()).map(({ name }) => name)).not.toContain('brief');
+    const stateThere = async (): Promise<unknown> =>
+      (await grid.client.device(replicas[0]?.device ?? '')).models.find(({ name }) => name === 'brief')?.state;
+    await waitUntil('its device has unloaded it', async () => (await stateThere()) === 'unloaded');
+  });
+
   it('may be named as on other servers, with a slash', async () => {
     const name = 'Tiny/Llama-1';
     expect(await grid.corpgrid('models', 'pull', file, '--name', name)).toMatchObject({ code: 0, stdout: expect.stringContaining(name) });

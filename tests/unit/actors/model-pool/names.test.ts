@@ -143,6 +143,22 @@ describe('the name of a model', () => {
     });
   });
 
+  it('is gone at once when its file is removed, also while a replica is loaded', async () => {
+    await withSystem(async (stage) => {
+      const { models, told, connect, names } = await setUp(stage);
+      await connect('one', OLD);
+      await (await models.find('x', ASK))?.pool.load({ device: undefined }, ASK);
+      models.stored(stored(OLD));
+      // From here on the device has only the copy that it loaded.
+      await connect('one', NEW);
+      await stage.host.settle();
+      models.removed('x');
+      await stage.host.settle();
+      expect(await names()).not.toContain('x a');
+      expect(told.at(-1)).toBe('one unload');
+    });
+  });
+
   it('stands for the same file with another context when somebody wants that', async () => {
     await withSystem(async (stage) => {
       const { models, told, connect } = await setUp(stage);
