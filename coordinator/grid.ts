@@ -6,6 +6,7 @@ import { feedRelayActor } from '#actors/feed/feed-relay.actor.ts';
 import { feedActor, type Audience } from '#actors/feed/feed.actor.ts';
 import { FeedProtocol, type FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Revive } from '#actors/generation/revive.ts';
+import type { UsageJournal } from '#actors/generation/usage-journal.ts';
 import { usageActor } from '#actors/generation/usage.actor.ts';
 import type { UsageRef } from '#actors/generation/usage.protocol.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
@@ -68,10 +69,15 @@ export interface GridArgs {
   readonly randomBytes: (length: number) => Uint8Array;
   /** Undefined: this coordinator is alone, and every partition of the services is its own. */
   readonly peers?: GridPeers;
+  /** Undefined: usage that waits for the database is kept in memory only. */
+  readonly usageJournal?: UsageJournal;
 }
 
 /** Starts the actors and makes them known to each other: the one place where definitions meet. */
-export function spawnGrid(system: System, { services, audience, randomBytes, peers, revive = () => null }: GridArgs): GridRefs {
+export function spawnGrid(
+  system: System,
+  { services, audience, randomBytes, peers, usageJournal, revive = () => null }: GridArgs,
+): GridRefs {
   // Placement tells jobs about leases, jobs wake placement, devices tell both: each is reached through a thunk.
   let allJobs: JobsRef;
   let allDevices: DevicesRef;
@@ -79,7 +85,7 @@ export function spawnGrid(system: System, { services, audience, randomBytes, pee
   const foundModels = new FoundModels();
   const tenants = system.spawn({ id: 'tenants', actor: tenantActor, restart: 'permanent', args: { services, knownKeys, randomBytes } });
   const feed = system.spawn({ id: 'feed', actor: feedActor, restart: 'permanent', args: { audience } });
-  const usageLog = system.spawn({ id: 'usage', actor: usageActor, restart: 'permanent', args: { services } });
+  const usageLog = system.spawn({ id: 'usage', actor: usageActor, restart: 'permanent', args: { services, journal: usageJournal } });
   const models = system.spawn({ id: 'models', actor: modelsActor, restart: 'permanent', args: { services, pool: modelPoolActor } });
   const isAlone = (): boolean => (peers?.others('placement', PlacementProtocol).size ?? 0) === 0;
   const placement = system.spawn({

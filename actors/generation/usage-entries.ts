@@ -43,6 +43,17 @@ export class UsageEntries {
     return this.#closed.slice(0, most);
   }
 
+  /** Takes entries of an earlier run that may not have been written. */
+  restore(rows: readonly UsageRow[]): void {
+    this.#closed = this.#closed.concat(rows);
+  }
+
+  /** All entries from position `start` on. They change no more, as with `first`. */
+  from(start: number): readonly UsageRow[] {
+    this.first(0);
+    return this.#closed.slice(start);
+  }
+
   /** The first ones are written. */
   drop(count: number): void {
     this.#closed = this.#closed.slice(count);

@@ -1,58 +1,112 @@
 import type { Services } from '#actors/services.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
-import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
+import { asRefusal } from '#runtime/database/connection-errors.ts';
 
 import { UsageEntries } from './usage-entries.ts';
+import type { UsageJournal } from './usage-journal.ts';
 import { UsageProtocol } from './usage.protocol.ts';
 
-/** Entries wait at most this long. A statement for each answer would cost more than small answers do. */
+/** Entries wait at most this long. A statement for each completion would cost more than a short completion does. */
 const FLUSH_MS = 200;
-const MOST_ENTRIES = 1_000;
+const MAX_BATCH = 1_000;
 
-/** Writes usage behind the answers, many entries to a statement. They have ids and are written once, however often they are tried. */
+export interface UsageArgs {
+  readonly services: Services;
+  readonly journal?: UsageJournal | undefined;
+}
+
+/**
+ * Writes usage after the completions, many entries to a statement. Entries have ids and count once, however often they are written.
+ *
+ * Entries that one round could not write, because the database failed or hangs, go to the journal in the next round, and the next run of the
+ * coordinator writes them. The actor never waits for the database, so a crash loses two rounds at most.
+ */
 export const usageActor = defineActor({
   protocol: UsageProtocol,
   mailbox: { capacity: 65_536 },
-  start(context, { services }: { readonly services: Services }) {
+  async start(context, { services: { store, log }, journal }: UsageArgs) {
     const entries = new UsageEntries();
     let planned = false;
+    let writing: Promise<void> | null = null;
+    let hasFailed = false;
+    /** So many of the first entries are in the journal. */
+    let journaled = 0;
+    let journalWork = Promise.resolve();
 
-    async function write(): Promise<void> {
-      while (entries.size > 0) {
-        const batch = entries.first(MOST_ENTRIES);
-        await services.store.recordUsage(batch);
+    function inJournal(work: (open: UsageJournal) => Promise<void>): void {
+      if (journal === undefined) return;
+      journalWork = journalWork.then(() => work(journal)).catch((error: unknown) => log.warn({ error }, 'the usage journal failed'));
+    }
+
+    function save(): void {
+      const rows = entries.from(journaled);
+      journaled += rows.length;
+      if (rows.length > 0) inJournal((open) => open.append(rows));
+    }
+
+    /** Writes the entries that exist now. */
+    async function writeAll(): Promise<void> {
+      for (let left = entries.size; left > 0;) {
+        const batch = entries.first(Math.min(left, MAX_BATCH));
+        await store.recordUsage(batch);
         entries.drop(batch.length);
+        left -= batch.length;
+        if (journaled > 0 && journaled <= batch.length) inJournal((open) => open.clear());
+        journaled = Math.max(0, journaled - batch.length);
       }
     }
 
-    async function writeSoon(): Promise<void> {
-      try {
-        await write();
-      } catch (error) {
-        // They stay and are tried again with the next ones.
-        services.log.warn({ error, waiting: entries.size }, 'usage not written yet');
-      }
+    /** Starts after the write that is under way. */
+    function write(): Promise<void> {
+      const written = writing === null ? writeAll() : writing.then(writeAll);
+      const settled = written
+        .then(
+          () => void (hasFailed = false),
+          (error: unknown) => {
+            if (!hasFailed) log.warn({ error, waiting: entries.size }, 'usage not written yet');
+            hasFailed = true;
+          },
+        )
+        .finally(() => {
+          if (writing === settled) writing = null;
+        });
+      writing = settled;
+      return written;
     }
 
     function plan(): void {
       if (planned || entries.size === 0) return;
       planned = true;
-      context.after(FLUSH_MS, async () => {
+      context.after(FLUSH_MS, () => {
         planned = false;
-        await writeSoon();
+        if (hasFailed || writing !== null) save();
+        if (writing === null) void write();
         plan();
       });
     }
 
-    context.onStop(writeSoon);
+    context.onStop(async () => {
+      // The database may hang until the process is killed.
+      if (hasFailed || writing !== null) save();
+      await write().catch(save);
+      await journalWork;
+    });
+    inJournal(async (open) => {
+      entries.restore(await open.read());
+      journaled = entries.size;
+    });
+    await journalWork;
+    plan();
 
     return {
       record(answer) {
         entries.add(answer);
         plan();
       },
-      // What waits stays here while the database is away: a crash would lose it.
-      flush: () => refuseWhileAway(write),
+      flush: () =>
+        context.answerLater<void>((reply) =>
+          context.pipe(write(), (result) => (result.ok ? reply.resolve() : reply.reject(asRefusal(result.error)))),
+        ),
     };
   },
 });

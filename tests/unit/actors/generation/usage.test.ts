@@ -1,6 +1,10 @@
+import { appendFile, readdir } from 'node:fs/promises';
+import path from 'node:path';
+
 import { describe, expect, it } from 'vitest';
 
 import type { UsedByAnswer } from '#actors/generation/usage-entries.ts';
+import { openUsageJournal, type UsageJournal } from '#actors/generation/usage-journal.ts';
 import { usageActor } from '#actors/generation/usage.actor.ts';
 import type { UsageRef } from '#actors/generation/usage.protocol.ts';
 import type { Services } from '#actors/services.ts';
@@ -8,6 +12,7 @@ import { createMemoryStore } from '#store/memory/memory-store.ts';
 import type { UsageRow } from '#store/usage-verbs.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const ALL = { tenant: null, apiKey: null, from: 0, to: Number.MAX_SAFE_INTEGER };
 const ANSWER: Omit<UsedByAnswer, 'id'> = {
@@ -83,4 +88,52 @@ describe('usage', () => {
       for (const { completionTokens } of written.flat()) expect(completionTokens).toBeLessThan(2 ** 31);
       expect(await store.usageSums(ALL)).toMatchObject([{ requests: 9, completionTokens: 9 * 2 ** 29 }]);
     }));
+});
+
+describe('the usage journal', () => {
+  function start({ system }: Stage, id: string, recordUsage: (rows: readonly UsageRow[]) => Promise<void>, kept: UsageRow[]): UsageRef {
+    const journal: UsageJournal = {
+      read: async () => [...kept],
+      append: async (rows) => void kept.push(...rows),
+      clear: async () => void kept.splice(0),
+    };
+    const services = { store: { recordUsage }, log: logRecord() } as unknown as Services; // the actor asks for nothing else
+    return system.spawn({ id, actor: usageActor, restart: 'permanent', args: { services, journal } });
+  }
+
+  it.each(['refuses connections', 'hangs'])('has the next run count what a killed coordinator held while its database %s', (fault) =>
+    withSystem(async (stage) => {
+      const outage = Promise.withResolvers<void>();
+      if (fault !== 'hangs') outage.reject(new Error('connection refused'));
+      outage.promise.catch(() => {});
+      const kept: UsageRow[] = [];
+      const first = start(stage, 'first', () => outage.promise, kept);
+      for (let n = 0; n < 5; n++) {
+        first.record({ ...ANSWER, id: `a${n}` });
+        await stage.host.advance(400);
+      }
+      const store = createMemoryStore();
+      const onDisk = [...kept];
+      start(stage, 'second', (rows) => store.recordUsage(rows), onDisk);
+      await stage.host.advance(1_000);
+      expect(await store.usageSums(ALL)).toMatchObject([{ requests: 5, completionTokens: 320 }]);
+      expect(onDisk).toEqual([]);
+      outage.resolve();
+    }),
+  );
+
+  it('returns the entries of earlier runs, without a line that was cut off, until it is cleared', async () => {
+    const folder = path.join(await temporaryFolder('usage'), 'usage');
+    const { outlives: _outlives, ...answer } = ANSWER;
+    const [a, b] = [{ ...answer, id: 'a', requests: 1 }, { ...answer, id: 'b', requests: 2 }]; // prettier-ignore
+    const first = openUsageJournal(folder, 'first');
+    expect(await first.read()).toEqual([]);
+    await first.append([a]);
+    await appendFile(path.join(folder, 'first.jsonl'), '\n[{"id":"cut');
+    await first.append([b]);
+    const second = openUsageJournal(folder, 'second');
+    expect(await second.read()).toEqual([a, b]);
+    await second.clear();
+    expect(await readdir(folder)).toEqual([]);
+  });
 });
