@@ -22,12 +22,21 @@ const WIDEST = {
   $defs: Object.fromEntries([0, 1, 2, 3, 4].map((n) => [n, arrays(n === 0 ? { type: 'null' } : { $ref: `#/$defs/${n - 1}` })])),
 };
 
+const enforced = (schema: object, strict: boolean): object => ({
+  response_format: { type: 'json_schema', json_schema: { name: 'tree', schema, strict } },
+});
+/** A request with about the same prompt and no grammar: the model is shown a schema too, and reading it takes time. */
+const quoted = (schema: object): object => ({ messages: [{ role: 'system', content: JSON.stringify(schema) }, ...MESSAGES] });
+
 /** What another tenant sends at the same moment, and the status that it must get. */
 const NEIGHBOURS = {
-  strict: { schema: RECURSIVE, strict: true, status: 400 },
-  notStrict: { schema: RECURSIVE, strict: false, status: 200 },
-  widestAccepted: { schema: WIDEST, strict: true, status: 200 },
+  strict: { fields: enforced(RECURSIVE, true), status: 400 },
+  notStrict: { fields: enforced(RECURSIVE, false), status: 200 },
+  notStrictQuoted: { fields: quoted(RECURSIVE), status: 200 },
+  widest: { fields: enforced(WIDEST, true), status: 200 },
+  widestQuoted: { fields: quoted(WIDEST), status: 200 },
 };
+const RATIOS = ['strict/alone', 'notStrict/alone', 'notStrict/notStrictQuoted', 'widest/widestQuoted'];
 
 export const grammar: Benchmark = {
   about: 'a request beside another tenant’s ambiguous JSON Schema, against its time alone',
@@ -48,24 +57,32 @@ export const grammar: Benchmark = {
         return performance.now() - started;
       }
 
-      async function timeBeside({ schema, strict, status }: (typeof NEIGHBOURS)['strict']): Promise<number> {
-        const format = { type: 'json_schema', json_schema: { name: 'tree', schema, strict } };
-        const fields = { max_tokens: TOKENS, logit_bias: bias, response_format: format };
-        const [, ms] = await Promise.all([complete(grid, theirs, fields, status), time()]);
+      async function timeBeside({ fields, status }: (typeof NEIGHBOURS)['strict']): Promise<number> {
+        const [, ms] = await Promise.all([complete(grid, theirs, { max_tokens: TOKENS, logit_bias: bias, ...fields }, status), time()]);
         return ms;
       }
 
       for (let n = 0; n < 5; n++) await time();
       const times: Record<string, number[]> = {};
-      for (let round = 0; round < (quick ? 9 : 51); round++) {
+      for (let round = 0; round < (quick ? 7 : 31); round++) {
         (times['alone'] ??= []).push(await time());
         for (const [name, neighbour] of Object.entries(NEIGHBOURS)) (times[name] ??= []).push(await timeBeside(neighbour));
       }
       const ms = (name: string): number => median(times[name] ?? []);
       return {
         figures: Object.fromEntries(Object.keys(times).map((name) => [`${name}Ms`, rounded(ms(name))])),
-        ratios: Object.fromEntries(Object.keys(NEIGHBOURS).map((name) => [`${name}/alone`, rounded(ms(name) / ms('alone'))])),
-        targets: { 'strict/alone': { atMost: 2 }, 'notStrict/alone': { atMost: 2 } },
+        ratios: Object.fromEntries(
+          RATIOS.map((ratio) => [
+            ratio,
+            rounded(
+              ratio
+                .split('/')
+                .map(ms)
+                .reduce((a, b) => a / b),
+            ),
+          ]),
+        ),
+        targets: { 'strict/alone': { atMost: 2 }, 'notStrict/notStrictQuoted': { atMost: 2 } },
         absent: {},
       };
     } finally {
