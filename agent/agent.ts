@@ -32,6 +32,7 @@ import { openStateFolder } from '#agent/session/state-folder.ts';
 import { readCapabilities } from '#agent/telemetry/capabilities.ts';
 import { findGpus, type GpuWatch, watchGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { holdReading } from '#agent/telemetry/held-reading.ts';
+import { logFullDisk } from '#agent/telemetry/log-full-disk.ts';
 import { memoryBytes, readFreeMemory } from '#agent/telemetry/memory.ts';
 import { watchOwner } from '#agent/telemetry/owner.ts';
 import { readVitals } from '#agent/telemetry/vitals.ts';
@@ -180,7 +181,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     };
     // These are files, but two programs on a Mac: they are started seldom while it runs on its battery.
     const machine = holdReading(host.clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
-    const vitals = async (): Promise<Vitals> => ({ ...(await machine()), owner: (await owner?.read()) ?? 'unwatched' });
+    const logged = logFullDisk(folder.root, log);
+    const vitals = async (): Promise<Vitals> => logged({ ...(await machine()), owner: (await owner?.read()) ?? 'unwatched' });
     const readPaused = (): Promise<Pause | null> => readPause(folder.root, host.clock.wall());
     const [sensed, paused] = [await vitals(), await readPaused()];
     if (paused !== null) {

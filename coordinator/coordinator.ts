@@ -10,6 +10,7 @@ import { generationActor } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Revive } from '#actors/generation/revive.ts';
 import { revivedGenerationActor } from '#actors/generation/revived-generation.actor.ts';
+import { openUsageJournal } from '#actors/generation/usage-journal.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import { freeBytesOf } from '#actors/model-download/disk-room.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
@@ -37,7 +38,9 @@ import { migrations } from '#store/migrations.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { trackStore } from '#store/tracked-store.ts';
 
+import { watchDataDisk } from './data-disk.ts';
 import { spawnGrid } from './grid.ts';
+import { guardJobService } from './guard-job-service.ts';
 import { joinCluster } from './join-cluster.ts';
 import { notShared } from './not-shared.ts';
 import { openObjects } from './open-objects.ts';
@@ -199,6 +202,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       services,
       audience,
       revive: (found) => revive(found),
+      usageJournal: openUsageJournal(path.join(dataFolder, 'usage'), coordinatorId),
       randomBytes: (length) => randomBytes(length),
       peers: { ...joined, owned: cluster.owned, publish: (name, ref, protocol) => cluster.actors.publish(name, ref, protocol) },
     });
@@ -249,11 +253,13 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     presence.onDue((due) => void devices.due(due));
 
     const jobService = createJobService({ services, jobs: allJobs, placement: allPlacement, feed: allFeed, clock: host.clock });
+    const diskFull = watchDataDisk({ dataFolder, hasDatabase: database.kind === 'embedded', hasObjects: options.s3 === null });
     const gateway = await createGateway({
       services,
       host,
       placement,
-      jobs: jobService,
+      jobs: guardJobService(jobService, { host, epochs: cluster.epochs, diskFull }),
+      diskFull,
       devices,
       deviceService: createDeviceService({ store, devices: allDevices, placement: allPlacement, clock: host.clock }),
       tenants,

@@ -17,6 +17,7 @@ import type { KnownKeys } from '#actors/tenant/known-keys.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { System } from '#runtime/actor/system.ts';
+import type { GridError } from '#runtime/errors.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
 /** The actors, services and settings that the routes and sockets work with. */
@@ -45,6 +46,8 @@ export interface GatewayArgs {
   readonly serveObject: ((request: IncomingMessage, response: ServerResponse) => Promise<void>) | undefined;
   /** Takes the sockets of other coordinators; undefined when this one is alone. */
   readonly acceptPeer?: (socket: SocketLike) => void;
+  /** The error to report while the disk of the data folder is full; null while it is not. */
+  readonly diskFull: () => Promise<GridError | null>;
   readonly uiFolder: string;
   /** Whose pages may use the OpenAI API from a browser. */
   readonly allowedOrigins: readonly string[];

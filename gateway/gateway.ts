@@ -15,7 +15,7 @@ import { openaiRoutes } from './dialects/openai/routes.ts';
 import { resumeOpenAiStream } from './dialects/openai/stream-events.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
 import { readOn } from './http/read-on.ts';
-import { authenticate, bearerOf, sendProblem } from './http/requests.ts';
+import { authenticate, bearerOf, causeOf, sendProblem } from './http/requests.ts';
 import { AdmissionControl } from './inference/admission.ts';
 import { KeptStreams } from './inference/kept-streams.ts';
 import { reviver } from './inference/revived-streams.ts';
@@ -68,7 +68,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   });
   app.setErrorHandler(async (error, request, reply) => {
     logDefect(args, error, request.method, request.url, request.id);
-    await sendProblem(reply, request, error);
+    await sendProblem(reply, request, await causeOf(error, args));
   });
   readJson(app);
   const hold = holdLargeBodies(LARGE_BODIES_LIMIT);

@@ -1,4 +1,4 @@
-import { isTooHot, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
+import { isDiskFull, isTooHot, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 import type { Draining } from './draining.ts';
 import type { Stay } from './open-generations.ts';
@@ -38,9 +38,9 @@ export class Condition {
     return this.#tooHot || isWantedBack(this.#vitals);
   }
 
-  /** Only who was told to, or is wanted back, may give work back without it being held against him. */
+  /** Only a machine that is drained, wanted back or out of disk space may release work without a failure being counted. */
   get mayGiveBack(): boolean {
-    return this.#draining.on || this.wantedBack || this.#now() < this.#excusedUntil;
+    return this.#draining.on || this.wantedBack || isDiskFull(this.#vitals) || this.#now() < this.#excusedUntil;
   }
 
   /** Whoever drains or pauses it wants its memory back too. One that is too hot computes nothing new, also where nobody else can. */

@@ -1,5 +1,5 @@
 import type { Gpu } from '#contract/agent/agent-link.ts';
-import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
+import { isDiskFull, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 import { fingerprint } from '#runtime/identity/digest.ts';
 import type { DeviceRow } from '#store/rows.ts';
@@ -68,6 +68,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     // Last: V8 adds each field that stands behind a spread by a call of its own.
     ...(session.drained ? { drained: true } : {}),
     ...(session.vitals.paused === undefined ? {} : { paused: session.vitals.paused }),
+    ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
     ...(c?.site === undefined ? {} : { site: c.site }),
     ...(c?.sandbox === undefined ? {} : { sandbox: c.sandbox }),
   };

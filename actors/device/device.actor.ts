@@ -6,7 +6,7 @@ import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.p
 import type { Services } from '#actors/services.ts';
 import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
 import { isGridFault, LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
-import type { Vitals } from '#contract/agent/vitals.ts';
+import { isDiskFull, type Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
@@ -335,6 +335,7 @@ export const deviceActor = defineActor({
 
     function heed(now: Vitals): void {
       const wasPaused = condition.paused;
+      if (isDiskFull(now) !== isDiskFull(condition.vitals)) changed();
       const isNews = condition.heard(now);
       if (wasPaused || condition.paused) changed();
       if (isNews) tellWhoseItIs();

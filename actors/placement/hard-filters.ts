@@ -1,3 +1,4 @@
+import { isDiskFull } from '#contract/agent/vitals.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -44,6 +45,7 @@ export function standingBlock(node: FleetNode, demand: Demand, standing: Standin
   if (c.power === 'mains' && vitals.power !== 'mains') return 'power';
   if (c.owner === 'away' && (vitals.owner === 'present' || vitals.owner === 'unknown')) return 'owner';
   if (node.tooHot || (vitals.celsius !== null && vitals.celsius > c.maxCelsius)) return 'temperature';
+  if (isDiskFull(vitals)) return 'diskFull';
   if (standing?.quarantined === true) return 'quarantine';
   if (standing !== undefined && standing.backoffUntil > at) return 'backoff';
   return null;

@@ -1,7 +1,7 @@
 import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import { diskOf, inputRoom } from '#agent/bundle/disk-room.ts';
+import { inputRoom } from '#agent/bundle/disk-room.ts';
 import { appendObject, hashFile } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
@@ -14,6 +14,7 @@ import { INLINE_LIMIT, fenceText, type Body, type ObjectRef } from '#contract/pr
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { defineActor, type Timer } from '#runtime/actor/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt } from './attempt.protocol.ts';
 import { createCheckpointKeeper } from './checkpoint-keeper.ts';

@@ -1,24 +1,12 @@
-import { statfs } from 'node:fs/promises';
-
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import type { Body } from '#contract/primitives.ts';
+import type { Disk } from '#runtime/os/disk-space.ts';
 
 const GIB = 1024 ** 3;
 /** The owner of the machine keeps this much of its disk, and of a small one a fiftieth. */
 const RESERVE_BYTES = 2 * GIB;
 /** Less fills no disk, and a machine with little room may still compute. Others write too, so it is looked at again after so many bytes. */
 const LOOK_BYTES = 64 * 1024 ** 2;
-
-/** Bytes of a disk. */
-export interface Disk {
-  readonly free: number;
-  readonly total: number;
-}
-
-export async function diskOf(folder: string): Promise<Disk> {
-  const { bavail, blocks, bsize } = await statfs(folder);
-  return { free: bavail * bsize, total: blocks * bsize };
-}
 
 /**
  * To be asked before each input of an attempt is fetched, in their order: rejects when it and those known to follow would leave too little

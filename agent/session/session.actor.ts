@@ -18,7 +18,7 @@ import {
   type ToAgent,
 } from '#contract/agent/agent-link.ts';
 import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
-import { isTooHot, isWantedBack, type Disturbance, type Vitals } from '#contract/agent/vitals.ts';
+import { isDiskFull, isTooHot, isWantedBack, type Disturbance, type Vitals } from '#contract/agent/vitals.ts';
 import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
 import { defineActor, type ActorDefinition, type Settled } from '#runtime/actor/actor.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -259,6 +259,7 @@ export const sessionActor = defineActor({
       if (attempts.has(key) || stoppedEarly.delete(key)) return;
       if (drain.on) return giveBack(command, 'the machine drains and takes nothing new');
       if (vitals.paused !== undefined && command.through !== undefined) return giveBack(command, PAUSED);
+      if (isDiskFull(vitals) && command.through !== undefined) return giveBack(command, 'disk full: its machine takes no jobs');
       const admitted = await admits(command.partition, command.fence.epoch);
       if (admitted === null) return tellFailed(command, CANNOT_WRITE);
       if (!admitted) {
@@ -464,7 +465,8 @@ export const sessionActor = defineActor({
         tooHot = isTooHot(reading, wasTooHot);
         const cameOrLeft = reading.owner !== vitals.owner;
         const pausedOrResumed = reading.paused?.until !== vitals.paused?.until;
-        const decides = (tooHot && !wasTooHot) || cameOrLeft || pausedOrResumed || reading.power !== vitals.power;
+        const diskChanged = isDiskFull(reading) !== isDiskFull(vitals);
+        const decides = (tooHot && !wasTooHot) || diskChanged || cameOrLeft || pausedOrResumed || reading.power !== vitals.power;
         vitals = reading;
         if (cameOrLeft || pausedOrResumed) log.info({}, whoseItIs(reading));
         if (cameOrLeft) models.inUse();

@@ -1,7 +1,8 @@
-import { readdir, readFile, statfs } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Vitals } from '#contract/agent/vitals.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
 
 import type { GpuReading } from './gpus/found-gpu.ts';
 import { run } from './run.ts';
@@ -24,14 +25,14 @@ export async function readVitals({ folder, platform, root = '/', readGpus, windo
   const [power, sensors, disk, gpus = []] = await Promise.all([
     windows?.read().power ?? readPower(platform, root).catch(() => 'unknown' as const),
     platform === 'linux' ? hottest(root).catch(() => null) : null,
-    statfs(folder).catch(() => null),
+    diskOf(folder).catch(() => null),
     readGpus?.(),
   ]);
   const known = [sensors, ...gpus.map((gpu) => gpu.celsius)].filter((celsius) => celsius !== null);
   return {
     power,
     celsius: known.length === 0 ? null : Math.max(...known),
-    diskFreeBytes: disk === null ? null : disk.bavail * disk.bsize,
+    diskFreeBytes: disk?.free ?? null,
     gpuUsedBytes: gpus.map((gpu) => gpu.usedBytes),
     ...(gpus.length === 0 ? {} : { gpuCelsius: gpus.map((gpu) => gpu.celsius) }),
   };

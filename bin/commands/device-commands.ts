@@ -37,8 +37,9 @@ function sayDevices(devices: readonly DeviceSummary[]): void {
   );
 }
 
-function stateWords({ state, drained, paused }: DeviceSummary): string {
+function stateWords({ state, drained, paused, diskFull }: DeviceSummary): string {
   if (drained === true) return 'drained';
+  if (state === 'present' && paused === undefined && diskFull === true) return 'disk full';
   return state === 'present' && paused !== undefined ? pauseWords(paused) : state;
 }
 

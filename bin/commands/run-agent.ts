@@ -8,6 +8,7 @@ import { EXIT, say } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
+import { startFailure } from '#runtime/os/disk-space.ts';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 import { bringBubblewrap } from './bring-bubblewrap.ts';
@@ -110,6 +111,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     },
     onState: (connected) => log.info({ connected }, connected ? 'connected' : 'connection lost, trying again'),
     onFailed: stopping.fail,
+  }).catch(async (error: unknown) => {
+    throw await startFailure(error, path.resolve(options.state));
   });
   say(`agent ${agent.name} (${agent.device}) runs; Ctrl-C stops it`);
   const signal = await stopping.stopped;

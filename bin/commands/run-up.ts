@@ -6,6 +6,7 @@ import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts'
 import { GridError } from '#runtime/errors.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
+import { startFailure } from '#runtime/os/disk-space.ts';
 import { checkGridUrl } from '#sdk/client/grid-client.ts';
 
 import { ensureUiBuilt } from '../launcher/build-ui.ts';
@@ -38,7 +39,9 @@ export async function runUp(options: UpOptions): Promise<void> {
   const keepMs = msOf(DAYS, options.keepDays);
   const keepAnswersMs = msOf(MINUTES, options.keepAnswers);
   const stopping = untilStopped();
-  const folder = await beginIn(dataFolder);
+  const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
+    throw await startFailure(error, dataFolder);
+  });
   const start = async (): Promise<Coordinator> => {
     if (options.ui) await ensureUiBuilt((line) => void process.stderr.write(`${line}\n`));
     return startCoordinator({
@@ -61,8 +64,10 @@ export async function runUp(options: UpOptions): Promise<void> {
     });
   };
   const coordinator = await start().catch(async (error: unknown) => {
+    // Before the folder is discarded, which frees space.
+    const failure = await startFailure(error, dataFolder);
     await folder.discard();
-    throw error;
+    throw failure;
   });
   await folder.keep();
   const url = listenUrl(options.listen, coordinator.port);

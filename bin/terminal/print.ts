@@ -1,6 +1,7 @@
 import { constants } from 'node:os';
 
 import { Refusal } from '#runtime/actor/errors.ts';
+import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
 /** How commands talk: results on stdout, everything else on stderr. */
 
@@ -23,6 +24,10 @@ export function exitCodeOf(error: unknown): number {
 }
 
 export function printError(error: unknown): void {
+  if (!Refusal.is(error) && error instanceof Error && isOutOfSpace(error)) {
+    process.stderr.write(shown(`corpgrid: disk full: ${error.message}\n  fix: free space there, or name a place on another disk\n`));
+    return;
+  }
   if (isAboutFile(error)) {
     process.stderr.write(shown(`corpgrid: ${error.message}\n  fix: name another place, or make this one usable\n`));
     return;

@@ -49,3 +49,11 @@ export function isWantedBack({ power, owner, paused }: Vitals, through: readonly
 export function isTooHot({ celsius }: Vitals, wasTooHot: boolean): boolean {
   return celsius !== null && celsius >= (wasTooHot ? COOLED_CELSIUS : HOT_CELSIUS);
 }
+
+/** With less free space an attempt cannot be relied on to store its module, its output and its vote. */
+const MIN_FREE_DISK_BYTES = 16 * 1024 ** 2;
+
+/** Whether the disk of the agent's state folder is too full for jobs. An unknown reading is not. */
+export function isDiskFull({ diskFreeBytes }: Vitals): boolean {
+  return diskFreeBytes !== null && diskFreeBytes < MIN_FREE_DISK_BYTES;
+}

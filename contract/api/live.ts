@@ -165,6 +165,8 @@ export const DeviceSummary = z.strictObject({
   drained: z.boolean().optional(),
   /** Its owner has taken it back by hand. */
   paused: Pause.optional(),
+  /** The disk of its agent's state folder is full: it takes no jobs. */
+  diskFull: z.literal(true).optional(),
   /** First 16 hex digits of the SHA-256 of its public key. */
   fingerprint: z.string(),
   /** Where it stands; left out: its agent was not told. */

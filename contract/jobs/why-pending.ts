@@ -22,6 +22,7 @@ export const DEVICE_REASONS = [
   'power',
   'owner',
   'temperature',
+  'diskFull',
   'quarantine',
   'backoff',
   'barred',
@@ -60,6 +61,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   power: 'are not known to be on mains power',
   owner: 'are in use by their owner',
   temperature: 'are too hot',
+  diskFull: 'report “disk full” for their state folder, which the agent’s log names',
   quarantine: 'are in quarantine for wrong results',
   backoff: 'failed at this job, or at several of its module, and get a pause',
   barred: 'work on this shard, have voted on it, or belong with one that has',
@@ -77,7 +79,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
 };
 
 /** What holds a job's shards back that no device can help. */
-export const JobHold = z.enum(['none', 'queued', 'paused', 'ended', 'needs', 'quota', 'share', 'merge', 'retry']);
+export const JobHold = z.enum(['none', 'queued', 'paused', 'ended', 'needs', 'quota', 'share', 'merge', 'retry', 'disk']);
 export type JobHold = z.infer<typeof JobHold>;
 
 export const WhyPending = z.strictObject({

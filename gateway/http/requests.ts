@@ -9,6 +9,7 @@ import { explainIssues } from '#contract/explain.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { asRefusal } from '#runtime/database/connection-errors.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
+import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
 import type { GatewayArgs } from '../context.ts';
 
@@ -78,6 +79,13 @@ export function problemOf(thrown: unknown, requestId?: string): ProblemJson {
     ...(error.fix === undefined ? {} : { fix: error.fix }),
     ...id,
   };
+}
+
+/** The error to report: a full data disk takes the embedded database down, and is then the cause of its failures. */
+export async function causeOf(error: unknown, { diskFull }: Pick<GatewayArgs, 'diskFull'>): Promise<unknown> {
+  const refusal = asRefusal(error);
+  const isStorage = isOutOfSpace(error) || (Refusal.is(refusal) && (refusal.code === 'DATABASE' || refusal.code === 'ASK_TIMEOUT'));
+  return (isStorage ? await diskFull() : null) ?? error;
 }
 
 export async function sendProblem(reply: FastifyReply, request: FastifyRequest, error: unknown): Promise<void> {

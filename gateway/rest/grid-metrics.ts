@@ -111,7 +111,7 @@ function coordinatorMetrics({ actors, version }: MetricsSource): Metric[] {
 
 /** What can be read now: figures whose source does not answer are left out, and `corpgrid_missing` says why. */
 export async function gridMetrics(source: MetricsSource, { missing }: Readiness): Promise<Metric[]> {
-  const parts = ['database', 'objects', 'cluster', 'presence'] as const;
+  const parts = ['database', 'objects', 'cluster', 'presence', 'disk'] as const;
   const read = await Promise.allSettled([jobMetrics(source), deviceMetrics(source), modelMetrics(source)]);
   return [
     gauge(

@@ -1,9 +1,8 @@
-import type { Services } from '#actors/services.ts';
-import type { Host } from '#runtime/actor/host.ts';
+import type { GatewayArgs } from '../context.ts';
 
 /** What a coordinator needs that is not there. */
 export interface MissingPart {
-  readonly part: 'database' | 'objects' | 'cluster' | 'presence';
+  readonly part: 'database' | 'objects' | 'cluster' | 'presence' | 'disk';
   readonly message: string;
 }
 
@@ -21,7 +20,11 @@ const NO_OBJECT = '0'.repeat(64);
  * Looks whether everything answers that the coordinator works with. Strangers may ask, so each part is asked one question at a time, however many
  * wait for the answer.
  */
-export function createReadiness({ services, host }: { readonly services: Services; readonly host: Host }): () => Promise<Readiness> {
+export function createReadiness({
+  services,
+  host,
+  diskFull,
+}: Pick<GatewayArgs, 'services' | 'host' | 'diskFull'>): () => Promise<Readiness> {
   const { store, objects, presence, epochs } = services;
 
   function probe(part: MissingPart['part'], message: string, ask: () => Promise<unknown>): () => Promise<MissingPart | null> {
@@ -51,9 +54,10 @@ export function createReadiness({ services, host }: { readonly services: Service
   ];
 
   return async () => {
-    const asked = await Promise.all(probes.map((one) => one()));
+    const [full, ...asked] = await Promise.all([diskFull(), ...probes.map((one) => one())]);
     const isAlone = epochs.size === 0;
     const missing = asked.filter((one) => one !== null);
+    if (full !== null) missing.unshift({ part: 'disk', message: full.message });
     if (isAlone) missing.push({ part: 'cluster', message: 'no coordinator owns the work yet' });
     return { isReady: missing.every(({ part }) => part === 'presence'), missing };
   };

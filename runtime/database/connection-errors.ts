@@ -61,6 +61,9 @@ export function asRefusal(error: unknown): unknown {
   // An actor that crashed over it starts again on what the database says; its asker hears what a later try can mend.
   const failure = Refusal.is(error) && error.code === 'ACTOR_CRASHED' ? error.cause : error;
   if (!isRetryable(failure)) return error;
+  if (causes(failure).some(({ code }) => code === '53100')) {
+    return new GridError('DATABASE', 'disk full: the PostgreSQL server has no space left', { fix: 'free space on its disk', cause: error });
+  }
   return new GridError('DATABASE', 'the database does not answer right now', { fix: 'try again in a moment', cause: error });
 }
 

@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+import { objectReserve } from '#runtime/os/disk-space.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { diskReader, isMissing, objectFile, openToRead } from './disk-reader.ts';
@@ -52,7 +53,6 @@ export interface DiskObjects extends Objects {
 }
 
 const FOUR_GIB = 4 * 1024 ** 3;
-const ONE_GIB = 1024 ** 3;
 /** An upload looks again how much room there is after so many bytes: others fill the disk as well. */
 const LOOK_AGAIN_BYTES = 64 * 1024 ** 2;
 
@@ -84,7 +84,7 @@ export async function openDiskObjects({
   /** @throws GridError UNREACHABLE when so many bytes more would leave too little */
   async function checkRoom(bytes: number): Promise<void> {
     const { bavail, blocks, bsize } = await statfs(uploads);
-    if (bavail * bsize - bytes < (reserveBytes ?? Math.min(ONE_GIB, (blocks * bsize) / 50))) throw noSpace(folder);
+    if (bavail * bsize - bytes < (reserveBytes ?? objectReserve(blocks * bsize))) throw noSpace(folder);
   }
 
   async function store(
@@ -266,5 +266,8 @@ function explained(error: unknown, folder: string): unknown {
 }
 
 function noSpace(folder: string, cause?: unknown): GridError {
-  return new GridError('UNREACHABLE', 'the object store has no space left', { fix: `Free disk space below ${folder}.`, cause });
+  return new GridError('UNREACHABLE', `disk full: the object store in ${folder} has no space left`, {
+    fix: `Free disk space below ${folder}.`,
+    cause,
+  });
 }

@@ -301,7 +301,10 @@ describe('files on disk, attacked', () => {
   it('leaves room on the disk: uploads filled it, and with it the grid’s database', async () => {
     const full = await makeDisk({ reserveBytes: Number.MAX_SAFE_INTEGER });
     try {
-      await expect(full.objects.put(body)).rejects.toMatchObject({ code: 'UNREACHABLE', message: 'the object store has no space left' });
+      await expect(full.objects.put(body)).rejects.toMatchObject({
+        code: 'UNREACHABLE',
+        message: expect.stringContaining(`disk full: the object store in ${full.folder}`),
+      });
       expect([await full.objects.head(ref.sha256), readdirSync(join(full.folder, 'tmp'))]).toEqual([null, []]);
     } finally {
       await full.dispose();
@@ -313,7 +316,7 @@ describe('files on disk, attacked', () => {
     try {
       const { bavail, bsize } = await statfs(large.folder);
       const most = { sha256: ref.sha256, size: bavail * bsize - 1024 ** 2 };
-      await expect(large.objects.put(body, most)).rejects.toMatchObject({ message: 'the object store has no space left' });
+      await expect(large.objects.put(body, most)).rejects.toMatchObject({ message: expect.stringContaining('disk full') });
     } finally {
       await large.dispose();
     }

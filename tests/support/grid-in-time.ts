@@ -74,6 +74,7 @@ export async function startGridInTime(): Promise<GridInTime> {
     args: { services, auditShare: 0, coin: auditCoin, randomId: randomUUID, generate },
   });
   const gateway = await createGateway({
+    diskFull: async () => null,
     ...grid,
     services,
     host,

@@ -1,6 +1,6 @@
 import type { FastifyInstance, RouteHandlerMethod } from 'fastify';
 
-import { authenticate, bearerOf, callerOf, serverRefusal } from '#gateway/http/requests.ts';
+import { authenticate, bearerOf, causeOf, callerOf, serverRefusal } from '#gateway/http/requests.ts';
 import { completeWhole, serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
 import { modelNotFound } from '#gateway/inference/errors.ts';
@@ -40,7 +40,7 @@ export function openaiRoutes(app: FastifyInstance, context: StreamingContext): v
     scope.setErrorHandler(async (error, request, reply) => {
       const refused = serverRefusal(error);
       const known = refused && new GridError(refused.status === 413 ? 'TOO_LARGE' : 'BAD_REQUEST', refused.message);
-      const answer = openAiError(known ?? error, request.id);
+      const answer = openAiError(known ?? (await causeOf(error, args)), request.id);
       if (answer.status === 500) services.log.error({ error, requestId: request.id }, 'openai request failed');
       await reply.code(answer.status).headers(retryHeaders(error, answer.status)).send(answer.body);
     });

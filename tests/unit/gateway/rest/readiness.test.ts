@@ -30,7 +30,7 @@ it.each([
   { what: 'an owner of the work', parts: { epochs: new Map() }, isReady: false, missing: ['cluster'] },
 ])('a coordinator that lacks $what says so: it called itself healthy without its database', async ({ parts, isReady, missing }) => {
   const host = virtualHost(1);
-  const asked = createReadiness({ services: servicesOf(parts), host })();
+  const asked = createReadiness({ services: servicesOf(parts), host, diskFull: async () => null })();
   await host.advance(1_000);
   const readiness = await asked;
   expect({ ...readiness, missing: readiness.missing.map(({ part }) => part) }).toEqual({ isReady, missing });
@@ -42,7 +42,7 @@ it('a database that is silent is asked once, however many want to know', async (
   const host = virtualHost(1);
   let asked = 0;
   const database = (): Promise<unknown> => ((asked += 1), silent());
-  const readiness = createReadiness({ services: servicesOf({ database }), host });
+  const readiness = createReadiness({ services: servicesOf({ database }), host, diskFull: async () => null });
   const answers = Array.from({ length: 50 }, readiness);
   await host.advance(1_000);
   expect((await Promise.all(answers)).every(({ isReady }) => !isReady)).toBe(true);

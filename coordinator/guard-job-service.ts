@@ -1,0 +1,42 @@
+import type { JobService } from '#actors/job/jobs.protocol.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { pause } from '#runtime/database/backoff.ts';
+import type { GridError } from '#runtime/errors.ts';
+import { partitionOf } from '#store/partition.ts';
+
+/** A coordinator listens before it has joined the cluster, because the others must reach it for that. Joining takes a few seconds at most. */
+const OWNER_WAIT_MS = 10_000;
+const POLL_MS = 20;
+
+export interface JobGuards {
+  readonly host: Host;
+  /** Of the partitions whose owner is known. */
+  readonly epochs: ReadonlyMap<number, number>;
+  readonly diskFull: () => Promise<GridError | null>;
+}
+
+/** Adds the coordinator's own condition to the job service: a new job waits for its partition's owner, and a full data disk is reported. */
+export function guardJobService(service: JobService, { host, epochs, diskFull }: JobGuards): JobService {
+  async function admit(id: string): Promise<void> {
+    const full = await diskFull();
+    if (full !== null) throw full;
+    const deadline = host.clock.now() + OWNER_WAIT_MS;
+    while (!epochs.has(partitionOf(id)) && host.clock.now() < deadline) await pause(host, POLL_MS);
+  }
+
+  return {
+    ...service,
+    async submit(...args) {
+      await admit(args[0].id);
+      return service.submit(...args);
+    },
+    async retry(...args) {
+      await admit(args[1]);
+      return service.retry(...args);
+    },
+    async why(...args) {
+      const [why, full] = await Promise.all([service.why(...args), diskFull()]);
+      return full === null || why.hold !== 'none' ? why : { ...why, hold: 'disk', text: `${full.message}, the coordinator’s data folder` };
+    },
+  };
+}

@@ -1,0 +1,56 @@
+import { statfs } from 'node:fs/promises';
+import path from 'node:path';
+
+import { Refusal } from '#runtime/actor/errors.ts';
+import { GridError } from '#runtime/errors.ts';
+
+const MIB = 1024 ** 2;
+
+/** Two WAL segments: with less, PostgreSQL may fail at any commit. */
+export const MIN_DATABASE_BYTES = 32 * MIB;
+
+/** Bytes of a disk. */
+export interface Disk {
+  readonly free: number;
+  readonly total: number;
+}
+
+/** The disk that holds a folder. One without free inodes has no free bytes. */
+export async function diskOf(folder: string): Promise<Disk> {
+  const { bavail, blocks, bsize, files, ffree } = await statfs(folder);
+  return { free: files > 0 && ffree === 0 ? 0 : bavail * bsize, total: blocks * bsize };
+}
+
+/** Bytes that the object store leaves free on a disk of this size. */
+export function objectReserve(total: number): number {
+  return Math.min(1024 * MIB, total / 50);
+}
+
+/** Whether an error, or one of its causes, is the system's report of a full disk or quota. */
+export function isOutOfSpace(error: unknown): boolean {
+  const seen = new Set<Error>();
+  for (let next = error; next instanceof Error && !seen.has(next); next = next.cause) {
+    if ('code' in next && (next.code === 'ENOSPC' || next.code === 'EDQUOT')) return true;
+    seen.add(next);
+  }
+  return false;
+}
+
+/** @param free bytes that are left; undefined: unknown */
+export function diskFullError(folder: string, free: number | undefined, cause?: unknown): GridError {
+  const left = free === undefined ? 'no space is left' : `only ${Math.floor(free / MIB)} MiB are free`;
+  return new GridError('UNREACHABLE', `disk full: ${left} in ${folder}`, { fix: 'free space on that disk', cause });
+}
+
+/** The error to report for a failed start in `folder`: "disk full" when that explains it, otherwise `failure` itself. */
+export async function startFailure(failure: unknown, folder: string): Promise<unknown> {
+  // PostgreSQL's programs report it as text, and remove what they had written.
+  if (isOutOfSpace(failure) || (failure instanceof Error && /no space left on device/i.test(failure.message))) {
+    return diskFullError(folder, undefined, failure);
+  }
+  if (Refusal.is(failure) && (failure.code !== 'DATABASE' || failure.path === 'DATABASE_URL')) return failure;
+  const disk = await diskOf(folder)
+    .catch(() => diskOf(path.dirname(folder)))
+    .catch(() => null);
+  return disk !== null && disk.free < MIN_DATABASE_BYTES ? diskFullError(folder, disk.free, failure) : failure;
+}

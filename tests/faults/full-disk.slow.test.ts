@@ -1,0 +1,32 @@
+import { execFile } from 'node:child_process';
+import path from 'node:path';
+import { promisify } from 'node:util';
+
+import { expect, it } from 'vitest';
+
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+it('a full disk is reported as "disk full" with its folder, and work resumes once there is space', async () => {
+  const namespace = process.getuid?.() === 0 ? ['--mount'] : ['--user', '--map-root-user', '--mount'];
+  const scenario = [process.execPath, path.join(import.meta.dirname, 'full-disk.scenario.ts'), await temporaryFolder('full-disk')];
+  const { stdout } = await promisify(execFile)('unshare', [...namespace, ...scenario]);
+  const { folder, ofAgent, ofCoordinator, afterwards, starts } = JSON.parse(stdout);
+  const full = (name: string): unknown => expect.stringMatching(new RegExp(`disk full.*${path.join(folder, name)}`));
+  const refused = (name: string): unknown => ({ code: 3, stdout: expect.any(String), stderr: full(name) });
+
+  expect(ofAgent).toEqual({
+    why: expect.stringContaining('disk full'),
+    devices: expect.stringMatching(/desk +disk full/),
+    log: expect.stringContaining('disk full'),
+  });
+  expect(ofAgent.log).toContain(path.join(folder, 'desk'));
+  expect(ofCoordinator).toEqual({
+    readyz: { status: 503, body: { status: 'not ready', missing: [{ part: 'disk', message: full('data') }] } },
+    why: full('data'),
+    submission: full('data'),
+    upload: refused('data'),
+  });
+  expect(afterwards).toEqual({ state: 'done', readyz: 200, attempts: 1 });
+  expect(starts).toEqual({ existing: refused('data'), fresh: refused('fresh'), agent: refused('desk') });
+  expect(JSON.stringify(starts)).not.toMatch(/\\n +at /);
+}, 240_000);
