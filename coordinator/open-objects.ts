@@ -6,6 +6,7 @@ import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
+import { withVerifiedReads } from '#runtime/objects/verified-reads.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { Store } from '#store/store.ts';
 
@@ -31,7 +32,7 @@ export interface OpenedObjects {
 export async function openObjects({ s3, dataFolder, store, maxSize, clock, log }: ObjectsChoice): Promise<OpenedObjects> {
   if (s3 !== null) {
     const objects = await openS3Objects({ settings: s3, clock, maxSize });
-    return { objects, serve: undefined, close: () => objects.close() };
+    return { objects: withVerifiedReads(objects, log), serve: undefined, close: () => objects.close() };
   }
   const objects = await openDiskObjects({
     folder: path.join(dataFolder, 'objects'),
@@ -42,5 +43,10 @@ export async function openObjects({ s3, dataFolder, store, maxSize, clock, log }
     clock,
     onDefect: (error) => log.error({ error }, 'object store'),
   });
-  return { objects, serve: (request, response) => objects.handle(request, response), close: () => undefined };
+  // Signed URLs return the bytes as stored, like those of S3. Only agents get them, and agents check the hash and report damage.
+  return {
+    objects: withVerifiedReads(objects, log),
+    serve: (request, response) => objects.handle(request, response),
+    close: () => undefined,
+  };
 }

@@ -15,6 +15,7 @@ import { openaiRoutes } from './dialects/openai/routes.ts';
 import { resumeOpenAiStream } from './dialects/openai/stream-events.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
 import { readOn } from './http/read-on.ts';
+import { recheckKeyOnWrites } from './http/recheck-key.ts';
 import { authenticate, bearerOf, causeOf, sendProblem } from './http/requests.ts';
 import { AdmissionControl } from './inference/admission.ts';
 import { KeptStreams } from './inference/kept-streams.ts';
@@ -83,6 +84,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
       .then(() => done(), done);
   });
 
+  recheckKeyOnWrites(app, args.tenants);
   app.addHook('onSend', (request, reply, _payload, done) => {
     void reply.header('x-request-id', request.id).header('x-content-type-options', 'nosniff');
     if (reply.statusCode === 413) readOn(request, reply);

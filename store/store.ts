@@ -10,6 +10,7 @@ import type { JobListVerbs } from './job-list.ts';
 import type { JobTally } from './job-tally.ts';
 import type { KeepingVerbs } from './keeping.ts';
 import type { KeyVerbs } from './key-verbs.ts';
+import type { ObjectInventoryMethods } from './object-inventory.ts';
 import type { ObjectOwnerMethods } from './object-owners.ts';
 import type { OpenWorkVerbs } from './open-work.ts';
 import type { RetentionVerbs } from './retention.ts';
@@ -63,6 +64,7 @@ export interface Store
     KeepingVerbs,
     HistoryVerbs,
     JobListVerbs,
+    ObjectInventoryMethods,
     ObjectOwnerMethods,
     OpenWorkVerbs,
     RetentionVerbs,

@@ -76,14 +76,15 @@ export const tenantActor = defineActor({
       );
     }
 
+    function reauthenticate(key: string) {
+      // A malformed key costs no query.
+      if (parseApiKey(key) === null) return null;
+      return context.answerLater<Principal | null>((reply) => lookUp(knownKeys.hashOf(key), reply));
+    }
+
     return {
-      authenticate(key) {
-        const known = knownKeys.find(key, context.clock.now());
-        if (known !== undefined) return known;
-        // What does not even look like a key costs no query.
-        if (parseApiKey(key) === null) return null;
-        return context.answerLater<Principal | null>((reply) => lookUp(knownKeys.hashOf(key), reply));
-      },
+      authenticate: (key) => knownKeys.find(key, context.clock.now()) ?? reauthenticate(key),
+      reauthenticate,
       async createKey({ tenant, name, role }) {
         const { id, key, hash } = makeApiKey(randomBytes, sha256);
         const row = { id, tenant, name, role, createdAt: context.clock.wall(), revokedAt: null };

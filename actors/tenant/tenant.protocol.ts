@@ -18,6 +18,8 @@ export interface TokenSummary extends Omit<EnrolmentTokenRow, 'hash'> {
 export const TenantProtocol = protocol('tenant', {
   /** Null when the key is unknown or revoked. */
   authenticate: ask<string, Principal | null>(),
+  /** Like `authenticate`, but reads the database and updates the cache: it also sees a revocation at another coordinator at once. */
+  reauthenticate: ask<string, Principal | null>(),
   /** The new key itself is answered once and stored only as a hash. */
   createKey: ask<{ tenant: string; name: string; role: 'admin' | 'submitter' }, { key: string; row: ApiKeyRow }>(),
   listKeys: ask<void, readonly ApiKeyRow[]>(),

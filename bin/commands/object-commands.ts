@@ -1,9 +1,11 @@
 import type { Command } from 'commander';
 
 import { say, sayJson } from '#bin/terminal/print.ts';
+import type { VerifyReport } from '#contract/api/object-faults.ts';
 import type { SweepReport } from '#contract/api/sweep-report.ts';
 
 import { withGrid } from './job-commands.ts';
+import { failOnFaults, hasFaults, sayFaults } from './report-faults.ts';
 import { clientOf, type GridOptions } from './settings.ts';
 
 const MIB = 1024 ** 2;
@@ -23,6 +25,24 @@ export function objectCommands(program: Command): void {
       if (options.json) sayJson(report);
       else saySwept(report);
     });
+  withGrid(objects.command('verify').description('read every stored object and check its SHA-256; exits 1 if any is damaged or missing'))
+    .option('--quarantine', 'move damaged objects aside, so that the next submission uploads them again')
+    .action(async (options: GridOptions & { quarantine?: true }) => {
+      const quarantine = options.quarantine === true;
+      const report = (await clientOf(options).postLong('/api/objects/verify', { quarantine })) as VerifyReport;
+      failOnFaults(report);
+      if (options.json) sayJson(report);
+      else sayVerified(report, quarantine);
+    });
+}
+
+function sayVerified(report: VerifyReport, quarantined: boolean): void {
+  const { objects, bytes, damaged, missing } = report;
+  sayFaults(report);
+  say(`${objects} objects intact (${(bytes / MIB).toFixed(1)} MiB), ${damaged.length} damaged, ${missing.length} missing`);
+  if (!hasFaults(report)) return;
+  const first = damaged.length > 0 && !quarantined ? 'run this with --quarantine, then ' : '';
+  say(`fix: restore them from a backup, or ${first}submit their jobs or upload their files again`);
 }
 
 function saySwept({ dryRun, objects, bytes, checkpoints, uploads, adopted, ...old }: SweepReport): void {

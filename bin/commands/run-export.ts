@@ -9,7 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { diskReader } from '#runtime/objects/disk-reader.ts';
-import type { Objects } from '#runtime/objects/objects.ts';
+import type { ObjectReader } from '#runtime/objects/objects.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
@@ -19,6 +19,7 @@ import { migrations } from '#store/migrations.ts';
 
 import type { DbOptions } from './db-options.ts';
 import { findDatabase } from './find-database.ts';
+import { failOnFaults, hasFaults, sayFaults } from './report-faults.ts';
 
 const MIB = 1024 ** 2;
 
@@ -56,17 +57,20 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
       signal,
     });
     progress.end();
+    failOnFaults(report);
     if (options.json === true) return sayJson({ file, gridKey: key.publicKey, ...report });
     const what = options.listObjects === true ? 'names of' : '';
     say(`${file}: ${report.rows} rows, ${what} ${report.objects} objects (${(report.bytes / MIB).toFixed(1)} MiB)`.replace('  ', ' '));
     say('Whoever has this file can speak for the grid: its private key is in it.');
+    sayFaults(report);
+    if (hasFaults(report)) say('These objects are not in the file. An import restores everything else.');
   } finally {
     progress.end();
     for (const end of ends.toReversed()) await end();
   }
 }
 
-async function readObjects(dataFolder: string): Promise<{ objects: Pick<Objects, 'open' | 'head'>; close: () => void }> {
+async function readObjects(dataFolder: string): Promise<{ objects: ObjectReader; close: () => void }> {
   const settings = s3SettingsOf(process.env);
   if (settings === null) return { objects: diskReader(path.join(dataFolder, 'objects')), close: () => {} };
   const objects = await openS3Objects({ settings, clock: realHost().clock });

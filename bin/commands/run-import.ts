@@ -20,6 +20,7 @@ import { migrations } from '#store/migrations.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 
 import type { DbOptions } from './db-options.ts';
+import { failOnFaults, hasFaults, sayFaults } from './report-faults.ts';
 import { beginIn } from './start-folder.ts';
 
 /** The file is read whole before anything is touched. A folder that was made for an import which failed goes away again. */
@@ -39,8 +40,12 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     loadOrCreateKey(keys, 'grid', { random: () => seed });
     await folder.keep();
     progress.end();
+    const faults = { damaged: report.damaged, missing: [] };
+    failOnFaults(faults);
     if (options.json === true) return sayJson({ data: dataFolder, gridKey: header.gridKey, ...report });
     say(`${dataFolder}: ${report.rows} rows, ${report.objects} objects of the grid ${header.gridKey}`);
+    sayFaults(faults);
+    if (hasFaults(faults)) say('These objects were damaged before the export. Everything else was imported.');
     say(`Stop the old coordinator for good, then start this one: corpgrid up --data ${options.data}`);
   } catch (error) {
     await folder.discard();

@@ -38,7 +38,7 @@ export function callerOf(
   return knownKeys.find(key, host.clock.now()) ?? authenticate(tenants, key);
 }
 
-export function bearerOf(request: FastifyRequest): string | undefined {
+export function bearerOf(request: Pick<FastifyRequest, 'headers'>): string | undefined {
   const header = request.headers.authorization;
   return header?.startsWith('Bearer ') ? header.slice(7).trim() : undefined;
 }

@@ -9,9 +9,11 @@ import { JOBS_AT_ONCE, JobsBefore, type Answer } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, parse, problemOf, tenantScope } from '../http/requests.ts';
+import { refreshKey } from '../http/recheck-key.ts';
+import { authenticate, bearerOf, parse, problemOf, tenantScope } from '../http/requests.ts';
 import { holdStrangers } from './hold-strangers.ts';
 
 const MAX_MESSAGE = 8 * 1024 * 1024;
@@ -28,7 +30,11 @@ interface Visitor {
   readonly principal: Principal;
 }
 
-/** The people's door: submission and the live feed over socket.io; the events stand in contract/api/live.ts. */
+function noKey(): GridError {
+  return new GridError('UNAUTHENTICATED', 'no key came with the connection', { fix: 'connect with io(url, { auth: { key: "cg_…" } })' });
+}
+
+/** Job submission and the live feed over socket.io. The events are defined in contract/api/live.ts. */
 export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience: Audience; close(): Promise<void> } {
   const { tenants, jobs, deviceService, services, host } = args;
   const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_MESSAGE, destroyUpgrade: false });
@@ -36,8 +42,8 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
 
   io.use((socket, next) => {
     const given: unknown = socket.handshake.auth['key'];
-    const key = typeof given === 'string' ? given : undefined;
-    authenticate(tenants, key)
+    const key = typeof given === 'string' && given !== '' ? given : bearerOf(socket.handshake);
+    (key === undefined || key === '' ? Promise.reject(noKey()) : authenticate(tenants, key))
       .then((principal) => {
         socket.data = { key, principal } satisfies Visitor;
         letIn(socket.conn);
@@ -47,18 +53,19 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
   });
 
   io.on('connection', (socket: Socket) => {
-    const { principal } = socket.data as Visitor;
+    const { key, principal } = socket.data as Visitor;
     const scope = tenantScope(principal);
     void socket.join(scope === null ? 'tenants' : `tenant:${scope}`);
     void socket.join('devices');
 
-    /** Every request ends with an answer, whatever came in and whatever happens. */
-    function on(event: string, handle: (payload: unknown) => unknown): void {
+    /** Every request is authenticated again, and acknowledged whether it succeeds or not. */
+    function on(event: string, handle: (payload: unknown) => unknown, { writes = false } = {}): void {
       socket.on(event, (...sent: unknown[]) => {
         const answer = sent.at(-1);
         const payload = sent.length > 1 ? sent[0] : undefined;
         const reply = typeof answer === 'function' ? (value: Answer<unknown>) => void answer(value) : () => {};
-        Promise.resolve()
+        (writes ? refreshKey(tenants, key) : Promise.resolve())
+          .then(() => authenticate(tenants, key))
           .then(() => handle(payload))
           .then((value) => reply({ ok: true, value }))
           .catch((error: unknown) => {
@@ -70,8 +77,11 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
 
     on('jobs', (payload) => jobs.list(scope, JOBS_AT_ONCE, parse(JobsBefore.optional(), payload)));
     on('devices', () => deviceService.list());
-    on('submit', (payload) =>
-      jobs.submit(parse(Submission, payload, 'BAD_SPEC'), { tenant: principal.tenant, name: principal.name, role: principal.role }),
+    on(
+      'submit',
+      (payload) =>
+        jobs.submit(parse(Submission, payload, 'BAD_SPEC'), { tenant: principal.tenant, name: principal.name, role: principal.role }),
+      { writes: true },
     );
     on('watch', async (payload) => {
       const { job } = parse(Watch, payload);

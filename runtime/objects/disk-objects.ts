@@ -9,7 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import { objectReserve } from '#runtime/os/disk-space.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
-import { diskReader, isMissing, objectFile, openToRead } from './disk-reader.ts';
+import { diskReader, isMissing, nullIfMissing, objectFile, openToRead, quarantineFile } from './disk-reader.ts';
 import { checkedName, checkExpectation, checkPromise, tooLarge } from './expectation.ts';
 import { createObjectHandler } from './object-handler.ts';
 import { isSha256, type ObjectRef, type Objects } from './objects.ts';
@@ -21,6 +21,7 @@ import { stagingArea } from './staging.ts';
  *
  *   tmp/<random>              an upload on its way; one that does not grow for long belongs to a process that died
  *   staged/<area>-<sha256>    a tenant's complete upload, until the tenant names it
+ *   damaged/<sha256>          a copy that failed its hash check
  *   sha256/<2 digits>/<62>    a stored object, spread over 256 folders that exist from the start
  *
  * An upload is hashed while it streams into `tmp`, synced, and only then linked to its name. `link` is atomic and fails when the
@@ -126,7 +127,14 @@ export async function openDiskObjects({
       return hash.digest('hex') === sha256;
     },
 
+    async quarantine(sha256) {
+      const target = quarantineFile(folder, sha256);
+      await mkdir(dirname(target), { recursive: true, mode: 0o700 });
+      await rename(fileOf(sha256), target).catch(nullIfMissing);
+    },
+
     async delete(sha256) {
+      await rm(quarantineFile(folder, sha256), { force: true });
       try {
         await rm(fileOf(sha256));
       } catch (error) {
@@ -180,11 +188,6 @@ async function removeOlder(folder: string, before: number): Promise<number> {
     removed += 1;
   }
   return removed;
-}
-
-function nullIfMissing(error: unknown): null {
-  if (isMissing(error)) return null;
-  throw error;
 }
 
 /** Makes all folders at once, so that no upload ever has to sync a folder's parent. */

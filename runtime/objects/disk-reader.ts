@@ -3,7 +3,7 @@ import { type FileHandle, open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 
 import { boundsOf, checkedName } from './expectation.ts';
-import type { Objects } from './objects.ts';
+import type { ObjectReader } from './objects.ts';
 
 /** Where an object lies in the folder of a disk store. */
 export function objectFile(folder: string, sha256: string): string {
@@ -11,9 +11,16 @@ export function objectFile(folder: string, sha256: string): string {
   return join(folder, 'sha256', name.slice(0, 2), name.slice(2));
 }
 
+/** Where the damaged copy of an object is kept. */
+export function quarantineFile(folder: string, sha256: string): string {
+  return join(folder, 'damaged', checkedName(sha256));
+}
+
 /** Reads the folder of a disk store, also while another process has it open. */
-export function diskReader(folder: string): Pick<Objects, 'open' | 'head'> {
+export function diskReader(folder: string): ObjectReader {
   return {
+    isQuarantined: async (sha256) => (await stat(quarantineFile(folder, sha256)).catch(nullIfMissing)) !== null,
+
     async open(sha256, range) {
       const file = await openToRead(objectFile(folder, sha256));
       if (file === null) return null;
@@ -47,6 +54,11 @@ export async function openToRead(path: string): Promise<FileHandle | null> {
     if (isMissing(error)) return null;
     throw error;
   }
+}
+
+export function nullIfMissing(error: unknown): null {
+  if (isMissing(error)) return null;
+  throw error;
 }
 
 export function isMissing(error: unknown): boolean {

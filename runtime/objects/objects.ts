@@ -15,7 +15,7 @@ export interface Objects {
   put(source: AsyncIterable<Uint8Array> | Uint8Array, expected?: Partial<ObjectRef>): Promise<ObjectRef>;
   /**
    * The object's full size and its bytes, or those of the range. Null when it is not here. Read the stream or destroy it: it
-   * holds an open file.
+   * holds an open file. The disk and S3 stores return the bytes as they are; `withVerifiedReads` adds the check of the hash.
    *
    * @throws GridError BAD_REQUEST when the range begins behind the last byte or is none
    */
@@ -24,7 +24,10 @@ export interface Objects {
   head(sha256: string): Promise<ObjectRef | null>;
   /** Reads it again: true when it is here and its bytes still have this SHA-256. */
   verify(sha256: string): Promise<boolean>;
-  /** False when it was not here. */
+  /** Moves a damaged copy to `damaged/`, so that the object counts as missing and can be uploaded again. */
+  quarantine(sha256: string): Promise<void>;
+  isQuarantined(sha256: string): Promise<boolean>;
+  /** Deletes the object and its quarantined copy. False when the object was not stored. */
   delete(sha256: string): Promise<boolean>;
   /** Every object that is here, in no order. One that comes or goes meanwhile may be missed. */
   list(): AsyncIterable<ObjectRef>;
@@ -42,6 +45,8 @@ export interface Objects {
   /** A request that reads exactly this object, whole or in ranges. */
   presignGet(ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest>;
 }
+
+export type ObjectReader = Pick<Objects, 'open' | 'head' | 'isQuarantined'>;
 
 export interface ObjectRef {
   /** 64 lower-case hex digits. */

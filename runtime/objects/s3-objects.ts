@@ -36,6 +36,7 @@ import { stagingArea } from './staging.ts';
  *   sha256/<hex>        an object. Nothing but its own bytes is ever written there, so a second write does no harm
  *   uploads/<random>    a large object whose hash is not known before its last byte; copied to its name, then deleted
  *   uploads/<area>/<hex>   a tenant's staged upload; copied and deleted when the tenant names it
+ *   damaged/<hex>       a copy that failed its hash check
  *
  * A signed address for writing names the SHA-256 of the body in `x-amz-content-sha256` and its length, both as signed headers:
  * the server itself refuses other bytes. Checksum headers that a server may ignore are not relied upon.
@@ -101,6 +102,7 @@ export async function openS3Objects({
   }
 
   const keyOf = (sha256: string): string => objectKey(checkedName(sha256));
+  const quarantineKeyOf = (sha256: string): string => `damaged/${checkedName(sha256)}`;
   const stagedKeyOf = (tenant: string, sha256: string): string => `uploads/${stagingArea(tenant)}/${checkedName(sha256)}`;
 
   async function sizeOf(sha256: string, Key = keyOf(sha256)): Promise<number | null> {
@@ -143,6 +145,11 @@ export async function openS3Objects({
     } finally {
       await ask(() => client.send(new DeleteObjectCommand({ Bucket, Key: from })));
     }
+  }
+
+  async function moveIfPresent(from: string, to: string): Promise<void> {
+    const copied = await askFor(() => client.send(new CopyObjectCommand({ Bucket, Key: to, CopySource: `${Bucket}/${from}` })));
+    if (copied !== null) await ask(() => client.send(new DeleteObjectCommand({ Bucket, Key: from })));
   }
 
   async function put(source: AsyncIterable<Uint8Array> | Uint8Array, expected: Partial<ObjectRef> = {}): Promise<ObjectRef> {
@@ -252,14 +259,15 @@ export async function openS3Objects({
     },
 
     async promoteStaged(tenant, hashes) {
-      await mapBounded(hashes, MAX_PARALLEL_COPIES, async (sha256) => {
-        const Key = stagedKeyOf(tenant, sha256);
-        const copy = new CopyObjectCommand({ Bucket, Key: keyOf(sha256), CopySource: `${Bucket}/${Key}` });
-        if ((await askFor(() => client.send(copy))) !== null) await ask(() => client.send(new DeleteObjectCommand({ Bucket, Key })));
-      });
+      await mapBounded(hashes, MAX_PARALLEL_COPIES, (sha256) => moveIfPresent(stagedKeyOf(tenant, sha256), keyOf(sha256)));
     },
 
+    quarantine: (sha256) => moveIfPresent(keyOf(sha256), quarantineKeyOf(sha256)),
+    isQuarantined: async (sha256) => (await sizeOf(sha256, quarantineKeyOf(sha256))) !== null,
+
     async delete(sha256) {
+      const quarantined = new DeleteObjectCommand({ Bucket, Key: quarantineKeyOf(sha256) });
+      await askFor(() => client.send(quarantined));
       if ((await sizeOf(sha256)) === null) return false;
       await ask(() => client.send(new DeleteObjectCommand({ Bucket, Key: keyOf(sha256) })));
       return true;

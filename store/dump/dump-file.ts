@@ -108,6 +108,13 @@ export interface DumpLine {
   readonly json: string;
 }
 
+/** Parses the JSON of a line. @throws GridError BAD_EXPORT */
+export function parseLine<T extends z.ZodType>(schema: T, json: string): z.output<T> {
+  const parsed = schema.safeParse(jsonOf(json));
+  if (parsed.success) return parsed.data;
+  throw new GridError('BAD_EXPORT', 'the export has a malformed line', { fix: 'take another export' });
+}
+
 /** Reads a whole file and answers its header: whatever is read from it afterwards is as it was written. @throws GridError BAD_EXPORT */
 export async function checkDump(file: string, signal?: AbortSignal): Promise<DumpHeader> {
   const hash = createHash('sha256');
@@ -118,7 +125,7 @@ export async function checkDump(file: string, signal?: AbortSignal): Promise<Dum
     if (header === null) header = headerOf(file, text);
     if (end !== null) throw damaged(file, 'it goes on after its end');
     if (text.startsWith('E ')) {
-      end = End.safeParse(jsonOf(text)).data ?? null;
+      end = End.safeParse(jsonOf(text.slice(2))).data ?? null;
       if (end === null || end.lines !== lines || end.sha256 !== hash.copy().digest('hex')) throw damaged(file, 'it was altered');
     }
     hash.update(`${text}\n`);
@@ -172,7 +179,7 @@ async function* linesOf(file: string, signal?: AbortSignal): AsyncGenerator<stri
 }
 
 function headerOf(file: string, text: string): DumpHeader {
-  const json = text.startsWith('H ') ? jsonOf(text) : null;
+  const json = text.startsWith('H ') ? jsonOf(text.slice(2)) : null;
   const { data } = DumpHeader.safeParse(json);
   if (data !== undefined) return data;
   const version = z.object({ format: z.literal('corpgrid export'), version: z.number() }).safeParse(json).data?.version;
@@ -184,7 +191,7 @@ function headerOf(file: string, text: string): DumpHeader {
 
 function jsonOf(text: string): unknown {
   try {
-    return JSON.parse(text.slice(2));
+    return JSON.parse(text);
   } catch {
     return null;
   }

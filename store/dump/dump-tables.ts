@@ -1,12 +1,11 @@
 import { sql } from 'kysely';
 import { z } from 'zod';
 
-import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { entities } from '../entities.ts';
 import type { Database, Queryable } from '../postgres/transaction.ts';
-import type { DumpLine, DumpWriter } from './dump-file.ts';
+import { parseLine, type DumpLine, type DumpWriter } from './dump-file.ts';
 
 /** All tables and sequences of the grid, as lines of an export and back. PostgreSQL writes and reads the rows: nothing is lost on the way. */
 
@@ -51,19 +50,6 @@ export async function dumpTables(db: Database, writer: Pick<DumpWriter, 'put'>, 
   return total;
 }
 
-/** Objects that the grid wants, page by page. */
-export async function* wantedObjects(db: Database): AsyncGenerator<ObjectRef> {
-  for (let last = ''; ;) {
-    const { rows } = await sql<ObjectRef>`
-      select sha256, size from objects where sha256 > ${last} order by sha256 limit ${ROWS_AT_ONCE}
-    `.execute(db);
-    yield* rows;
-    const next = rows.at(-1)?.sha256;
-    if (next === undefined) return;
-    last = next;
-  }
-}
-
 /** Puts the rows of an export into tables that hold nothing but what migrations put there. All or nothing. */
 export async function loadTables(db: Database, lines: AsyncIterable<DumpLine>, onTable: OnTable): Promise<number> {
   // Not run again when it fails: the lines are read once.
@@ -93,7 +79,7 @@ export async function loadTables(db: Database, lines: AsyncIterable<DumpLine>, o
         ofTable = 0;
         await sql`delete from ${sql.table(table)}`.execute(tx);
       } else if (kind === 'S') {
-        const { name, value } = SequenceLine.parse(JSON.parse(json));
+        const { name, value } = parseLine(SequenceLine, json);
         if (known.has(name)) await sql`select setval(${name}::regclass, ${value}::bigint)`.execute(tx);
       }
     }
@@ -103,8 +89,8 @@ export async function loadTables(db: Database, lines: AsyncIterable<DumpLine>, o
 }
 
 function tableOf(json: string, tables: ReadonlySet<string>): string {
-  const table: unknown = JSON.parse(json);
-  if (typeof table === 'string' && tables.has(table)) return table;
+  const table = parseLine(z.string(), json);
+  if (tables.has(table)) return table;
   throw new GridError('BAD_EXPORT', `the export has a table ${json}, which no grid has`);
 }
 

@@ -1,15 +1,19 @@
 import type { MikroORM } from '@mikro-orm/postgresql';
 
+import type { ObjectFaults } from '#contract/api/object-faults.ts';
 import { refuseNewer } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Objects } from '#runtime/objects/objects.ts';
+import type { ObjectReader } from '#runtime/objects/objects.ts';
+import { DamagedObject, healthOfAbsent, MAX_BUFFERED_BYTES, openVerified } from '#runtime/objects/verified-reads.ts';
 
+import { describeFaults, pagesOfObjects } from '../object-inventory.ts';
+import { objectInventoryMethods } from '../postgres/object-inventory.ts';
 import { writeDump, type DumpHeader, type DumpWriter } from './dump-file.ts';
-import { dumpTables, wantedObjects, type OnTable } from './dump-tables.ts';
+import { dumpTables, type OnTable } from './dump-tables.ts';
 
 export interface ExportOptions {
   readonly orm: MikroORM;
-  readonly objects: Pick<Objects, 'open' | 'head'>;
+  readonly objects: ObjectReader;
   readonly file: string;
   readonly key: { readonly publicKey: string; readonly pem: string };
   /** Their bytes, or only their names: where the new installation will use the same store. */
@@ -21,7 +25,8 @@ export interface ExportOptions {
   readonly signal?: AbortSignal;
 }
 
-export interface ExportReport {
+/** Damaged and missing objects are not in the file. */
+export interface ExportReport extends ObjectFaults {
   readonly rows: number;
   readonly objects: number;
   readonly bytes: number;
@@ -30,9 +35,9 @@ export interface ExportReport {
 /** Base64 lines of this many bytes. */
 const PIECE = 3 * 256 * 1024;
 
-/** Writes all that makes the grid into one file; nothing is left of it when that fails. */
+/** Writes the whole grid into one file. A failed export leaves no file. */
 export async function exportGrid(options: ExportOptions): Promise<ExportReport> {
-  const { orm, objects, file, key, withObjects, at, onTable, onObjects, signal } = options;
+  const { orm, file, key, withObjects, at, onTable, onObjects, signal } = options;
   const db = orm.em.fork().getKysely<unknown>();
   await refuseNewer(orm);
   const schema = (await orm.migrator.getExecuted()).map(({ name }) => name);
@@ -55,30 +60,48 @@ export async function exportGrid(options: ExportOptions): Promise<ExportReport> 
     const rows = await dumpTables(db, writer, onTable);
     let count = 0;
     let bytes = 0;
-    for await (const { sha256 } of wantedObjects(db)) {
-      const size = await dumpObject(objects, sha256, withObjects, writer);
-      if (size === null) continue;
-      count += 1;
-      bytes += size;
-      onObjects(count, bytes);
+    const inventory = objectInventoryMethods(db);
+    const faults = new Map<string, 'damaged' | 'missing'>();
+    for await (const page of pagesOfObjects(inventory)) {
+      for (const { sha256 } of page) {
+        const outcome = await dumpObject(options, sha256, writer);
+        if (typeof outcome === 'number') {
+          count += 1;
+          bytes += outcome;
+          onObjects(count, bytes);
+        } else faults.set(sha256, outcome);
+      }
     }
+    const described = await describeFaults(inventory, faults);
     await writer.end();
-    return { rows, objects: count, bytes };
+    return { rows, objects: count, bytes, ...described };
   } finally {
     await writer.abandon();
   }
 }
 
-/** Its size; null when it is on record and not there: promised by somebody who never sent it, or swept since. */
-async function dumpObject(objects: ExportOptions['objects'], sha256: string, whole: boolean, writer: DumpWriter): Promise<number | null> {
+/** Returns the object's size, or why it was left out. */
+async function dumpObject(
+  { objects, withObjects, signal }: ExportOptions,
+  sha256: string,
+  writer: DumpWriter,
+): Promise<number | 'damaged' | 'missing'> {
   const ref = await objects.head(sha256);
-  if (ref === null) return null;
-  if (!whole) {
+  if (ref === null) return healthOfAbsent(objects, sha256);
+  if (!withObjects) {
     await writer.put('O', JSON.stringify(ref));
     return ref.size;
   }
-  const opened = await objects.open(sha256);
-  if (opened === null) return null;
+  let opened: Awaited<ReturnType<typeof openVerified>>;
+  try {
+    // Written lines cannot be taken back, so an object that is too large to buffer is read twice.
+    if (ref.size > MAX_BUFFERED_BYTES) await (await openVerified(objects, sha256))?.stream.forEach(() => signal?.throwIfAborted());
+    opened = await openVerified(objects, sha256);
+  } catch (error) {
+    if (error instanceof DamagedObject) return 'damaged';
+    throw error;
+  }
+  if (opened === null) return healthOfAbsent(objects, sha256);
   await writer.put('O', JSON.stringify({ sha256, size: opened.size }));
   let rest = Buffer.alloc(0);
   for await (const chunk of opened.stream as AsyncIterable<Buffer>) {

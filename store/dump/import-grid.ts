@@ -1,12 +1,17 @@
 import type { MikroORM } from '@mikro-orm/postgresql';
+import { z } from 'zod';
 
-import { ObjectRef } from '#contract/primitives.ts';
+import type { ObjectFault } from '#contract/api/object-faults.ts';
+import { MODEL_LIMIT, Sha256 } from '#contract/primitives.ts';
 import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 
-import { readDump, type DumpHeader, type DumpLine } from './dump-file.ts';
+import { parseLine, readDump, type DumpHeader, type DumpLine } from './dump-file.ts';
 import { loadTables, type OnTable } from './dump-tables.ts';
+
+/** A model file may be larger than the objects of jobs. */
+const ObjectLine = z.strictObject({ sha256: Sha256, size: z.number().int().min(0).max(MODEL_LIMIT) });
 
 export interface ImportOptions {
   readonly orm: MikroORM;
@@ -25,6 +30,8 @@ export interface ImportReport {
   readonly rows: number;
   readonly objects: number;
   readonly bytes: number;
+  /** Objects that were left out because they were already damaged when they were exported. */
+  readonly damaged: readonly ObjectFault[];
   /** The grid's private key. */
   readonly pem: string;
 }
@@ -84,14 +91,15 @@ async function loadObjects(
   let pem = '';
   let count = 0;
   let bytes = 0;
+  const damaged: ObjectFault[] = [];
   const lines = readDump(file, signal);
   let line = await lines.next();
   while (line.done !== true) {
     const { kind, json } = line.value;
     line = await lines.next();
-    if (kind === 'K') pem = String(JSON.parse(json));
+    if (kind === 'K') pem = parseLine(z.string(), json);
     if (kind !== 'O') continue;
-    const ref = ObjectRef.parse(JSON.parse(json));
+    const ref = parseLine(ObjectLine, json);
     const isThere = (await objects.head(ref.sha256)) !== null;
     if (header.objects === 'listed' && !isThere) {
       throw new GridError(
@@ -104,13 +112,19 @@ async function loadObjects(
     }
     if (header.objects === 'included') {
       if (!isThere) stored.push(ref.sha256);
-      await objects.put(bytesOf(), ref);
+      try {
+        await objects.put(bytesOf(), ref);
+      } catch (error) {
+        if (!(error instanceof GridError) || error.code !== 'HASH_MISMATCH') throw error;
+        damaged.push({ sha256: ref.sha256, usedBy: [] });
+        continue;
+      }
     }
     count += 1;
     bytes += ref.size;
     onObjects(count, bytes);
   }
-  return { pem, objects: count, bytes };
+  return { pem, objects: count, bytes, damaged };
 
   /** The lines that follow the name of an object. */
   async function* bytesOf(): AsyncGenerator<Uint8Array> {

@@ -14,6 +14,7 @@ import { deviceVerbs } from './devices.ts';
 import { historyVerbs } from './history.ts';
 import { jobVerbs } from './jobs.ts';
 import { modelVerbs } from './models.ts';
+import { objectInventoryMethods } from './object-inventory.ts';
 import { objectVerbs } from './objects.ts';
 import { openWorkVerbs } from './open-work.ts';
 import { recordVerbs } from './records.ts';
@@ -84,6 +85,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...recordVerbs(connection, tables),
         ...historyVerbs(connection, tables),
         ...objectVerbs(connection, tables),
+        ...objectInventoryMethods(connection, tables),
         ...checkpointVerbs(connection, tables),
         ...retentionVerbs(connection, tables),
         ...modelVerbs(connection, tables),

@@ -21,7 +21,7 @@ type Objects = Pick<
   | 'endSweep'
 >;
 
-function wanted(tables: Tables): ReadonlySet<string> {
+export function wanted(tables: Tables): ReadonlySet<string> {
   const all = new Set<string>();
   for (const { row, votes } of tables.jobs.values()) {
     for (const hash of JSON.stringify(row.spec).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);

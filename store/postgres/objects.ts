@@ -29,7 +29,7 @@ const OVER = sql`('done', 'failed', 'cancelled')`;
  * anybody has thought of this statement. Most hashes are strings by themselves; to search for them as well would take many times as long.
  * An accepted output is always that of a vote.
  */
-const WANTED = sql`
+export const WANTED = sql`
   select unnest(case when length(word) = 64 then array[word] else array(select (regexp_matches(word, '[0-9a-f]{64}', 'g'))[1]) end) as sha256
   from jobs cross join lateral unnest(string_to_array(spec::text, '"')) word where length(word) >= 64
   union all select sha256 from shard_attempts where state = 'voted' and bytes is null

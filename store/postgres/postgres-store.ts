@@ -19,6 +19,7 @@ import { findManifest } from './find-manifest.ts';
 import { logPosition, manifestLog } from './manifest-log.ts';
 import { moveJob } from './move-job.ts';
 import { historyOf } from './history.ts';
+import { objectInventoryMethods } from './object-inventory.ts';
 import { objectVerbs } from './objects.ts';
 import { noteDecided } from './note-decided.ts';
 import { leasedAttempts } from './leased-attempts.ts';
@@ -109,6 +110,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     auditsOf: (job) => auditsOf(db, job),
 
     ...objectVerbs(db),
+    ...objectInventoryMethods(db),
     ...checkpointVerbs(db),
     ...retentionVerbs(db),
 

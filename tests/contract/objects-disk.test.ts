@@ -66,7 +66,14 @@ async function makeDisk(options: { maxSize?: number; reserveBytes?: number } = {
       server.closeAllConnections();
       await new Promise((done) => server.close(done));
       await Promise.all(pending);
-      const left = { base: readdirSync(base), folder: readdirSync(folder).toSorted(), uploads: readdirSync(join(folder, 'tmp')), defects };
+      const left = {
+        base: readdirSync(base),
+        folder: readdirSync(folder)
+          .filter((name) => name !== 'damaged')
+          .toSorted(),
+        uploads: readdirSync(join(folder, 'tmp')),
+        defects,
+      };
       rmSync(base, { recursive: true, force: true });
       expect(left).toEqual({ base: ['objects'], folder: ['sha256', 'staged', 'tmp'], uploads: [], defects: [] });
     },

@@ -176,6 +176,16 @@ export function objectsContract(name: string, make: () => Promise<ObjectsUnderTe
       });
     });
 
+    it('keeps a quarantined copy apart until the object is deleted', async () => {
+      await objects.put(body);
+      await objects.quarantine(absent.sha256);
+      await objects.quarantine(ref.sha256);
+      expect(await objects.head(ref.sha256)).toBeNull();
+      expect([await objects.isQuarantined(ref.sha256), await objects.isQuarantined(absent.sha256)]).toEqual([true, false]);
+      await objects.delete(ref.sha256);
+      expect(await objects.isQuarantined(ref.sha256)).toBe(false);
+    });
+
     describe('staged uploads', () => {
       async function stage(tenant: string, bytes: Uint8Array): Promise<number> {
         const response = await send(await objects.presignPut(ref, 60, tenant), bytes);

@@ -12,6 +12,8 @@ import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-st
 import { migrate } from '#runtime/database/orm.ts';
 import { shareKey } from '#runtime/identity/keys.ts';
 import { checkDump } from '#store/dump/dump-file.ts';
+import { realHost } from '#runtime/host.ts';
+import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import { exportGrid } from '#store/dump/export-grid.ts';
 import { importGrid } from '#store/dump/import-grid.ts';
 import { entities } from '#store/entities.ts';
@@ -106,7 +108,9 @@ describe('an export', () => {
     const target = await opened('empty');
     const store = memoryObjects();
     const taken = await take(file, target, store);
-    expect(taken).toEqual({ ...report, pem: KEY.pem });
+    const { missing, ...written } = report;
+    expect(taken).toEqual({ ...written, pem: KEY.pem });
+    expect(missing).toContainEqual({ sha256: 'f'.repeat(64), usedBy: ['file file-1'] });
     expect(report.objects).toBe(2);
     expect(await contents(target)).toEqual(await contents(orm));
     expect(await store.verify(large.sha256)).toBe(true);
@@ -191,6 +195,30 @@ describe('an export', () => {
     expect((await keyOf('new', target)).publicKey).toBe(publicKey);
   });
 
+  it('with a damaged object, as earlier versions wrote it, restores everything else', async () => {
+    const { orm, file, large } = await exported();
+    const flipped = await rewritten(file, (lines) =>
+      lines.with(lines.findIndex((line) => line.startsWith(`O {"sha256":"${large.sha256}`)) + 1, 'B "AAAA"'),
+    );
+    const target = await opened('empty');
+    const objects = await openDiskObjects({
+      folder: await temporaryFolder('dump'),
+      secret: Buffer.alloc(32),
+      baseUrl: () => '',
+      clock: realHost().clock,
+      onDefect: () => {},
+    });
+    const taken = await importGrid({
+      orm: target,
+      file: flipped,
+      header: await checkDump(flipped),
+      openObjects: async () => objects,
+      ...calm,
+    });
+    expect(taken).toMatchObject({ objects: 1, damaged: [{ sha256: large.sha256 }] });
+    expect(await contents(target)).toEqual(await contents(orm));
+  });
+
   it('leaves nothing of itself when a row does not fit', async () => {
     const { file } = await exported();
     const twice = await rewritten(file, (lines) => lines.flatMap((line) => (line.startsWith('R {"id":"c0ffee') ? [line, line] : [line])));
@@ -212,15 +240,24 @@ describe('an export', () => {
 
   it('from before a table was removed is taken in, without that table', async () => {
     const { orm, file } = await exported();
+    const then = await opened('empty');
+    await then.migrator.up({ to: '2026-12-22-shard-chunks' });
+    const { rows } = await sql<{ name: string }>`select tablename as name from pg_tables`.execute(then.em.fork().getKysely<unknown>());
+    const existed = new Set(rows.map(({ name }) => name));
+    let table = '';
     const old = await rewritten(file, ([head = '', ...rest]) => [
       head.replace(/,"2026-12-22-no-events"[^\]]*/, ''),
       'T "events"',
       'R {"id":1,"at":1,"subject":"a","kind":"note","text":"of old"}',
-      ...rest,
+      ...rest.filter((line) => {
+        if (line.startsWith('T ')) table = JSON.parse(line.slice(2)) as string;
+        return !/^[TR] /.test(line) || existed.has(table);
+      }),
     ]);
     const target = await opened('empty');
     await take(old, target);
-    expect(await contents(target)).toEqual(await contents(orm));
+    const oldTables = async (of: MikroORM): Promise<unknown> => Object.entries(await contents(of)).filter(([name]) => existed.has(name));
+    expect(await oldTables(target)).toEqual(await oldTables(orm));
   });
 
   it('is refused with what is wrong: cut, altered, foreign, of another version, of a newer schema', async () => {

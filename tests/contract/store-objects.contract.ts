@@ -18,6 +18,19 @@ const hash = (name: string): string => object(name).sha256;
 
 export function storeObjectsContract(open: OpenStore): void {
   describe('objects', () => {
+    it('lists the recorded objects in pages, and names the users of those that are referenced', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      const all = ['in', 'file', 'unused'].map((name) => object(name)).toSorted((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
+      await store.recordObjects(all, 1);
+      expect(await store.recordedObjects('', 2)).toEqual(all.slice(0, 2));
+      expect(await store.recordedObjects(all[1]?.sha256 ?? '', 2)).toEqual(all.slice(2));
+      await store.saveFile({ id: 'f', tenant: 'acme', purpose: 'batch', filename: 'f', ...object('file'), createdAt: 1 });
+      const { id } = await scene.queuedJob({ shards: { inputs: [object('in'), object('in'), object('file')] } });
+      const users = await store.objectUsers(all.map(({ sha256 }) => sha256));
+      expect(Object.fromEntries(users)).toEqual({ [hash('in')]: [`job ${id}`], [hash('file')]: ['file f', `job ${id}`] });
+    });
+
     it('records each owner of an object, and deletes the owners with it', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

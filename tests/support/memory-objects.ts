@@ -40,6 +40,8 @@ export function memoryObjects(): Objects & { keep(bytes: Uint8Array): { sha256: 
     async verify(sha256) {
       return stored.has(sha256);
     },
+    quarantine: async (sha256) => void stored.delete(sha256),
+    isQuarantined: async () => false,
     async delete(sha256) {
       return stored.delete(sha256);
     },

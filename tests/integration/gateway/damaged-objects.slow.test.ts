@@ -1,12 +1,17 @@
 import { readdirSync } from 'node:fs';
-import { readFile, truncate, writeFile } from 'node:fs/promises';
+import { readFile, rm, truncate, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import { objectFile } from '#runtime/objects/disk-reader.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { startGrid } from '#tests/support/grid.ts';
+import { followJob } from '#sdk/client/follow-job.ts';
+
+import { call, MANY_WORDS, wordCount } from './visitors.ts';
 
 const MODULE = path.resolve(import.meta.dirname, '../../../examples/word-count/word-count.wasm');
 
@@ -47,4 +52,50 @@ it('what the disk had damaged was never uploaded again: every job that named it 
   await damage(path.join(module.slice(0, 2), module.slice(2)));
   expect(await submit()).toMatchObject({ code: 2, stderr: expect.stringMatching(/damaged.*\n.*fix: submit/) as string });
   expect(await submit(), 'the damaged module is uploaded again').toMatchObject({ code: 0 });
+});
+
+it('no reader passes a damaged object as good, and an export restores everything else', async () => {
+  const grid = await startGrid();
+  onTestFinished(() => endWithoutLeak(grid));
+  await grid.startAgent('only');
+  const { id, spec } = await wordCount(grid.client, [MANY_WORDS], 1);
+  await grid.client.submit({ id, spec });
+  await followJob(grid.client, id);
+  const [{ ref: output }] = (await grid.client.outputs(id)) as [{ index: number; ref: ObjectRef }];
+  const large = Buffer.alloc(5 * 1024 ** 2, 'a large file');
+  const form = new FormData();
+  form.set('purpose', 'user_data');
+  form.set('file', new Blob([large]), 'large.txt');
+  const file = (await grid.client.postForm('/v1/files', form)) as { id: string };
+  expect(await grid.corpgrid('objects', 'verify')).toMatchObject({ code: 0, stdout: expect.stringMatching(/^4 objects intact/) as string });
+
+  const data = path.join(grid.folder, 'data');
+  const fileOf = (sha256: string): string => objectFile(path.join(data, 'objects'), sha256);
+  for (const sha256 of [output.sha256, sha256Hex(large)]) {
+    const bytes = await readFile(fileOf(sha256));
+    await writeFile(fileOf(sha256), bytes.fill((bytes[0] ?? 0) ^ 1, 0, 1));
+  }
+  await rm(fileOf(spec.module.sha256));
+  const faults = {
+    objects: 1,
+    damaged: expect.arrayContaining([
+      { sha256: output.sha256, usedBy: [`job ${id}`] },
+      { sha256: sha256Hex(large), usedBy: [`file ${file.id}`] },
+    ]) as unknown,
+    missing: [{ sha256: spec.module.sha256, usedBy: [`job ${id}`] }],
+  };
+  const verified = await grid.corpgrid('objects', 'verify', '--json');
+  expect([verified.code, JSON.parse(verified.stdout)]).toMatchObject([1, faults]);
+  const dump = path.join(grid.folder, 'grid.export');
+  const exported = await grid.corpgrid('db', 'export', dump, '--data', data, '--json');
+  expect([exported.code, JSON.parse(exported.stdout)]).toMatchObject([1, faults]);
+  const imported = await grid.corpgrid('db', 'import', dump, '--data', path.join(grid.folder, 'new'), '--json');
+  expect([imported.code, JSON.parse(imported.stdout)]).toMatchObject([0, { objects: 1, damaged: [] }]);
+
+  expect(await call(grid.url, 'GET', `/api/jobs/${id}/shards/0/output`, { key: grid.adminKey })).toMatchObject({
+    status: 422,
+    body: { code: 'OBJECT_MISSING', message: expect.stringContaining('damaged') as string },
+  });
+  await expect((await grid.client.open(`/v1/files/${file.id}/content`)).arrayBuffer()).rejects.toThrow('terminated');
+  expect((await grid.corpgrid('objects', 'verify')).stdout).toContain(`damaged object ${output.sha256}, used by job ${id}`);
 });

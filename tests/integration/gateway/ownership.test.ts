@@ -10,13 +10,8 @@ import { refOf } from '#tests/contract/objects.contract.ts';
 import { endWithoutLeak, startAgents } from '#tests/faults/grid-under-test.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
-import { call, clientOf, newKey, upload, wordCount, type Answered, type Visitor } from './visitors.ts';
+import { call, clientOf, MANY_WORDS, newKey, upload, wordCount, type Answered, type Visitor } from './visitors.ts';
 
-/** So many different words that the output is an object, not inline. */
-const TEXT = Array.from(
-  { length: 2_000 },
-  (_, n) => `w${n.toString(26).replaceAll(/\d/g, (digit) => 'qrstuvwxyz'[Number(digit)] ?? '')}`,
-).join(' ');
 const FILE = Buffer.from('a file of one tenant');
 
 describe('object ownership', () => {
@@ -36,7 +31,7 @@ describe('object ownership', () => {
     await startAgents(grid, ['only']);
     [ours, theirs] = [await newKey(grid, 'ours'), await newKey(grid, 'theirs')];
     const client = clientOf(grid, ours);
-    const { id, spec } = await wordCount(client, [TEXT], 1);
+    const { id, spec } = await wordCount(client, [MANY_WORDS], 1);
     ourSpec = spec;
     await client.submit({ id, spec });
     await followJob(client, id);
@@ -49,7 +44,7 @@ describe('object ownership', () => {
   afterAll(() => endWithoutLeak(grid));
 
   it('lets a tenant name its uploads, its files and its outputs', async () => {
-    const inputs = [refOf(Buffer.from(TEXT)), refOf(FILE), output];
+    const inputs = [refOf(Buffer.from(MANY_WORDS)), refOf(FILE), output];
     for (const ref of inputs) expect(await stateOf(ours, ref)).toBe('present');
     expect((await submit(ours, { shards: { inputs } })).status).toBe(201);
   });
@@ -64,7 +59,7 @@ describe('object ownership', () => {
     }
     const absent = await answers(refOf(Buffer.from('never uploaded')));
     expect(absent).toMatchObject({ state: 'missing', words: expect.stringMatching(/^OBJECT_MISSING\|.*\|OBJECT_MISSING\|/) });
-    for (const ref of [ourSpec.module, refOf(Buffer.from(TEXT)), refOf(FILE), output, staged]) {
+    for (const ref of [ourSpec.module, refOf(Buffer.from(MANY_WORDS)), refOf(FILE), output, staged]) {
       expect(await answers(ref)).toEqual(absent);
       expect(await answers({ ...ref, size: ref.size + 1 })).toEqual(absent);
     }
@@ -84,8 +79,8 @@ describe('object ownership', () => {
 
   it('gives a stored object to a second tenant that uploads it, also under concurrent submissions', async () => {
     const second = await newKey(grid, 'second');
-    const put = (await post('/api/objects', second, refOf(Buffer.from(TEXT)))).body['put'] as { url: string };
-    const stored = await fetch(new URL(put.url, grid.url), { method: 'PUT', body: TEXT });
+    const put = (await post('/api/objects', second, refOf(Buffer.from(MANY_WORDS)))).body['put'] as { url: string };
+    const stored = await fetch(new URL(put.url, grid.url), { method: 'PUT', body: MANY_WORDS });
     expect(await stored.json()).toMatchObject({ existed: false });
     await wordCount(clientOf(grid, second), ['only for the module'], 1);
     const submitted = await Promise.all([1, 2, 3, 4].map(() => submit(second, {})));

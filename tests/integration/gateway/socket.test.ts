@@ -158,6 +158,25 @@ describe('the socket.io door', () => {
     expect(await value(stays, 'devices')).toHaveLength(2);
   });
 
+  it('refuses a submission on an open socket as soon as its key is revoked', async () => {
+    const dismissed = await newKey(grid, 'ours');
+    const submission = await wordCount(clientOf(grid, dismissed), ['too late'], 2);
+    const socket = await enter(dismissed.key);
+    await grid.client.post(`/api/keys/${dismissed.id}/revoke`);
+    // The periodic check may close the socket first.
+    const answer = await ask(socket, 'submit', submission).catch(() => refusal('UNAUTHENTICATED'));
+    expect(answer).toMatchObject({ ok: false, error: { code: 'UNAUTHENTICATED' } });
+    await expect(grid.client.job(submission.id)).rejects.toMatchObject({ code: 'NOT_FOUND' });
+  });
+
+  it('accepts the key in an Authorization header, and names `auth` when there is none', async () => {
+    const socket = io(grid.url, { extraHeaders: { authorization: `Bearer ${ours.key}` }, reconnection: false, forceNew: true });
+    open.push(socket);
+    expect(await value(socket, 'devices')).toHaveLength(2);
+    const error = await new Promise<Error & { data?: ProblemJson }>((resolve) => connect({}).once('connect_error', resolve));
+    expect(error.data?.fix).toContain('auth: { key');
+  });
+
   describe('of a stranger', () => {
     const MANY = 1024 * 1024;
     const address = (transport: string, more = ''): string => `${grid.url}/socket.io/?EIO=4&transport=${transport}${more}`;

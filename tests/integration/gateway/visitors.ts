@@ -13,6 +13,12 @@ import type { Grid } from '#tests/support/grid.ts';
 export const EXAMPLES = path.join(import.meta.dirname, '..', '..', '..', 'examples');
 const MODULE = path.join(EXAMPLES, 'word-count', 'word-count.wasm');
 
+/** So many different words that the output is an object, not inline. */
+export const MANY_WORDS = Array.from(
+  { length: 2_000 },
+  (_, n) => `w${n.toString(26).replaceAll(/\d/g, (digit) => 'qrstuvwxyz'[Number(digit)] ?? '')}`,
+).join(' ');
+
 export interface Answered {
   readonly status: number;
   readonly body: Partial<ProblemJson> & Record<string, unknown>;

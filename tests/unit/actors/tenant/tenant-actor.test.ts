@@ -90,6 +90,16 @@ it('a key that was revoked at another coordinator is refused within 5 s', async 
   });
 });
 
+it('a write sees a revocation at another coordinator at once', async () => {
+  await scene(async (tenants, { store }) => {
+    const { key, row } = await tenants.createKey({ tenant: 'a', name: 'ann', role: 'submitter' }, ASK);
+    expect(await tenants.authenticate(key, ASK)).toMatchObject({ name: 'ann' });
+    await store.revokeApiKey(row.id, 1);
+    expect(await tenants.reauthenticate(key, ASK)).toBeNull();
+    expect(await tenants.authenticate(key, ASK)).toBeNull();
+  });
+});
+
 describe('strangers who guess keys', () => {
   const guess = (n: number): string => `cg_${String(n).padStart(16, '0')}_${'x'.repeat(32)}`;
 

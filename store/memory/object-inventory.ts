@@ -1,0 +1,36 @@
+import type { ObjectInventoryMethods } from '../object-inventory.ts';
+import { wanted } from './objects.ts';
+import type { Tables } from './tables.ts';
+import type { Connection } from './transaction.ts';
+
+function usersOf(tables: Tables, sha256: string): string[] {
+  const users = new Set<string>();
+  for (const { row, votes } of tables.jobs.values()) {
+    const isOutput = votes.some(({ output, bytes, refusal }) => output.sha256 === sha256 && bytes === null && refusal === null);
+    if (isOutput || JSON.stringify(row.spec).includes(`"${sha256}"`)) users.add(`job ${row.id}`);
+  }
+  for (const checkpoint of tables.checkpoints.values()) if (checkpoint?.object.sha256 === sha256) users.add(`job ${checkpoint.job}`);
+  for (const { name, adapter, ...model } of tables.storedModels.values()) {
+    if ([model.sha256, model.chunks, adapter?.sha256, adapter?.chunks].includes(sha256)) users.add(`model ${name}`);
+  }
+  for (const file of tables.files.values()) if (file?.sha256 === sha256) users.add(`file ${file.id}`);
+  return [...users].toSorted();
+}
+
+export function objectInventoryMethods(connection: Connection, tables: Tables): ObjectInventoryMethods {
+  return {
+    recordedObjects: (after, limit) =>
+      connection.read('recordedObjects', () =>
+        [...tables.objects]
+          .filter(([sha256]) => sha256 > after)
+          .map(([sha256, { size }]) => ({ sha256, size }))
+          .toSorted((a, b) => (a.sha256 < b.sha256 ? -1 : 1))
+          .slice(0, limit),
+      ),
+    objectUsers: (hashes) =>
+      connection.read('objectUsers', () => {
+        const referenced = wanted(tables);
+        return new Map(hashes.filter((sha256) => referenced.has(sha256)).map((sha256) => [sha256, usersOf(tables, sha256)]));
+      }),
+  };
+}

@@ -1,0 +1,35 @@
+import { sql } from 'kysely';
+
+import type { ObjectRef } from '#contract/primitives.ts';
+
+import type { ObjectInventoryMethods } from '../object-inventory.ts';
+import { chunkedAttempts } from './chunks.ts';
+import { WANTED } from './objects.ts';
+import type { Database } from './transaction.ts';
+
+const USERS = sql`
+  select word as sha256, 'job ' || id as name from jobs cross join lateral unnest(string_to_array(spec::text, '"')) word where length(word) = 64
+  union all select sha256, 'job ' || job_id from shard_attempts where state = 'voted' and bytes is null
+  union all select sha256, 'job ' || job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
+  union all select sha256, 'job ' || job_id from checkpoints
+  union all select unnest(array[sha256, chunks, adapter->>'sha256', adapter->>'chunks']), 'model ' || name from stored_models
+  union all select sha256, 'file ' || id from api_files
+`;
+
+export function objectInventoryMethods(db: Database): ObjectInventoryMethods {
+  return {
+    async recordedObjects(after, limit) {
+      const { rows } =
+        await sql<ObjectRef>`select sha256, size from objects where sha256 > ${after} order by sha256 limit ${limit}`.execute(db);
+      return rows;
+    },
+    async objectUsers(hashes) {
+      const { rows } = await sql<{ sha256: string; names: string[] }>`
+        with wanted as materialized (select distinct sha256 from (${WANTED}) w where sha256 = any(${[...hashes]}::text[]))
+        select w.sha256, array_remove(array_agg(distinct u.name), null) as names
+        from wanted w left join (${USERS}) u on u.sha256 = w.sha256 group by w.sha256
+      `.execute(db);
+      return new Map(rows.map(({ sha256, names }) => [sha256, names.toSorted()]));
+    },
+  };
+}
