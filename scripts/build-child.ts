@@ -1,7 +1,6 @@
 /**
- * Makes the program of an attempt's process: agent/drivers/wasm/{child,lifeline}.ts → agent/drivers/wasm/built/*.cjs. Node would take longer
- * to strip the types of a dozen files, for each attempt anew, than to do all the rest of a small one. The results are committed, as those of the
- * examples are, so an agent has nothing to build. `--check` compares them with what the sources give now.
+ * Bundles the WASM runner: agent/drivers/wasm/{child,io-thread}.ts → agent/drivers/wasm/built/*.cjs. Stripping the types of a dozen files
+ * would double a runner's start time. The bundles are committed, so an agent builds nothing. `--check` compares them with their sources.
  */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -11,7 +10,7 @@ import { build } from 'vite';
 const ROOT = path.dirname(import.meta.dirname);
 const FOLDER = 'agent/drivers/wasm';
 
-/** One file with all that it imports, each function as it was written. */
+/** Bundles a file with its imports, without minifying it. */
 async function bundle(name: string): Promise<string> {
   const built = await build({
     root: ROOT,
@@ -25,7 +24,7 @@ async function bundle(name: string): Promise<string> {
       target: 'esnext',
       rolldownOptions: {
         output: {
-          // Starts a tenth faster than an ES module.
+          // CommonJS starts about 10% faster than an ES module.
           format: 'cjs',
           strict: true,
           comments: false,
@@ -35,12 +34,12 @@ async function bundle(name: string): Promise<string> {
     },
   });
   const [file, ...more] = 'output' in built ? built.output : [];
-  if (file?.type !== 'chunk' || more.length > 0) throw new Error(`${name}.ts does not give one file`);
+  if (file?.type !== 'chunk' || more.length > 0) throw new Error(`${name}.ts did not bundle into one file`);
   return file.code;
 }
 
 const check = process.argv.includes('--check');
-for (const name of ['child', 'lifeline']) {
+for (const name of ['child', 'io-thread']) {
   const code = await bundle(name);
   const file = path.join(ROOT, FOLDER, 'built', `${name}.cjs`);
   const current = (await readFile(file, 'utf8').catch(() => null)) === code;
@@ -49,6 +48,6 @@ for (const name of ['child', 'lifeline']) {
     await writeFile(file, code);
   }
   if (!current && check) process.exitCode = 1;
-  const state = current ? 'is current' : check ? 'is not what its sources give: run `npm run build:child`' : 'written';
+  const state = current ? 'is current' : check ? 'is out of date: run `npm run build:child`' : 'written';
   process.stdout.write(`${FOLDER}/built/${name}.cjs ${state}\n`);
 }

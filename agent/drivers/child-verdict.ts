@@ -3,25 +3,25 @@ import { z } from 'zod';
 import { MAX_REASON, oneLine } from './one-line.ts';
 import type { Ended } from './run-confined.ts';
 
-/** What a process of ours says of its attempt: one line of JSON. */
+const MEASURED = { exitCode: z.number().int().min(0).max(255).optional(), peakMemoryBytes: z.number().int().nonnegative().optional() };
+
+/** The outcome of an attempt, as a WASM runner or a kernel process reports it in JSON. */
 const Verdict = z.union([
-  z.strictObject({ ok: z.literal(true) }),
+  z.strictObject({ ok: z.literal(true), ...MEASURED }),
   z.strictObject({
     ok: z.literal(false),
     reason: z.string(),
     checkpointRefused: z.boolean().optional(),
     machineFailed: z.boolean().optional(),
+    ...MEASURED,
   }),
 ]);
 export type Verdict = z.infer<typeof Verdict>;
 
-/** Only a well-formed first line counts, whatever the exit code says. Without one the process died before it, or in the middle of it. */
-export function verdictOf(answer: string, ended: Ended): Verdict {
-  if (ended.because !== undefined) return { ok: false, reason: ended.because };
-  const [line = '', rest] = answer.split('\n', 2);
-  const verdict = rest === undefined ? null : parseLine(Verdict, line);
-  if (verdict === null) return unexplained(ended);
-  return verdict.ok ? verdict : { ...verdict, reason: verdict.reason.slice(0, MAX_REASON) };
+/** Returns null if the text is not a verdict. */
+export function parseVerdict(text: string): Verdict | null {
+  const verdict = parseLine(Verdict, text);
+  return verdict?.ok === false ? { ...verdict, reason: verdict.reason.slice(0, MAX_REASON) } : verdict;
 }
 
 export function parseLine<T>(schema: z.ZodType<T>, line: string): T | null {
@@ -32,8 +32,11 @@ export function parseLine<T>(schema: z.ZodType<T>, line: string): T | null {
   }
 }
 
-function unexplained({ how, stderr, machineFailed }: Ended): Verdict {
-  const heap = /heap out of memory/i.test(stderr) ? ' (out of memory)' : '';
-  const reason = oneLine(`the attempt's process ended without a result: ${how}${heap} ${heap === '' ? stderr.slice(-1000) : ''}`);
-  return { ok: false, reason, machineFailed };
+/** The verdict for a process that ended without sending one, whatever its exit code is. */
+export function verdictOfExit({ because, how, stderr, machineFailed }: Ended): Verdict {
+  if (because !== undefined) return { ok: false, reason: because };
+  const prefix = `the attempt's process ended without a result: ${how}`;
+  // The JavaScript heap has a fixed size, so no limit of the job helps.
+  if (/heap out of memory/i.test(stderr)) return { ok: false, reason: `${prefix} (its JavaScript heap is full)` };
+  return { ok: false, reason: oneLine(`${prefix} ${stderr.slice(-1000)}`), machineFailed };
 }

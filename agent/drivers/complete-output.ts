@@ -3,8 +3,8 @@ import { lstat, rm, writeFile } from 'node:fs/promises';
 import type { DriverRequest, DriverResult } from './driver.ts';
 import { oneLine } from './one-line.ts';
 
-/** As the driver's result; the size is still to be seen. */
-export type Outcome = Extract<DriverResult, { ok: false }> | { readonly ok: true; readonly seconds: number };
+/** A driver's result without the size of the output. */
+export type Outcome = Extract<DriverResult, { ok: false }> | Omit<Extract<DriverResult, { ok: true }>, 'size'>;
 
 /**
  * Runs an attempt that writes the output's file, which is there and empty. Afterwards it is complete, or there is none: also when `run` throws, which it does for
@@ -24,7 +24,7 @@ export async function completeOutput(
       return result;
     }
     const { size } = await lstat(outputPath);
-    if (size <= limits.outputMiB * 1024 * 1024) return { ok: true, seconds: result.seconds, size };
+    if (size <= limits.outputMiB * 1024 * 1024) return { ...result, size };
     await rm(outputPath, { force: true });
     return { ok: false, reason: 'the output is larger than limits.outputMiB' };
   } catch (error) {

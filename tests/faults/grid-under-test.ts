@@ -15,7 +15,7 @@ export async function startTestGrid(options: GridOptions = {}): Promise<Grid> {
 /** Stops everything and looks for what is left: processes of any kind that know the grid's folder, and the folder. */
 export async function endWithoutLeak(grid: Grid): Promise<void> {
   await grid.end();
-  // An attempt's process notices its agent's end by its lifeline, within moments.
+  // An attempt's process exits shortly after its agent, when its standard input closes.
   let left: string[] = [];
   await waitUntil('all processes of the grid are gone', async () => (left = await processesOf(grid.folder)).length === 0, 60_000).catch(
     () => undefined,

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 
-import { logSink, type ByteSink, type ByteSource } from '#agent/drivers/wasm/standard-streams.ts';
+import { bytesSource, type ByteSink } from '#agent/drivers/wasm/standard-streams.ts';
 import { runWasi } from '#agent/drivers/wasm/wasi.ts';
 import { validateModule } from '#contract/wasm/wasm-module.ts';
 
@@ -21,9 +21,10 @@ export function runModule(
   if (!verdict.ok) throw new Error(verdict.reason);
   const chunks: Buffer[] = [];
   const stdout: ByteSink = { write: (part) => chunks.push(Buffer.from(part)) };
-  const stderr = logSink(64 * 1024);
+  const logged: Buffer[] = [];
+  const stderr: ByteSink = { write: (part) => logged.push(Buffer.from(part)) };
   const code = runWasi(new WebAssembly.Module(verdict.module), args, { stdin: bytesSource(input), stdout, stderr });
-  return { code, output: Buffer.concat(chunks), log: stderr.text() };
+  return { code, output: Buffer.concat(chunks), log: Buffer.concat(logged).toString() };
 }
 
 /** The committed module of an example. */
@@ -40,16 +41,4 @@ export function framed(parts: readonly Uint8Array[]): Buffer {
       return [length, part];
     }),
   );
-}
-
-function bytesSource(bytes: Uint8Array): ByteSource {
-  let at = 0;
-  return {
-    read(into) {
-      const part = bytes.subarray(at, at + into.length);
-      into.set(part);
-      at += part.length;
-      return part.length;
-    },
-  };
 }

@@ -19,10 +19,10 @@ import { fileSource, writeAll } from './standard-streams.ts';
  *   124 u64       bytes of the standard output so far
  *   132           each page, preceded by its number (u32), in ascending order; then the output; then the SHA-256 of all before
  *
- * Numbers are little-endian. Whoever reads one takes it for bytes of a stranger: it is refused unless every part is as it must be.
+ * Numbers are little-endian. A checkpoint comes from an untrusted device, so the reader validates every field.
  *
- * It may be larger than a single call of the system moves, and the machine has promised the module's memory once and not twice: so files are
- * written and read piece by piece.
+ * Files are written and read in pieces, because a checkpoint may exceed what one system call transfers, and a second copy of the module's
+ * memory would exceed its limit.
  */
 
 export const CHECKPOINT_VERSION = 1;
@@ -35,7 +35,7 @@ const STORED_PAGE = 4 + PAGE;
 const PIECE = 1024 * 1024;
 const MIB = 1024 * 1024;
 
-/** The most bytes that a checkpoint of such a module can have. */
+/** The maximum size of a checkpoint under these limits. */
 export function mostCheckpointBytes({ memoryMiB, outputMiB }: CheckpointLimits): number {
   return HEAD + DIGEST + (memoryMiB * MIB * STORED_PAGE) / PAGE + outputMiB * MIB;
 }
@@ -45,7 +45,7 @@ export interface CheckpointLimits {
   readonly outputMiB: number;
 }
 
-/** Whose checkpoint it is: 64 hex digits each. */
+/** The module and the input that a checkpoint belongs to: 64 hex digits each. */
 export interface CheckpointOwner {
   readonly module: string;
   readonly inputDigest: string;
@@ -66,15 +66,15 @@ export interface CheckpointState extends Progress {
 }
 
 export interface OpenedCheckpoint extends Progress {
-  /** Of the memory. */
+  /** The size of the memory in pages. */
   readonly pages: number;
-  /** Puts the pages back that are not all zeros, into a memory that is. */
+  /** Copies the stored pages into a zeroed memory. */
   readonly restore: (memory: Uint8Array) => void;
-  /** The output so far. Each piece is good until the next one comes. */
+  /** The output so far. Each piece is valid until the next one is read. */
   readonly output: () => Iterable<Uint8Array>;
 }
 
-/** Why a checkpoint is not taken. */
+/** The checkpoint is invalid. */
 export class CheckpointRefused extends Error {
   override readonly name = 'CheckpointRefused';
 }
@@ -154,7 +154,7 @@ export function readCheckpoint(file: number, owner: CheckpointOwner, limits: Che
   };
 }
 
-/** Loaded when it is needed: that takes a tenth of the start of an attempt, and most make no checkpoint. */
+/** Loads `node:crypto` on demand, because that takes a tenth of a runner's start time and most runners make no checkpoint. */
 function newHash(): Hash {
   return process.getBuiltinModule('node:crypto').createHash('sha256');
 }
@@ -168,7 +168,7 @@ function isWhole(file: number, end: number): boolean {
   return hash.digest().equals(digest);
 }
 
-/** Which pages are stored. */
+/** Reads the numbers of the stored pages. */
 function readNumbers(file: number, stored: number, pages: number): number[] {
   const numbers: number[] = [];
   const number = Buffer.alloc(4);
@@ -181,7 +181,7 @@ function readNumbers(file: number, stored: number, pages: number): number[] {
   return numbers;
 }
 
-/** What lies between two places of a file. Each piece is good until the next one comes. */
+/** Yields a range of a file. Each piece is valid until the next one is read. */
 function* piecesOf(file: number, from: number, to: number): Generator<Uint8Array> {
   const buffer = new Uint8Array(PIECE);
   for (let at = from; at < to; at += PIECE) {

@@ -1,37 +1,35 @@
-import { closeSync, openSync, unlinkSync, writeSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, unlinkSync } from 'node:fs';
 
-import type { AttemptRequest, CheckpointLine, CheckpointOrder } from './attempt-protocol.ts';
+import type { CheckpointMade, CheckpointRequest } from './attempt-protocol.ts';
 import { CheckpointRefused, PAGE, readCheckpoint, writeCheckpoint } from './checkpoint-file.ts';
-import { type fileSink, type fileSource, isSystemError } from './standard-streams.ts';
+import type { OutputSink } from './outbox.ts';
+import { isSystemError, type SeekableSource } from './standard-streams.ts';
 import type { WasiRun } from './wasi.ts';
 
-const LINES = 1;
-
-export type Checkpoints = WasiRun;
-
 interface Streams {
-  readonly stdin: ReturnType<typeof fileSource>;
-  readonly stdout: ReturnType<typeof fileSink>;
-  /** Descriptor of the output's file. */
+  readonly stdin: SeekableSource;
+  readonly stdout: OutputSink;
+  /** The descriptor of the file to which the agent writes the standard output. */
   readonly output: number;
-  /** Shared with another thread: 1 when one is wanted before its time. */
-  readonly wanted: Int32Array<SharedArrayBuffer>;
+  /** Shared with the I/O thread, which sets it to 1 to request a checkpoint before the interval is over. */
+  readonly requested: Int32Array<SharedArrayBuffer>;
+  readonly report: (made: CheckpointMade) => void;
 }
 
 /**
- * Makes checkpoints between the steps of a run, whenever it is time, and begins it from one when it is told to.
+ * Makes checkpoints between the steps of a run, and resumes the run from `order.from` if that is given.
  *
- * @throws CheckpointRefused when the one to begin from is no good; nothing was written then
+ * @throws CheckpointRefused if the checkpoint to resume from is invalid; nothing has been written then
  */
-export function checkpointsOf(request: AttemptRequest, order: CheckpointOrder, streams: Streams): Checkpoints {
-  const { stdin, stdout, output, wanted } = streams;
+export function checkpointsOf(order: CheckpointRequest, memoryMiB: number, streams: Streams): WasiRun {
+  const { stdin, stdout, output, requested, report } = streams;
   let made = 0;
   let last = performance.now();
   const between: WasiRun['between'] = ({ steps, memory, save, nanoseconds, random }) => {
-    if (save === null || (performance.now() - last < order.everyMs && Atomics.load(wanted, 0) === 0)) return;
-    Atomics.store(wanted, 0, 0);
+    if (save === null || (performance.now() - last < order.everyMs && Atomics.load(requested, 0) === 0)) return;
+    Atomics.store(requested, 0, 0);
     save();
-    stdout.flush();
+    waitForSize(output, stdout.flush());
     const state = { steps, inputRead: stdin.position(), nanoseconds, random };
     const next = made + 1;
     const isKept = keepFile(`${order.folder}/${next}`, (file) =>
@@ -40,12 +38,12 @@ export function checkpointsOf(request: AttemptRequest, order: CheckpointOrder, s
     last = performance.now();
     if (!isKept) return;
     made = next;
-    writeSync(LINES, `${JSON.stringify({ checkpoint: made, steps } satisfies CheckpointLine)}\n`);
+    report({ checkpoint: made, steps });
   };
   if (order.from === undefined) return { between };
 
   const file = openSync(order.from, 'r');
-  const { pages, restore, output: written, ...from } = readCheckpoint(file, order, request);
+  const { pages, restore, output: written, ...from } = readCheckpoint(file, order, { memoryMiB, outputMiB: order.outputMiB });
   stdin.seek(from.inputRead);
   for (const piece of written()) stdout.write(piece);
   return {
@@ -55,7 +53,7 @@ export function checkpointsOf(request: AttemptRequest, order: CheckpointOrder, s
       fill(memory) {
         const more = pages - memory.buffer.byteLength / PAGE;
         if (more < 0) throw new CheckpointRefused('its memory is smaller than the module begins with');
-        // What is added to it holds zeros already.
+        // The pages that `grow` adds are already zero.
         new Uint8Array(memory.buffer).fill(0);
         try {
           memory.grow(more);
@@ -69,7 +67,13 @@ export function checkpointsOf(request: AttemptRequest, order: CheckpointOrder, s
   };
 }
 
-/** Writes a new file whole. False when the system does not take it, as on a full disk: nothing is left of it then, and the run goes on. */
+/** Blocks until the agent has written the output so far. An agent that cannot write it kills the runner. */
+function waitForSize(file: number, bytes: number): void {
+  const never = new Int32Array(new SharedArrayBuffer(4));
+  while (fstatSync(file).size < bytes) Atomics.wait(never, 0, 0, 1);
+}
+
+/** Writes a new file. If a system call fails, as on a full disk, it removes the file and returns false, and the run continues. */
 function keepFile(path: string, write: (file: number) => void): boolean {
   try {
     const file = openSync(path, 'wx', 0o600);
@@ -84,7 +88,7 @@ function keepFile(path: string, write: (file: number) => void): boolean {
     try {
       unlinkSync(path);
     } catch {
-      // It was never there; or it stays, and the next one of this name tries again to get rid of it.
+      // The file was never created, or the next checkpoint of this name tries again to remove it.
     }
     return false;
   }

@@ -3,9 +3,9 @@ import { fileURLToPath } from 'node:url';
 
 import type { ConfinedProgram } from '#agent/sandbox/sandbox.ts';
 
-import type { DriverRequest } from '../driver.ts';
+import type { AttemptRequest, RunnerSettings } from './attempt-protocol.ts';
 
-/** The JavaScript heap of the child; linear memory is bounded by the rewritten module instead. */
+/** The limit of the runner's JavaScript heap. Linear memory is bounded by the rewritten module instead. */
 const HEAP_MIB = 256;
 
 function fromHere(file: string): string {
@@ -15,40 +15,42 @@ function fromHere(file: string): string {
 /** Made by `npm run build:child`. */
 export const CHILD = fromHere('built/child.cjs');
 
-/** All that the child reads of its own. */
-const SOURCES = [CHILD, fromHere('built/lifeline.cjs')];
+const SOURCES = [CHILD, fromHere('built/io-thread.cjs')];
 
 const FLAGS = [
   '--permission',
-  // A worker thread holds the lifeline; the warning about it would only soil the log.
+  // For the I/O thread. Node would print a warning about this flag.
   '--allow-worker',
   '--no-warnings',
   '--disallow-code-generation-from-strings',
   `--max-old-space-size=${HEAP_MIB}`,
+  // The runner frees the memory of finished instances, and needs it freed when `gc()` returns.
+  '--expose-gc',
+  '--no-concurrent-array-buffer-sweeping',
 ];
 
 /**
- * How a child is started: Node with its permission model, which lets the script read itself, its imports, the module and
- * the input, and write the output and its checkpoints; no other file, no process, no native addon.
+ * The command of a runner: Node with its permission model. The script may read itself, the module and the files that `first` names, and
+ * write checkpoints. It may use no other file, start no process and load no native addon.
+ *
+ * @param first the runner's first attempt. If it names files, the runner can serve no other attempt.
  */
-export function childCommand(
-  script: string,
-  { modulePath, inputPath, outputPath, checkpoints }: Pick<DriverRequest, 'modulePath' | 'inputPath' | 'outputPath' | 'checkpoints'>,
-): ConfinedProgram {
-  const reads = [...SOURCES, script, modulePath, inputPath, ...(checkpoints?.from === undefined ? [] : [checkpoints.from])];
-  const folders = checkpoints === undefined ? [] : [checkpoints.folder];
-  // It reads its output back for a checkpoint.
-  const readBack = checkpoints === undefined ? [] : [outputPath];
+export function childCommand(script: string, settings: RunnerSettings, first: AttemptRequest): ConfinedProgram {
+  const { inputPath, checkpoints } = first;
+  const given = [inputPath, checkpoints?.from, checkpoints?.outputPath].filter((file) => file !== undefined);
+  const reads = [...SOURCES, script, settings.modulePath, ...given];
+  const writes = checkpoints === undefined ? [] : [checkpoints.folder];
   return {
     file: process.execPath,
     args: [
       ...FLAGS,
-      ...[...reads, ...readBack].map((file) => `--allow-fs-read=${file}`),
-      ...[outputPath, ...folders.map((folder) => path.join(folder, '*'))].map((file) => `--allow-fs-write=${file}`),
+      ...reads.map((file) => `--allow-fs-read=${file}`),
+      ...writes.map((folder) => `--allow-fs-write=${path.join(folder, '*')}`),
       script,
+      JSON.stringify(settings),
     ],
     cwd: path.parse(script).root,
     reads,
-    writes: [outputPath, ...folders],
+    writes,
   };
 }

@@ -1,59 +1,78 @@
-import { closeSync, fstatSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 
 import { MAX_MODULE_BYTES, validateModule } from '#contract/wasm/wasm-module.ts';
 
 import type { Verdict } from '../child-verdict.ts';
 import { oneLine } from '../one-line.ts';
-import type { AttemptRequest, LifelineOrder } from './attempt-protocol.ts';
+import { FRAME, type IoThreadData, type ReceivedAttempt, type RunnerSettings } from './attempt-protocol.ts';
 import { CheckpointRefused } from './checkpoint-file.ts';
-import { checkpointsOf, type Checkpoints } from './checkpoints.ts';
-import { fileSink, fileSource, isSystemError, logSink, OutputTooLarge } from './standard-streams.ts';
-import { runWasi } from './wasi.ts';
+import { checkpointsOf } from './checkpoints.ts';
+import { allocateOutbox, createOutbox } from './outbox.ts';
+import { transmit } from './runner-pipe.ts';
+import { bytesSource, fileSource, isSystemError } from './standard-streams.ts';
+import { runWasi, type WasiRun } from './wasi.ts';
 
 /**
- * The driver's child: one process for one attempt. The module runs on the main thread, which Node's permission model
- * binds to three files; worker threads are not bound by it, so the worker here only holds the lifeline (`lifeline.ts`).
+ * The WASM runner: a process that compiles one module and runs attempts of it one after another, each in a new instance. The module runs on
+ * the main thread, because Node's permission model does not restrict worker threads. The agent kills the runner when it no longer needs it.
  *
- * It runs as `built/child.cjs`, which `npm run build:child` makes of this file and all that it imports. Most shards are small: what it does
- * before the module runs is most of their time.
+ * It runs as `built/child.cjs`, which `npm run build:child` bundles from this file.
  */
 
-const REQUEST = 0;
-const VERDICT = 1;
-const LOG_BYTES = 64 * 1024;
-const LOG_TAIL = 1000;
+/** The runner collects garbage when finished instances have added this much to its resident memory. A collection costs some milliseconds. */
+const MAX_GARBAGE_BYTES = 16 * 1024 * 1024;
 
-function attempt(request: AttemptRequest): Verdict {
-  const log = logSink(LOG_BYTES);
+const settings = JSON.parse(process.argv[2] ?? '') as RunnerSettings;
+const shared: IoThreadData = { ...settings, checkpointRequested: new SharedArrayBuffer(4), outbox: allocateOutbox() };
+const outbox = createOutbox(shared.outbox, transmit);
+let compiled: WebAssembly.Module | undefined;
+let baselineBytes = process.memoryUsage.rss();
+
+function compile(): WebAssembly.Module {
+  const file = openSync(settings.modulePath, 'r');
+  if (fstatSync(file).size > MAX_MODULE_BYTES) throw new Error('the module is too large');
+  const verdict = validateModule(readFileSync(file), settings);
+  closeSync(file);
+  if (!verdict.ok) throw new Error(`the module is refused: ${verdict.reason}`);
+  return new WebAssembly.Module(verdict.module);
+}
+
+function runModule({ request, input }: ReceivedAttempt, instantiated: NonNullable<WasiRun['instantiated']>): number {
+  const { args, inputPath, checkpoints } = request;
+  compiled ??= compile();
+  const streams = outbox.open();
+  if (inputPath === undefined) return runWasi(compiled, args, { ...streams, stdin: bytesSource(input) }, { instantiated });
+  // A runner that is given files serves one attempt, so they are closed by its exit.
+  const stdin = fileSource(openSync(inputPath, 'r'));
+  if (checkpoints === undefined) return runWasi(compiled, args, { ...streams, stdin }, { instantiated });
+  const run = checkpointsOf(checkpoints, settings.memoryMiB, {
+    stdin,
+    stdout: streams.stdout,
+    output: openSync(checkpoints.outputPath, 'r'),
+    requested: new Int32Array(shared.checkpointRequested),
+    report: (made) => outbox.send(FRAME.checkpoint, made),
+  });
+  return runWasi(compiled, args, { ...streams, stdin }, { ...run, instantiated });
+}
+
+function runAttempt(attempt: ReceivedAttempt): Verdict {
+  let memory: WebAssembly.Memory | undefined;
+  // A linear memory never shrinks, so its final size is its peak.
+  const measured = (): { peakMemoryBytes?: number } => (memory === undefined ? {} : { peakMemoryBytes: memory.buffer.byteLength });
   try {
-    const code = runModule(request, log);
-    return code === 0 ? { ok: true } : failure(`the module ended with exit code ${code}`, log.text());
+    const code = runModule(attempt, (exported) => (memory = exported));
+    if (code === 0) return { ok: true, exitCode: 0, ...measured() };
+    return { ok: false, reason: `the module ended with exit code ${code}`, ...(code <= 255 && { exitCode: code }), ...measured() };
   } catch (error) {
-    const said = failure(explain(error), log.text());
-    if (error instanceof CheckpointRefused) return { ...said, checkpointRefused: true };
-    return isSystemError(error) ? { ...said, machineFailed: true } : said;
+    return { ...failure(error), ...measured() };
   }
 }
 
-function runModule(request: AttemptRequest, stderr: ReturnType<typeof logSink>): number {
-  const moduleFile = openSync(request.modulePath, 'r');
-  if (fstatSync(moduleFile).size > MAX_MODULE_BYTES) throw new Error('the module is too large');
-  const verdict = validateModule(readFileSync(moduleFile), request);
-  closeSync(moduleFile);
-  if (!verdict.ok) throw new Error(`the module is refused: ${verdict.reason}`);
-  const input = openSync(request.inputPath, 'r');
-  // Checkpoints hold what was written, so it is read back.
-  const output = openSync(request.outputPath, request.checkpoints === undefined ? 'w' : 'w+', 0o600);
-  const stdout = fileSink(output, request.outputMiB * 1024 * 1024);
-  const stdin = fileSource(input);
-  const run: Checkpoints =
-    request.checkpoints === undefined ? {} : checkpointsOf(request, request.checkpoints, { stdin, stdout, output, wanted });
-  const code = runWasi(new WebAssembly.Module(verdict.module), request.args, { stdin, stdout, stderr }, run);
-  stdout.flush();
-  closeSync(output);
-  closeSync(input);
-  return code;
+function failure(error: unknown): Verdict {
+  const reason = oneLine(explain(error));
+  if (error instanceof CheckpointRefused) return { ok: false, reason, checkpointRefused: true };
+  return isSystemError(error) ? { ok: false, reason, machineFailed: true } : { ok: false, reason };
 }
 
 function explain(error: unknown): string {
@@ -62,42 +81,25 @@ function explain(error: unknown): string {
     return `the module trapped: ${error.message}${place === undefined ? '' : ` in ${place}`}`;
   }
   if (error instanceof CheckpointRefused) return `the checkpoint is refused: ${error.message}`;
-  if (error instanceof OutputTooLarge) return error.message;
   if (error instanceof RangeError && /call stack/i.test(error.message)) return 'the module ran out of stack';
   return error instanceof Error ? error.message : String(error);
 }
 
-function failure(what: string, log: string): Extract<Verdict, { ok: false }> {
-  const tail = oneLine(log.slice(-LOG_TAIL), LOG_TAIL);
-  return { ok: false, reason: oneLine(tail === '' ? what : `${what}; its stderr ends: ${tail}`) };
+/** V8 frees an instance's memory only in a garbage collection, and the next instance may need all of the limit again. */
+function releaseMemory(): void {
+  if (process.memoryUsage.rss() - baselineBytes < MAX_GARBAGE_BYTES) return;
+  globalThis.gc?.();
+  baselineBytes = process.memoryUsage.rss();
 }
 
-/** Answers the first line of the standard input, and whether more came with it. */
-function readRequest(): { request: AttemptRequest; isMore: boolean } {
-  const piece = Buffer.alloc(64 * 1024);
-  let bytes = Buffer.alloc(0);
-  while (!bytes.includes('\n')) {
-    const count = readSync(REQUEST, piece);
-    // The agent is gone.
-    if (count === 0) end();
-    bytes = Buffer.concat([bytes, piece.subarray(0, count)]);
-  }
-  const length = bytes.indexOf('\n');
-  return { request: JSON.parse(bytes.toString('utf8', 0, length)) as AttemptRequest, isMore: bytes.length > length + 1 };
-}
-
-/** All that was written is written. An exit in good order would wait for the other thread, which may just be starting. */
-function end(): void {
-  process.kill(process.pid, 'SIGKILL');
-}
-
-const { request, isMore } = readRequest();
-const wanted = new Int32Array(new SharedArrayBuffer(4));
-if (isMore) Atomics.store(wanted, 0, 1);
-// Read here, where a file that is missing ends the attempt: nobody hears of a thread's troubles while the module runs.
-const lifeline = readFileSync(`${import.meta.dirname}/lifeline.cjs`, 'utf8');
-const order: LifelineOrder = { wanted: wanted.buffer, processMiB: request.processMiB };
-// It starts while the module runs already.
-void new Worker(lifeline, { eval: true, env: {}, workerData: order });
-writeSync(VERDICT, `${JSON.stringify(attempt(request))}\n`);
-end();
+// With `stdout` and `stderr` set, Node does not open `process.stdout`, which would make the pipe non-blocking.
+const options = { eval: true, env: {}, workerData: shared, stdout: true, stderr: true };
+const ioThread = new Worker(readFileSync(`${import.meta.dirname}/io-thread.cjs`, 'utf8'), options);
+ioThread.on('error', (error: Error) => {
+  outbox.send(FRAME.verdict, { ok: false, reason: oneLine(`the runner failed: ${error.message}`), machineFailed: true } satisfies Verdict);
+});
+ioThread.on('message', (attempt: ReceivedAttempt) => {
+  const verdict = runAttempt(attempt);
+  if (verdict.ok) releaseMemory();
+  outbox.send(FRAME.verdict, verdict);
+});

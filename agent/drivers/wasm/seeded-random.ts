@@ -3,7 +3,7 @@ const FNV_PRIME = 0x01000193;
 
 export interface SeededBytes {
   fill(into: Uint8Array): void;
-  /** Where the stream stands; `resume` goes on from there. */
+  /** The generator's state, from which `resume` continues. */
   state(): readonly [number, number, number, number];
   resume(state: readonly [number, number, number, number]): void;
 }

@@ -4,20 +4,19 @@ import { seededBytes, type SeededBytes } from './seeded-random.ts';
 import type { ByteSink, ByteSource } from './standard-streams.ts';
 
 /**
- * WASI preview 1 without a world: standard input, output and error, arguments, and nothing else of the host.
+ * A deterministic WASI preview 1: the standard streams, the arguments, and nothing else of the host.
  *
- * The same module with the same arguments and input makes the same calls and gets the same answers on every machine:
- * the clock is virtual (it starts at 0 and each look at it costs one microsecond), random numbers are seeded by the
- * arguments, the environment is empty, no folder is open. What is left to differ are the bits of a NaN: a job that lets
- * them reach its output may give different bytes on x64 and arm64.
+ * The same module with the same arguments and input gets the same results on every machine: the clock is virtual (it starts at 0 and
+ * advances by one microsecond per read), random numbers are seeded by the arguments, the environment is empty and no directory is open.
+ * Only the bits of a NaN can differ, so a job that writes them to its output may produce different bytes on x64 and arm64.
  */
 
 const OK = 0;
 const BADF = 8;
 const NOSYS = 52;
 const SPIPE = 70;
-const NANOSECONDS_PER_LOOK = 1000n;
-/** Rights of fd_read and fd_write. Without the right to seek a C library takes its stream for a pipe. */
+const NANOSECONDS_PER_READ = 1000n;
+/** Rights of fd_read and fd_write. Without the right to seek a C library treats the stream as a pipe. */
 const RIGHT_READ = 2n;
 const RIGHT_WRITE = 64n;
 
@@ -40,34 +39,36 @@ class Exit {
 
 type Call = (...values: number[]) => number;
 
-/** Where a run stands, as far as WASI knows. */
+/** The WASI state that a checkpoint must contain. */
 export interface WasiState {
   readonly nanoseconds: bigint;
   readonly random: readonly [number, number, number, number];
 }
 
-/** Between two steps of a module. */
+/** The state between two steps of a module. */
 export interface Pause extends WasiState {
   readonly steps: number;
   readonly memory: WebAssembly.Memory;
-  /** Lets the module lay into its memory what it keeps elsewhere. Null: it cannot go on from a checkpoint. */
+  /** Makes the module copy its globals and tables into its memory. Null if it does not support checkpoints. */
   readonly save: (() => void) | null;
 }
 
 export interface WasiRun {
+  /** Called with the new instance's memory before any of its code runs. */
+  readonly instantiated?: (memory: WebAssembly.Memory) => void;
   /** Called after each step that is not the last. */
   readonly between?: (pause: Pause) => void;
-  /** Goes on from here instead of `_start`; `fill` puts the memory back. */
+  /** Resumes from this state instead of calling `_start`; `fill` restores the memory. */
   readonly from?: WasiState & { readonly steps: number; readonly fill: (memory: WebAssembly.Memory) => void };
 }
 
 /**
- * Runs a compiled module that `validateModule` has accepted. Answers the exit code (0 when it ends by itself).
- * Throws what the module trapped with and what the streams throw.
+ * Runs a new instance of a module that `validateModule` has accepted, and returns its exit code (0 if it returns without `proc_exit`).
+ * Traps and the errors of the streams are thrown.
  *
- * A module that exports `corpgrid_step` is called again and again until that answers 0; one that also exports
- * `corpgrid_checkpoint` and `corpgrid_restore` may be stopped between two steps and go on elsewhere with its memory. What it
- * keeps outside its memory (globals, tables) it lays there itself in the one, and takes from there in the other.
+ * If the module exports `corpgrid_step`, that function is called until it returns 0. A module that also exports `corpgrid_checkpoint` and
+ * `corpgrid_restore` can be stopped between two steps and resumed elsewhere from its memory. Those two functions copy any state outside the
+ * memory (globals, tables) into it and back.
  */
 export function runWasi(module: WebAssembly.Module, args: readonly string[], streams: WasiStreams, run: WasiRun = {}): number {
   let memory: WebAssembly.Memory | undefined;
@@ -84,6 +85,7 @@ export function runWasi(module: WebAssembly.Module, args: readonly string[], str
   const { corpgrid_step: step, corpgrid_checkpoint: save, corpgrid_restore: restore } = instance.exports;
   if (!(exportedMemory instanceof WebAssembly.Memory) || typeof start !== 'function') throw new Error('not a validated module');
   memory = exportedMemory;
+  run.instantiated?.(memory);
   const canSave = typeof save === 'function' && typeof restore === 'function' ? (): void => void save() : null;
   let steps = run.from?.steps ?? 0;
   try {
@@ -91,7 +93,7 @@ export function runWasi(module: WebAssembly.Module, args: readonly string[], str
       start();
     } else {
       run.from.fill(exportedMemory);
-      if (typeof restore !== 'function') throw new Error('the module cannot go on from a checkpoint');
+      if (typeof restore !== 'function') throw new Error('the module cannot resume from a checkpoint');
       restore();
     }
     if (typeof step !== 'function') return 0;
@@ -106,7 +108,7 @@ export function runWasi(module: WebAssembly.Module, args: readonly string[], str
   }
 }
 
-/** Nothing is open but the three streams; what is not about files is not there at all. */
+/** Only the three standard streams are open, and calls that do not concern files are not implemented. */
 function refusal(name: string): Call {
   const answer = /^(fd|path|sock)_/.test(name) ? BADF : NOSYS;
   return () => answer;
@@ -120,7 +122,7 @@ interface MemoryAccess {
   setU64(pointer: number, value: bigint): void;
 }
 
-/** Pointers come from the module as signed numbers. The buffer is asked for each time: growing the memory replaces it. */
+/** Pointers come from the module as signed numbers. The buffer is fetched on each access, because growing the memory replaces it. */
 function memoryAccess(buffer: () => ArrayBufferLike): MemoryAccess {
   let view = new DataView(buffer());
   const current = (): DataView => {
@@ -138,7 +140,7 @@ function memoryAccess(buffer: () => ArrayBufferLike): MemoryAccess {
 
 function argumentCalls(args: readonly string[], random: SeededBytes, access: MemoryAccess): Record<string, Call> {
   const encoder = new TextEncoder();
-  // A zero byte inside an argument would cut it short for C and not for others.
+  // A zero byte inside an argument would truncate it in C but not in other languages.
   const encoded = [PROGRAM_NAME, ...args].map((argument) => encoder.encode(`${argument.replaceAll('\0', '')}\0`));
   return {
     args_sizes_get(count, size) {
@@ -180,11 +182,11 @@ function argumentCalls(args: readonly string[], random: SeededBytes, access: Mem
 function clockCalls(clock: { nanoseconds: bigint }, access: MemoryAccess): Record<string, Call> {
   return {
     clock_res_get(_clock, result) {
-      access.setU64(result ?? 0, NANOSECONDS_PER_LOOK);
+      access.setU64(result ?? 0, NANOSECONDS_PER_READ);
       return OK;
     },
     clock_time_get(_clock, _precision, result) {
-      clock.nanoseconds += NANOSECONDS_PER_LOOK;
+      clock.nanoseconds += NANOSECONDS_PER_READ;
       access.setU64(result ?? 0, clock.nanoseconds);
       return OK;
     },
@@ -193,7 +195,7 @@ function clockCalls(clock: { nanoseconds: bigint }, access: MemoryAccess): Recor
 
 function streamCalls({ stdin, stdout, stderr }: WasiStreams, access: MemoryAccess): Record<string, Call> {
   const isStream = (descriptor: number | undefined): boolean => descriptor === 0 || descriptor === 1 || descriptor === 2;
-  /** Visits the buffers of a scattered read or gathered write until one is not used up; answers the bytes moved. */
+  /** Visits the buffers of a scattered read or gathered write until one is not used up, and returns the bytes moved. */
   const eachBuffer = (vectors: number, count: number, move: (bytes: Uint8Array) => number): number => {
     let total = 0;
     for (let i = 0; i < count >>> 0; i++) {

@@ -1,79 +1,74 @@
-import type { ChildProcess } from 'node:child_process';
-import path from 'node:path';
+import { readFile, stat } from 'node:fs/promises';
 
-import { z } from 'zod';
-
-import { parseLine, verdictOf } from '../child-verdict.ts';
 import { completeOutput, type Outcome } from '../complete-output.ts';
 import type { Driver, DriverRequest, Place } from '../driver.ts';
-import { runConfined } from '../run-confined.ts';
-import type { AttemptRequest } from './attempt-protocol.ts';
+import { type AttemptRequest, encodeFrame, FRAME } from './attempt-protocol.ts';
 import { CHILD, childCommand } from './child-command.ts';
+import { runAttempt } from './run-attempt.ts';
+import { createRunnerPool, type RunnerPool } from './runner-pool.ts';
+import { type Runner, startRunner } from './runner.ts';
+
+/** Node needs about 100 MiB, and the optimizing compiler some hundreds more for a large module. */
+const PROCESS_OVERHEAD_MIB = 768;
+
+/** A larger input is not sent through the pipe: the runner reads the file, and serves only that attempt. */
+export const MAX_PIPED_INPUT_BYTES = 4 * 1024 * 1024;
 
 /**
- * Runs WebAssembly modules, each attempt in a process of its own.
+ * Runs WebAssembly modules in runner processes (`child.ts`).
  *
- * The process gets an empty environment, no shared descriptor but three pipes, and Node's permission model: it may read
- * its own program, the module and the input, and write the output. That is a second line; the first is that a
- * module can call nothing but our WASI (`wasi.ts`), and the third, where this machine has one, the operating system's sandbox. It dies with the agent (`lifeline.ts`), by SIGKILL when its time is
- * up, and when it is told to stop. The module is checked and bounded inside the process (`validateModule`), so hostile
- * bytes are never parsed where the agent's key is.
+ * Three layers isolate a module: it can call nothing but our WASI (`wasi.ts`); the runner has an empty environment and Node's permission
+ * model; and the operating system's sandbox confines the runner where the machine has one. The runner validates and bounds the module
+ * (`validateModule`), so the process that holds the device key never parses it.
  *
- * Determinism: a job must not let the bits of a NaN reach its output (test with `x != x` and write a value of your own);
- * they are the one thing that differs between processors.
+ * Starting a runner costs far more than a small shard, so a runner that succeeded stays warm for further attempts of the same job. Such a
+ * runner can open no file of any attempt: input and output go through its pipes. An attempt that needs files, for checkpoints or a large
+ * input, gets a runner of its own.
+ *
+ * Determinism: the bits of a NaN are the only thing that differs between processors. A job must keep them out of its output, by testing with
+ * `x != x` and writing a value of its own.
  */
-export function createWasmDriver(place: Place): Driver {
+export function createWasmDriver(place: Place): Required<Driver> {
+  const pool = createRunnerPool(place.host.scheduler);
   return {
     kind: 'wasm',
     fingerprint: () => Promise.resolve({ state: 'healthy' }),
-    run: (request) => completeOutput(request, () => runChild(place, request)),
+    run: (request) => completeOutput(request, () => runModule(place, pool, request)),
+    close: () => pool.close(),
   };
 }
 
-const MadeCheckpoint = z.strictObject({ checkpoint: z.number().int().min(1).max(1_000_000), steps: z.number().int().min(1) });
+async function runModule(place: Place, pool: RunnerPool, request: DriverRequest): Promise<Outcome> {
+  const { job, modulePath, limits } = request;
+  const input = request.checkpoints === undefined ? await readSmallInput(request.inputPath) : null;
+  const attempt = input === null ? attemptWithFiles(request) : { args: request.args };
+  const frames = [...(input === null ? [] : [encodeFrame(FRAME.input, input)]), encodeFrame(FRAME.request, JSON.stringify(attempt))];
+  const settings = { modulePath, memoryMiB: limits.memoryMiB, processMiB: limits.memoryMiB + PROCESS_OVERHEAD_MIB };
+  const start = (): Runner => startRunner(place, childCommand(CHILD, settings, attempt), limits);
 
-/** Node itself takes about 100 MiB; the optimizing compiler of a large module some hundreds more. */
-const PROCESS_OVERHEAD_MIB = 768;
-const VERDICT_BYTES = 64 * 1024;
-
-/** Starts the child, tells it what to do, and answers when it is gone. */
-async function runChild(place: Place, request: DriverRequest): Promise<Outcome> {
-  let answer = (): string => '';
-  const ended = await runConfined(place, childCommand(CHILD, request), request, (child) => {
-    answer = readLines(child.stdout, request.checkpoints);
-    child.stdin?.write(`${JSON.stringify(attemptOf(request))}\n`);
-    request.checkpoints?.started?.(() => {
-      if (child.stdin?.writable === true) child.stdin.write('\n');
-    });
-  });
-  const verdict = verdictOf(answer(), ended);
-  return verdict.ok ? { ok: true, seconds: ended.seconds } : verdict;
+  const key = job === undefined || input === null ? null : JSON.stringify([job, settings]);
+  const runner = key === null ? start() : pool.acquire(key, start);
+  let isKept = false;
+  try {
+    const outcome = await runAttempt(place.host, runner, request, Buffer.concat(frames));
+    isKept = outcome.ok && runner.isAlive;
+    return outcome;
+  } finally {
+    if (key !== null && isKept) pool.release(key, runner);
+    else await runner.stop();
+  }
 }
 
-function attemptOf({ modulePath, args, inputPath, outputPath, limits, checkpoints }: DriverRequest): AttemptRequest {
-  const { memoryMiB, outputMiB } = limits;
-  const request = { modulePath, args, inputPath, outputPath, memoryMiB, outputMiB, processMiB: memoryMiB + PROCESS_OVERHEAD_MIB };
-  if (checkpoints === undefined) return request;
-  const { made: _made, started: _started, ...order } = checkpoints;
-  return { ...request, checkpoints: order };
+/** Returns null if the input is too large for the pipe. */
+async function readSmallInput(inputPath: string): Promise<Buffer | null> {
+  const { size } = await stat(inputPath);
+  if (size > MAX_PIPED_INPUT_BYTES) return null;
+  return size === 0 ? Buffer.alloc(0) : readFile(inputPath);
 }
 
-/** Tells of checkpoints as they come, and keeps the verdict: the first line that is of none. Its bound is for one line. */
-function readLines(stream: ChildProcess['stdout'], checkpoints: DriverRequest['checkpoints']): () => string {
-  let text = '';
-  let made = 0;
-  stream?.setEncoding('utf8');
-  stream?.on('data', (chunk: string) => {
-    if (text.length < VERDICT_BYTES) text += chunk;
-    if (checkpoints === undefined) return;
-    for (let end = text.indexOf('\n'); end >= 0; end = text.indexOf('\n')) {
-      const line = parseLine(MadeCheckpoint, text.slice(0, end));
-      // In order, and under the name that it must have: the child says a number and never a path.
-      if (line === null || line.checkpoint !== made + 1) return;
-      made = line.checkpoint;
-      text = text.slice(end + 1);
-      checkpoints.made(path.join(checkpoints.folder, String(made)), line.steps);
-    }
-  });
-  return () => text;
+function attemptWithFiles({ args, inputPath, outputPath, limits, checkpoints }: DriverRequest): AttemptRequest {
+  if (checkpoints === undefined) return { args, inputPath };
+  const { everyMs, folder, module, inputDigest, from } = checkpoints;
+  const order = { everyMs, folder, module, inputDigest, outputPath, outputMiB: limits.outputMiB, ...(from !== undefined && { from }) };
+  return { args, inputPath, checkpoints: order };
 }

@@ -3,33 +3,41 @@ import { closeSync, fstatSync, openSync, readFileSync, readSync, writeSync } fro
 import { createInterface } from 'node:readline';
 
 import type { Verdict } from '#agent/drivers/child-verdict.ts';
+import { memoryLimitExceeded } from '#agent/drivers/memory-limit.ts';
 import { oneLine } from '#agent/drivers/one-line.ts';
 import { watchMemory } from '#runtime/os/memory-watch.ts';
 
-import type { KernelRequest } from './run-kernel.ts';
+import type { KernelLog, KernelRequest } from './run-kernel.ts';
 
 /**
- * Runs one kernel on the best GPU of this machine, in a process of its own, and prints one line of JSON: whether the output is complete. The first line of the standard
- * input says what to do; its end is the agent's.
+ * The kernel process: runs one kernel on the machine's best GPU. It reads a `KernelRequest` from the first line of its standard input, and exits
+ * when that input closes. It prints lines of JSON: a `KernelLog` for each compiler message, and then a `Verdict`.
  */
 
-/** So much goes to the GPU and comes back at once. */
+/** The size of one transfer to or from the GPU. */
 const PORTION = 16 * 1024 * 1024;
-/** Launches that wait for the GPU at most. */
-const AHEAD = 16;
-const IN_STEPS = 'Its driver does that to a launch that takes some seconds: do long work in steps (kernel.steps)';
-/** Nobody else holds it, and when it is collected the process crashes with the next thing that its devices do. */
+const MAX_QUEUED_LAUNCHES = 16;
+const MAX_MESSAGES = 100;
+const IN_STEPS = 'GPU drivers abort a launch that takes several seconds: split long work into steps (kernel.steps)';
+/** Keeps the instance from being garbage collected, which would crash the process at the next use of a device. */
 let instance: GPU | undefined;
+let marker = '';
+
+function print(message: KernelLog | Verdict): void {
+  writeSync(1, `\n${marker}${JSON.stringify(message)}\n`);
+}
 
 function end(verdict: Verdict): never {
-  writeSync(1, `${JSON.stringify(verdict)}\n`);
-  // What drives the GPU would keep the process alive.
+  print({ ...verdict, peakMemoryBytes: process.resourceUsage().maxRSS * 1024 });
+  // The GPU driver's threads would keep the process alive.
   process.kill(process.pid, 'SIGKILL');
   throw new Error('unreachable');
 }
 
-/** Compilers repeat what they do not understand, which may be most of the shader. */
+/** The reason is shortened, because a compiler may quote most of the shader. */
 const failed = (reason: string): never => end({ ok: false, reason: oneLine(reason) });
+const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+const machineFailed = (error: unknown): never => end({ ok: false, reason: oneLine(messageOf(error)), machineFailed: true });
 const roundUp = (bytes: number): number => Math.max(4, Math.ceil(bytes / 4) * 4);
 
 /** The arguments, as values of the shader's `override` constants. */
@@ -49,13 +57,12 @@ async function openDevice(largest: number): Promise<GPUDevice> {
   const adapter = await instance?.requestAdapter({ powerPreference: 'high-performance' });
   const isReal = adapter != null && (!adapter.info.isFallbackAdapter || process.env['CORPGRID_SOFTWARE_GPU'] === '1');
   if (!isReal) return end({ ok: false, reason: 'no GPU answers: its driver needs Vulkan, Direct3D 12 or Metal', machineFailed: true });
-  const most = Math.min(adapter.limits.maxStorageBufferBindingSize, adapter.limits.maxBufferSize);
-  if (largest > most) failed(`the input and the output may have ${Math.floor(most / 1024 / 1024)} MiB each on this GPU`);
-  // All else stays at what every GPU has: a kernel runs on all of them, or on none.
+  const maxBytes = Math.min(adapter.limits.maxStorageBufferBindingSize, adapter.limits.maxBufferSize);
+  if (largest > maxBytes) failed(`the input and the output may have ${Math.floor(maxBytes / 1024 / 1024)} MiB each on this GPU`);
+  // The other limits keep their defaults, so that a kernel runs on every GPU or on none.
   const device = await adapter.requestDevice({ requiredLimits: { maxStorageBufferBindingSize: largest, maxBufferSize: largest } });
-  void device.lost.then(({ message }) =>
-    end({ ok: false, reason: oneLine(`the GPU was lost: ${message}. ${IN_STEPS}`), machineFailed: true }),
-  );
+  // Not a fault of the machine: a shader that runs for too long causes this on every GPU.
+  void device.lost.then(({ message }) => failed(`the GPU was lost: ${message}. ${IN_STEPS}`));
   device.addEventListener('uncapturederror', ({ error }) => {
     const isFull = error.constructor.name === 'GPUOutOfMemoryError';
     failed(isFull ? `the GPU has no memory left for the kernel's input and output: ${error.message}` : error.message);
@@ -63,15 +70,18 @@ async function openDevice(largest: number): Promise<GPUDevice> {
   return device;
 }
 
-async function run({ engine, modulePath, inputPath, outputPath, args, launch, processMiB }: KernelRequest): Promise<void> {
-  const { create, globals } = (await import(engine)) as { create: (flags: string[]) => GPU; globals: typeof globalThis };
+async function run({ engine, modulePath, inputPath, outputPath, args, launch, memoryMiB, processMiB }: KernelRequest): Promise<void> {
+  const { create, globals } = (await import(engine).catch(machineFailed)) as {
+    create: (flags: string[]) => GPU;
+    globals: typeof globalThis;
+  };
   const { GPUBufferUsage: USAGE, GPUMapMode: MODE, GPUShaderStage: STAGE } = globals;
   const [input, output] = [openSync(inputPath, 'r'), openSync(outputPath, 'r+')];
   const sizes = { input: roundUp(fstatSync(input).size), output: roundUp(launch.outputBytes) };
   watchMemory({
-    // Many GPUs have their buffers in the memory of the machine.
+    // Many GPUs keep their buffers in main memory.
     limit: () => processMiB * 1024 * 1024 + sizes.input + sizes.output,
-    exceeded: (used) => failed(`the attempt's process took ${Math.round(used / 1024 / 1024)} MiB of memory`),
+    exceeded: (used) => end(memoryLimitExceeded(used, memoryMiB)),
   });
   instance = create([]);
   const device = await openDevice(Math.max(sizes.input, sizes.output, PORTION));
@@ -79,7 +89,11 @@ async function run({ engine, modulePath, inputPath, outputPath, args, launch, pr
 
   device.pushErrorScope('validation');
   const shader = device.createShaderModule({ code: new TextDecoder().decode(readFileSync(modulePath)) });
-  const wrong = (await shader.getCompilationInfo()).messages.find(({ type }) => type === 'error');
+  const { messages } = await shader.getCompilationInfo();
+  for (const { lineNum, linePos, type, message } of messages.slice(0, MAX_MESSAGES)) {
+    print({ log: oneLine(`${lineNum}:${linePos}: ${type}: ${message}`) });
+  }
+  const wrong = messages.find(({ type }) => type === 'error');
   if (wrong !== undefined) failed(`the shader is wrong in line ${wrong.lineNum}: ${wrong.message}`);
   await device.popErrorScope();
   const buffer = (binding: number, type: GPUBufferBindingType): GPUBindGroupLayoutEntry => ({
@@ -93,9 +107,10 @@ async function run({ engine, modulePath, inputPath, outputPath, args, launch, pr
       layout: device.createPipelineLayout({ bindGroupLayouts: [bindings] }),
       compute: { module: shader, constants: constantsOf(args), ...(launch.entry !== undefined && { entryPoint: launch.entry }) },
     })
-    .catch((error: unknown) =>
-      failed(`the shader cannot be launched: ${(error instanceof Error ? error.message : String(error)).trimEnd()}`),
-    );
+    .catch((error: unknown) => {
+      print({ log: oneLine(`error: ${messageOf(error)}`) });
+      return failed(`the shader cannot be launched: ${messageOf(error)}`);
+    });
 
   const given = device.createBuffer({ size: sizes.input, usage: USAGE.STORAGE | USAGE.COPY_DST });
   const made = device.createBuffer({ size: sizes.output, usage: USAGE.STORAGE | USAGE.COPY_SRC });
@@ -120,7 +135,7 @@ async function run({ engine, modulePath, inputPath, outputPath, args, launch, pr
     pass.dispatchWorkgroups(...(launch.workgroups as [number]));
     pass.end();
     queue.submit([encoder.finish()]);
-    if (step % AHEAD === AHEAD - 1) await queue.onSubmittedWorkDone();
+    if ((step + 1) % MAX_QUEUED_LAUNCHES === 0) await queue.onSubmittedWorkDone();
   }
 
   const back = device.createBuffer({ size: Math.min(PORTION, sizes.output), usage: USAGE.MAP_READ | USAGE.COPY_DST });
@@ -140,7 +155,12 @@ async function run({ engine, modulePath, inputPath, outputPath, args, launch, pr
 
 const lines = createInterface({ input: process.stdin });
 lines.once('line', (line) => {
-  run(JSON.parse(line) as KernelRequest).catch((error: unknown) => failed(error instanceof Error ? error.message : String(error)));
+  const request = JSON.parse(line) as KernelRequest;
+  ({ marker } = request);
+  run(request).catch((error: unknown) =>
+    // A failed system call is a fault of the machine, such as a full disk.
+    error instanceof Error && 'syscall' in error ? machineFailed(error) : failed(messageOf(error)),
+  );
 });
 // The agent is gone.
 lines.once('close', () => process.kill(process.pid, 'SIGKILL'));

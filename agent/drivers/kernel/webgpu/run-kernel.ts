@@ -1,24 +1,33 @@
+import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
-import { verdictOf } from '#agent/drivers/child-verdict.ts';
+import { z } from 'zod';
+
+import { parseLine, parseVerdict, type Verdict, verdictOfExit } from '#agent/drivers/child-verdict.ts';
 import type { Outcome } from '#agent/drivers/complete-output.ts';
 import type { DriverRequest, Place } from '#agent/drivers/driver.ts';
 import { runConfined } from '#agent/drivers/run-confined.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 
-/** What the child is told, in one line of JSON. */
+/** What the agent sends to the kernel process, as one line of JSON. */
 export interface KernelRequest extends Pick<DriverRequest, 'modulePath' | 'inputPath' | 'outputPath' | 'args'> {
   /** Where WebGPU is loaded from. */
   readonly engine: string;
+  /** Starts each line that the process prints for the agent. It is random, because WebGPU prints warnings that quote the shader there too. */
+  readonly marker: string;
   readonly launch: KernelLaunch;
-  /** What the whole process may take, beside the input and the output. */
+  readonly memoryMiB: number;
+  /** The memory limit of the whole process, not counting the input and the output. */
   readonly processMiB: number;
 }
 
-const ANSWER_LENGTH = 64 * 1024;
-/** Node, WebGPU, the driver and its compiler. */
+const KernelLog = z.strictObject({ log: z.string() });
+export type KernelLog = z.infer<typeof KernelLog>;
+
+const MAX_LINE_LENGTH = 64 * 1024;
+/** For Node, WebGPU, the GPU driver and its compiler. */
 const PROCESS_OVERHEAD_MIB = 768;
 
 const fromHere = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
@@ -26,15 +35,16 @@ export const MAIN = fromHere('kernel.main.ts');
 const SOURCES = [
   MAIN,
   fromHere('../../../../runtime/os/memory-watch.ts'),
+  fromHere('../../memory-limit.ts'),
   fromHere('../../one-line.ts'),
   fromHere('../../../../package.json'),
 ];
-/** `npm ci --prefix agent/engines/webgpu` brings it: most machines have no use for it. */
+/** `npm ci --prefix agent/engines/webgpu` installs it. It is optional because most machines have no GPU. */
 export const WEBGPU = path.join(fromHere('../../../engines'), 'webgpu', 'node_modules', 'webgpu');
 
 /** Runs one attempt in a child process that loads WebGPU. */
 export async function runKernel(place: Place, gpus: GpuAccess, request: DriverRequest): Promise<Outcome> {
-  const { modulePath, inputPath, outputPath, args, kernel, limits } = request;
+  const { modulePath, inputPath, outputPath, args, kernel, limits, signal, started } = request;
   if (kernel === undefined) return { ok: false, reason: 'the command does not say how the kernel is launched' };
   const order: KernelRequest = {
     engine: pathToFileURL(path.join(WEBGPU, 'index.js')).href,
@@ -42,10 +52,18 @@ export async function runKernel(place: Place, gpus: GpuAccess, request: DriverRe
     inputPath,
     outputPath,
     args,
+    marker: randomUUID(),
     launch: kernel,
+    memoryMiB: limits.memoryMiB,
     processMiB: limits.memoryMiB + PROCESS_OVERHEAD_MIB,
   };
-  let answer = '';
+  let verdict = null as Verdict | null;
+  const receive = (line: string): void => {
+    if (verdict !== null) return;
+    const message = parseLine(KernelLog, line);
+    if (message !== null) request.log?.('stderr', Buffer.from(`${message.log}\n`));
+    else verdict = parseVerdict(line) ?? { ok: false, reason: 'the kernel process sent an invalid message' };
+  };
   const program = {
     file: process.execPath,
     args: ['--no-warnings', MAIN],
@@ -54,12 +72,14 @@ export async function runKernel(place: Place, gpus: GpuAccess, request: DriverRe
     writes: [outputPath],
     gpus,
   };
-  const ended = await runConfined(place, program, request, (child) => {
+  const ended = await runConfined(place, program, { limits, signal, ...(started !== undefined && { started }) }, (child) => {
+    let rest = '';
     child.stdout?.setEncoding('utf8').on('data', (chunk: string) => {
-      if (answer.length < ANSWER_LENGTH) answer += chunk;
+      const lines = (rest + chunk).split('\n');
+      rest = (lines.pop() ?? '').slice(0, MAX_LINE_LENGTH);
+      for (const line of lines) if (line.startsWith(order.marker)) receive(line.slice(order.marker.length));
     });
     child.stdin?.write(`${JSON.stringify(order)}\n`);
   });
-  const verdict = verdictOf(answer, ended);
-  return verdict.ok ? { ok: true, seconds: ended.seconds } : verdict;
+  return { ...(ended.because === undefined && verdict !== null ? verdict : verdictOfExit(ended)), seconds: ended.seconds };
 }

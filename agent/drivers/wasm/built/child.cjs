@@ -529,14 +529,29 @@ function oneLine(text, limit = MAX_REASON) {
 	const clean = text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\s]+/gu, " ").trim();
 	return clean.length > limit ? `${clean.slice(0, limit - 3)}...` : clean;
 }
-// agent/drivers/wasm/standard-streams.ts
-var OutputTooLarge = class extends Error {
-	name = "OutputTooLarge";
+// agent/drivers/wasm/attempt-protocol.ts
+var FRAME = {
+	input: 1,
+	request: 2,
+	checkpointNow: 3,
+	stdout: 4,
+	stderr: 5,
+	checkpoint: 6,
+	verdict: 7
 };
+var HEADER_BYTES = 5;
+function encodeFrame(type, payload = "") {
+	const bytes = typeof payload === "string" ? Buffer.from(payload) : payload;
+	const frame = Buffer.allocUnsafe(HEADER_BYTES + bytes.length);
+	frame.writeUInt8(type);
+	frame.writeUInt32LE(bytes.length, 1);
+	frame.set(bytes, HEADER_BYTES);
+	return frame;
+}
+// agent/drivers/wasm/standard-streams.ts
 function isSystemError(error) {
 	return error instanceof Error && "syscall" in error;
 }
-var CHUNK = 65536;
 function fileSource(descriptor) {
 	let at = 0;
 	return {
@@ -556,40 +571,17 @@ function fileSource(descriptor) {
 		}
 	};
 }
+function bytesSource(bytes) {
+	let at = 0;
+	return { read(into) {
+		const part = bytes.subarray(at, at + into.length);
+		into.set(part);
+		at += part.length;
+		return part.length;
+	} };
+}
 function writeAll(descriptor, bytes) {
 	for (let at = 0; at < bytes.length;) at += (0, node_fs.writeSync)(descriptor, bytes, at, bytes.length - at);
-}
-function fileSink(descriptor, limit) {
-	const buffer = new Uint8Array(CHUNK);
-	let buffered = 0;
-	let total = 0;
-	const flush = () => {
-		writeAll(descriptor, buffer.subarray(0, buffered));
-		buffered = 0;
-	};
-	return {
-		write(bytes) {
-			total += bytes.length;
-			if (total > limit) throw new OutputTooLarge(`it wrote more than ${limit / 1024 / 1024} MiB (limits.outputMiB)`);
-			if (buffered + bytes.length > CHUNK) flush();
-			if (bytes.length > CHUNK) return writeAll(descriptor, bytes);
-			buffer.set(bytes, buffered);
-			buffered += bytes.length;
-		},
-		flush
-	};
-}
-function logSink(limit) {
-	const buffer = new Uint8Array(limit);
-	let length = 0;
-	return {
-		write(bytes) {
-			const part = bytes.subarray(0, limit - length);
-			buffer.set(part, length);
-			length += part.length;
-		},
-		text: () => new TextDecoder().decode(buffer.subarray(0, length))
-	};
 }
 var PAGE = 65536;
 var MAGIC = Buffer.from("corpgrid");
@@ -714,16 +706,15 @@ function safe(value) {
 }
 var ZEROS = Buffer.alloc(PAGE);
 // agent/drivers/wasm/checkpoints.ts
-var LINES = 1;
-function checkpointsOf(request, order, streams) {
-	const { stdin, stdout, output, wanted } = streams;
+function checkpointsOf(order, memoryMiB, streams) {
+	const { stdin, stdout, output, requested, report } = streams;
 	let made = 0;
 	let last = performance.now();
 	const between = ({ steps, memory, save, nanoseconds, random }) => {
-		if (save === null || performance.now() - last < order.everyMs && Atomics.load(wanted, 0) === 0) return;
-		Atomics.store(wanted, 0, 0);
+		if (save === null || performance.now() - last < order.everyMs && Atomics.load(requested, 0) === 0) return;
+		Atomics.store(requested, 0, 0);
 		save();
-		stdout.flush();
+		waitForSize(output, stdout.flush());
 		const state = {
 			steps,
 			inputRead: stdin.position(),
@@ -739,14 +730,17 @@ function checkpointsOf(request, order, streams) {
 		last = performance.now();
 		if (!isKept) return;
 		made = next;
-		(0, node_fs.writeSync)(LINES, `${JSON.stringify({
+		report({
 			checkpoint: made,
 			steps
-		})}\n`);
+		});
 	};
 	if (order.from === void 0) return { between };
 	const file = (0, node_fs.openSync)(order.from, "r");
-	const { pages, restore, output: written, ...from } = readCheckpoint(file, order, request);
+	const { pages, restore, output: written, ...from } = readCheckpoint(file, order, {
+		memoryMiB,
+		outputMiB: order.outputMiB
+	});
 	stdin.seek(from.inputRead);
 	for (const piece of written()) stdout.write(piece);
 	return {
@@ -768,6 +762,10 @@ function checkpointsOf(request, order, streams) {
 		}
 	};
 }
+function waitForSize(file, bytes) {
+	const never = new Int32Array(new SharedArrayBuffer(4));
+	while ((0, node_fs.fstatSync)(file).size < bytes) Atomics.wait(never, 0, 0, 1);
+}
 function keepFile(path, write) {
 	try {
 		const file = (0, node_fs.openSync)(path, "wx", 384);
@@ -783,6 +781,134 @@ function keepFile(path, write) {
 			(0, node_fs.unlinkSync)(path);
 		} catch {}
 		return false;
+	}
+}
+// agent/drivers/wasm/outbox.ts
+var STDOUT_BYTES = 65536;
+var STDERR_BYTES = 1048576;
+var LOCK = 0;
+var STDOUT = {
+	sent: 1,
+	end: 2
+};
+var STDERR = {
+	sent: 3,
+	end: 4
+};
+var OMITTED_AT = 24;
+var BUFFERS_AT = 32;
+function allocateOutbox() {
+	return new SharedArrayBuffer(1114144);
+}
+function createOutbox(memory, transmit) {
+	const fields = new Int32Array(memory, 0, OMITTED_AT / 4);
+	const omitted = new Float64Array(memory, OMITTED_AT, 1);
+	const stdout = {
+		...STDOUT,
+		type: FRAME.stdout,
+		buffer: new Uint8Array(memory, BUFFERS_AT, STDOUT_BYTES)
+	};
+	const stderr = {
+		...STDERR,
+		type: FRAME.stderr,
+		buffer: new Uint8Array(memory, 65568, STDERR_BYTES)
+	};
+	function locked(work) {
+		while (Atomics.compareExchange(fields, LOCK, 0, 1) !== 0) Atomics.wait(fields, LOCK, 1);
+		try {
+			work();
+		} finally {
+			Atomics.store(fields, LOCK, 0);
+			Atomics.notify(fields, LOCK);
+		}
+	}
+	function takePending(stream) {
+		const end = Atomics.load(fields, stream.end);
+		const sent = Atomics.exchange(fields, stream.sent, end);
+		if (sent === end) return [];
+		const frame = encodeFrame(stream.type, stream.buffer.subarray(sent, end));
+		if (stream === stdout || omitted[0] === 0) return [frame];
+		const note = encodeFrame(stream.type, `\n[${omitted[0]} bytes omitted]\n`);
+		omitted[0] = 0;
+		return [note, frame];
+	}
+	function flush(...more) {
+		locked(() => {
+			const frames = [
+				...takePending(stdout),
+				...takePending(stderr),
+				...more
+			];
+			if (frames.length > 0) transmit(Buffer.concat(frames));
+		});
+	}
+	function drain(stream) {
+		locked(() => {
+			for (const frame of takePending(stream)) transmit(frame);
+			Atomics.store(fields, stream.sent, 0);
+			Atomics.store(fields, stream.end, 0);
+		});
+	}
+	function dropOlderStderr() {
+		const half = STDERR_BYTES / 2;
+		locked(() => {
+			const sent = Atomics.load(fields, stderr.sent);
+			omitted[0] = (omitted[0] ?? 0) + Math.max(0, half - sent);
+			stderr.buffer.copyWithin(0, half);
+			Atomics.store(fields, stderr.sent, Math.max(0, sent - half));
+			Atomics.store(fields, stderr.end, half);
+		});
+	}
+	function append(stream, bytes, makeSpace) {
+		for (let at = 0; at < bytes.length;) {
+			if (Atomics.load(fields, stream.end) === stream.buffer.length) makeSpace();
+			const end = Atomics.load(fields, stream.end);
+			const length = Math.min(bytes.length - at, stream.buffer.length - end);
+			stream.buffer.set(length === bytes.length ? bytes : bytes.subarray(at, at + length), end);
+			Atomics.store(fields, stream.end, end + length);
+			at += length;
+		}
+	}
+	return {
+		open() {
+			drain(stdout);
+			drain(stderr);
+			let written = 0;
+			let isHeadSent = false;
+			const drainStdout = () => drain(stdout);
+			const makeStderrSpace = () => {
+				if (isHeadSent) dropOlderStderr();
+				else drain(stderr);
+				isHeadSent = true;
+			};
+			return {
+				stdout: {
+					write(bytes) {
+						written += bytes.length;
+						append(stdout, bytes, drainStdout);
+					},
+					flush() {
+						drain(stdout);
+						return written;
+					}
+				},
+				stderr: { write: (bytes) => append(stderr, bytes, makeStderrSpace) }
+			};
+		},
+		flush: () => flush(),
+		send: (type, message) => flush(encodeFrame(type, JSON.stringify(message)))
+	};
+}
+// agent/drivers/wasm/runner-pipe.ts
+var STANDARD_OUTPUT = 1;
+function exitNow() {
+	process.kill(process.pid, "SIGKILL");
+}
+function transmit(frames) {
+	try {
+		writeAll(STANDARD_OUTPUT, frames);
+	} catch {
+		exitNow();
 	}
 }
 // agent/drivers/wasm/seeded-random.ts
@@ -829,7 +955,7 @@ var OK = 0;
 var BADF = 8;
 var NOSYS = 52;
 var SPIPE = 70;
-var NANOSECONDS_PER_LOOK = 1000n;
+var NANOSECONDS_PER_READ = 1000n;
 var RIGHT_READ = 2n;
 var RIGHT_WRITE = 64n;
 var PROGRAM_NAME = "module.wasm";
@@ -858,13 +984,14 @@ function runWasi(module, args, streams, run = {}) {
 	const { corpgrid_step: step, corpgrid_checkpoint: save, corpgrid_restore: restore } = instance.exports;
 	if (!(exportedMemory instanceof WebAssembly.Memory) || typeof start !== "function") throw new Error("not a validated module");
 	memory = exportedMemory;
+	run.instantiated?.(memory);
 	const canSave = typeof save === "function" && typeof restore === "function" ? () => void save() : null;
 	let steps = run.from?.steps ?? 0;
 	try {
 		if (run.from === void 0) start();
 		else {
 			run.from.fill(exportedMemory);
-			if (typeof restore !== "function") throw new Error("the module cannot go on from a checkpoint");
+			if (typeof restore !== "function") throw new Error("the module cannot resume from a checkpoint");
 			restore();
 		}
 		if (typeof step !== "function") return 0;
@@ -941,11 +1068,11 @@ function argumentCalls(args, random, access) {
 function clockCalls(clock, access) {
 	return {
 		clock_res_get(_clock, result) {
-			access.setU64(result ?? 0, NANOSECONDS_PER_LOOK);
+			access.setU64(result ?? 0, NANOSECONDS_PER_READ);
 			return OK;
 		},
 		clock_time_get(_clock, _precision, result) {
-			clock.nanoseconds += NANOSECONDS_PER_LOOK;
+			clock.nanoseconds += NANOSECONDS_PER_READ;
 			access.setU64(result ?? 0, clock.nanoseconds);
 			return OK;
 		}
@@ -998,52 +1125,90 @@ function streamCalls({ stdin, stdout, stderr }, access) {
 	};
 }
 // agent/drivers/wasm/child.ts
-var REQUEST = 0;
-var VERDICT = 1;
-var LOG_BYTES = 65536;
-var LOG_TAIL = 1e3;
-function attempt(request) {
-	const log = logSink(LOG_BYTES);
+var MAX_GARBAGE_BYTES = 16777216;
+var settings = JSON.parse(process.argv[2] ?? "");
+var shared = {
+	...settings,
+	checkpointRequested: new SharedArrayBuffer(4),
+	outbox: allocateOutbox()
+};
+var outbox = createOutbox(shared.outbox, transmit);
+var compiled;
+var baselineBytes = process.memoryUsage.rss();
+function compile() {
+	const file = (0, node_fs.openSync)(settings.modulePath, "r");
+	if ((0, node_fs.fstatSync)(file).size > 33554432) throw new Error("the module is too large");
+	const verdict = validateModule((0, node_fs.readFileSync)(file), settings);
+	(0, node_fs.closeSync)(file);
+	if (!verdict.ok) throw new Error(`the module is refused: ${verdict.reason}`);
+	return new WebAssembly.Module(verdict.module);
+}
+function runModule({ request, input }, instantiated) {
+	const { args, inputPath, checkpoints } = request;
+	compiled ??= compile();
+	const streams = outbox.open();
+	if (inputPath === void 0) return runWasi(compiled, args, {
+		...streams,
+		stdin: bytesSource(input)
+	}, { instantiated });
+	const stdin = fileSource((0, node_fs.openSync)(inputPath, "r"));
+	if (checkpoints === void 0) return runWasi(compiled, args, {
+		...streams,
+		stdin
+	}, { instantiated });
+	const run = checkpointsOf(checkpoints, settings.memoryMiB, {
+		stdin,
+		stdout: streams.stdout,
+		output: (0, node_fs.openSync)(checkpoints.outputPath, "r"),
+		requested: new Int32Array(shared.checkpointRequested),
+		report: (made) => outbox.send(FRAME.checkpoint, made)
+	});
+	return runWasi(compiled, args, {
+		...streams,
+		stdin
+	}, {
+		...run,
+		instantiated
+	});
+}
+function runAttempt(attempt) {
+	let memory;
+	const measured = () => memory === void 0 ? {} : { peakMemoryBytes: memory.buffer.byteLength };
 	try {
-		const code = runModule(request, log);
-		return code === 0 ? { ok: true } : failure(`the module ended with exit code ${code}`, log.text());
-	} catch (error) {
-		const said = failure(explain(error), log.text());
-		if (error instanceof CheckpointRefused) return {
-			...said,
-			checkpointRefused: true
+		const code = runModule(attempt, (exported) => memory = exported);
+		if (code === 0) return {
+			ok: true,
+			exitCode: 0,
+			...measured()
 		};
-		return isSystemError(error) ? {
-			...said,
-			machineFailed: true
-		} : said;
+		return {
+			ok: false,
+			reason: `the module ended with exit code ${code}`,
+			...code <= 255 && { exitCode: code },
+			...measured()
+		};
+	} catch (error) {
+		return {
+			...failure(error),
+			...measured()
+		};
 	}
 }
-function runModule(request, stderr) {
-	const moduleFile = (0, node_fs.openSync)(request.modulePath, "r");
-	if ((0, node_fs.fstatSync)(moduleFile).size > 33554432) throw new Error("the module is too large");
-	const verdict = validateModule((0, node_fs.readFileSync)(moduleFile), request);
-	(0, node_fs.closeSync)(moduleFile);
-	if (!verdict.ok) throw new Error(`the module is refused: ${verdict.reason}`);
-	const input = (0, node_fs.openSync)(request.inputPath, "r");
-	const output = (0, node_fs.openSync)(request.outputPath, request.checkpoints === void 0 ? "w" : "w+", 384);
-	const stdout = fileSink(output, request.outputMiB * 1024 * 1024);
-	const stdin = fileSource(input);
-	const run = request.checkpoints === void 0 ? {} : checkpointsOf(request, request.checkpoints, {
-		stdin,
-		stdout,
-		output,
-		wanted
-	});
-	const code = runWasi(new WebAssembly.Module(verdict.module), request.args, {
-		stdin,
-		stdout,
-		stderr
-	}, run);
-	stdout.flush();
-	(0, node_fs.closeSync)(output);
-	(0, node_fs.closeSync)(input);
-	return code;
+function failure(error) {
+	const reason = oneLine(explain(error));
+	if (error instanceof CheckpointRefused) return {
+		ok: false,
+		reason,
+		checkpointRefused: true
+	};
+	return isSystemError(error) ? {
+		ok: false,
+		reason,
+		machineFailed: true
+	} : {
+		ok: false,
+		reason
+	};
 }
 function explain(error) {
 	if (error instanceof WebAssembly.RuntimeError) {
@@ -1051,46 +1216,31 @@ function explain(error) {
 		return `the module trapped: ${error.message}${place === void 0 ? "" : ` in ${place}`}`;
 	}
 	if (error instanceof CheckpointRefused) return `the checkpoint is refused: ${error.message}`;
-	if (error instanceof OutputTooLarge) return error.message;
 	if (error instanceof RangeError && /call stack/i.test(error.message)) return "the module ran out of stack";
 	return error instanceof Error ? error.message : String(error);
 }
-function failure(what, log) {
-	const tail = oneLine(log.slice(-1e3), LOG_TAIL);
-	return {
-		ok: false,
-		reason: oneLine(tail === "" ? what : `${what}; its stderr ends: ${tail}`)
-	};
+function releaseMemory() {
+	if (process.memoryUsage.rss() - baselineBytes < MAX_GARBAGE_BYTES) return;
+	globalThis.gc?.();
+	baselineBytes = process.memoryUsage.rss();
 }
-function readRequest() {
-	const piece = Buffer.alloc(65536);
-	let bytes = Buffer.alloc(0);
-	while (!bytes.includes("\n")) {
-		const count = (0, node_fs.readSync)(REQUEST, piece);
-		if (count === 0) end();
-		bytes = Buffer.concat([bytes, piece.subarray(0, count)]);
-	}
-	const length = bytes.indexOf("\n");
-	return {
-		request: JSON.parse(bytes.toString("utf8", 0, length)),
-		isMore: bytes.length > length + 1
-	};
-}
-function end() {
-	process.kill(process.pid, "SIGKILL");
-}
-var { request, isMore } = readRequest();
-var wanted = new Int32Array(new SharedArrayBuffer(4));
-if (isMore) Atomics.store(wanted, 0, 1);
-var lifeline = (0, node_fs.readFileSync)(`${__dirname}/lifeline.cjs`, "utf8");
-var order = {
-	wanted: wanted.buffer,
-	processMiB: request.processMiB
-};
-new node_worker_threads.Worker(lifeline, {
+var options = {
 	eval: true,
 	env: {},
-	workerData: order
+	workerData: shared,
+	stdout: true,
+	stderr: true
+};
+var ioThread = new node_worker_threads.Worker((0, node_fs.readFileSync)(`${__dirname}/io-thread.cjs`, "utf8"), options);
+ioThread.on("error", (error) => {
+	outbox.send(FRAME.verdict, {
+		ok: false,
+		reason: oneLine(`the runner failed: ${error.message}`),
+		machineFailed: true
+	});
 });
-(0, node_fs.writeSync)(VERDICT, `${JSON.stringify(attempt(request))}\n`);
-end();
+ioThread.on("message", (attempt) => {
+	const verdict = runAttempt(attempt);
+	if (verdict.ok) releaseMemory();
+	outbox.send(FRAME.verdict, verdict);
+});

@@ -18,7 +18,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { DriverCheckpoints, DriverRequest } from '#agent/drivers/driver.ts';
 import { readCheckpoint, writeCheckpoint } from '#agent/drivers/wasm/checkpoint-file.ts';
 import { checkpointsOf } from '#agent/drivers/wasm/checkpoints.ts';
-import { fileSink, fileSource } from '#agent/drivers/wasm/standard-streams.ts';
+import { fileSource } from '#agent/drivers/wasm/standard-streams.ts';
 import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { realHost } from '#runtime/host.ts';
@@ -145,7 +145,8 @@ describe('checkpoints of a module that runs in steps', () => {
   ])('are refused %s, and nothing runs', async (_what, reason, spoil) => {
     const { bytes } = await second();
     const { result, made } = await resumed(spoil(Buffer.from(bytes)));
-    expect(result).toEqual({ ok: false, reason: expect.stringMatching(reason) as string, checkpointRefused: true });
+    expect(result).toMatchObject({ ok: false, reason: expect.stringMatching(reason) as string, checkpointRefused: true });
+    expect(result).not.toHaveProperty('machineFailed');
     expect(made).toEqual([]);
   });
 
@@ -181,9 +182,13 @@ describe('checkpoints of a module that runs in steps', () => {
     const output = openSync(path.join(folder, 'output'), 'w');
     onTestFinished(() => closeSync(output));
     writeSync(output, 'so far');
-    const request = { modulePath: '', inputPath: '', outputPath: '', args: [], memoryMiB: 1, outputMiB: 1, processMiB: 1 };
-    const streams = { stdin: fileSource(output), stdout: fileSink(output, 100), output, wanted: new Int32Array(new SharedArrayBuffer(4)) };
-    const { between } = checkpointsOf(request, { everyMs: 0, folder: kept, ...OWNER }, streams);
+    const { between } = checkpointsOf({ everyMs: 0, folder: kept, ...OWNER, outputPath: '', outputMiB: 1 }, 1, {
+      stdin: fileSource(output),
+      stdout: { write() {}, flush: () => 6 },
+      output,
+      requested: new Int32Array(new SharedArrayBuffer(4)),
+      report: () => expect.unreachable('the checkpoint was reported'),
+    });
     const memory = new WebAssembly.Memory({ initial: 1 });
     between?.({ steps: 1, memory, save() {}, nanoseconds: 0n, random: [1, 2, 3, 4] });
     expect(readdirSync(kept)).toEqual([]);

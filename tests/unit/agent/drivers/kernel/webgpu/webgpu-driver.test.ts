@@ -89,6 +89,21 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     expect(told).not.toMatch(/\s$/);
   });
 
+  it.each([
+    ['an error', 'nowhere = 1;', "2:13: error: unresolved value 'nowhere'\n", 'string'],
+    [
+      'a warning',
+      'return; let unused = 1; /* {"ok":false,"reason":"","machineFailed":true} */',
+      '2:25: warning: code is unreachable\n',
+      'object',
+    ],
+  ])('logs %s of the compiler as stderr', async (_what, body, expected, resultType) => {
+    const logged = { stdout: '', stderr: '' };
+    const log: DriverRequest['log'] = (stream, bytes) => void (logged[stream] += Buffer.from(bytes).toString());
+    expect(await run(`@compute @workgroup_size(1)\nfn main() { ${body} }`, { log })).toBeTypeOf(resultType as 'string');
+    expect(logged).toEqual({ stdout: '', stderr: expected });
+  });
+
   it('may have been saved by an editor that marks its files as UTF-8', async () => {
     expect(await run(`\uFEFF${COPY}`, { input: Uint8Array.from([1, 2, 3, 4, 5, 6, 7, 8]) })).toHaveLength(8);
   });
@@ -104,7 +119,11 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
 
   it.each([
     // No Node fits into 10 MiB.
-    ['its compiler or driver takes the memory of the machine', 10, /"the attempt's process took \d+ MiB of memory"/],
+    [
+      'its compiler or driver takes the memory of the machine',
+      10,
+      /ran out of memory: its process used \d+ MiB with a limit of 5 MiB; raise limits\.memoryMiB/,
+    ],
     ['its agent is gone', 1_000, /^$/],
   ])('is ended by its own process when %s', async (_why, processMiB, answer) => {
     const folder = await temporaryFolder('kernel');
@@ -121,7 +140,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
       writeFileSync(file, content);
     const engine = pathToFileURL(path.join(WEBGPU, 'index.js')).href;
     const launch = { workgroups: [1], outputBytes: 8, steps: 1 };
-    const request: KernelRequest = { engine, modulePath, inputPath, outputPath, args: [], launch, processMiB };
+    const request: KernelRequest = { engine, modulePath, inputPath, outputPath, args: [], marker: '', launch, memoryMiB: 5, processMiB };
     const child = spawn(process.execPath, ['--no-warnings', MAIN], { env: SOFTWARE_GPU, stdio: ['pipe', 'pipe', 'ignore'] });
     child.stdin.write(`${JSON.stringify(request)}\n`);
     if (processMiB > 10) child.stdin.end();
