@@ -94,7 +94,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     [
       'a warning',
       'return; let unused = 1; /* {"ok":false,"reason":"","machineFailed":true} */',
-      '2:25: warning: code is unreachable\n',
+      '2:21: warning: code is unreachable\n',
       'object',
     ],
   ])('logs %s of the compiler as stderr', async (_what, body, expected, resultType) => {
