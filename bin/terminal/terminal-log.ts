@@ -1,15 +1,15 @@
 import { createLog, LOG_LEVELS, type Log, type LogLevel } from '#runtime/observe/log.ts';
 
-/** What never stands in a log, under these names. */
+/** Fields that are never logged. */
 const SECRET = new Set(['key', 'token', 'authorization']);
 
-/** The log of a process: lines for people where stderr is a terminal, JSON for programs elsewhere. */
+/** The log of a process: readable lines if stderr is a terminal, and JSON lines otherwise. */
 export function logFor(name: string, level: LogLevel): Log {
   if (!process.stderr.isTTY) return createLog(name, level);
   return terminalLog(level, (line) => void process.stderr.write(line), Date.now);
 }
 
-/** One line each: the time, what happened, and in brackets what it was about. */
+/** Writes one line per entry: the time, the message, and its fields in parentheses. */
 export function terminalLog(level: LogLevel, write: (line: string) => void, now: () => number, always: object = {}): Log {
   const at =
     (of: LogLevel) =>
@@ -19,7 +19,7 @@ export function terminalLog(level: LogLevel, write: (line: string) => void, now:
       const time = new Date(now()).toLocaleTimeString('en-GB');
       const mark = of === 'warn' || of === 'error' ? `${of}: ` : '';
       const line = `${time}  ${mark}${text}${about.length === 0 ? '' : ` (${about.join(', ')})`}`;
-      // Strangers choose some of the words, and none of those may steer the terminal or make up lines.
+      // Some values come from untrusted peers, and must not control the terminal or forge lines.
       write(`${line.replaceAll(/\p{Cc}+/gu, ' ')}\n`);
     };
   return {
@@ -31,8 +31,10 @@ export function terminalLog(level: LogLevel, write: (line: string) => void, now:
   };
 }
 
-/** Yes and no are in the sentence already; whole structures are for programs. */
+/** Booleans are left out because the message states them, and objects because they are meant for programs. */
 function wordsFor(name: string, value: unknown): string[] {
   if (value instanceof Error) return [value.message];
-  return typeof value === 'string' || typeof value === 'number' ? [`${name} ${value}`] : [];
+  const values: unknown[] = Array.isArray(value) ? value : [value];
+  const isPlain = values.length > 0 && values.every((each) => typeof each === 'string' || typeof each === 'number');
+  return isPlain ? [`${name} ${values.join(' ')}`] : [];
 }
