@@ -1,8 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 
-import { errorsTableDrift } from './errors-table.ts';
-
 /** `npm run check`: what a machine can say about the source. No network. Ends with exit 1 when anything is wrong. */
 
 const ROOT = path.dirname(import.meta.dirname);
@@ -44,7 +42,7 @@ const CHECKS: readonly Check[] = [
   { name: 'unused code', run: () => tool('knip', ['--no-progress']) },
   { name: 'examples built from their sources', run: () => script('build-examples.ts', '--check') },
   { name: 'program of an attempt built from its sources', run: () => script('build-child.ts', '--check') },
-  { name: 'errors table', run: errorsTableDrift },
+  { name: 'reference pages generated from the code', run: () => script('docs.ts', '--check') },
 ];
 
 let failures = 0;

@@ -24,12 +24,12 @@ const counter = (name: string, help: string, values: Metric['values'] | number):
   type: 'counter',
 });
 
-/** How many there are of each kind, those that there are none of included. */
+/** One value per kind, including the kinds with a count of 0. */
 function countBy<K extends string>(label: string, kinds: readonly K[], countOf: (kind: K) => number): Metric['values'] {
   return kinds.map((kind) => ({ labels: { [label]: kind }, value: countOf(kind) }));
 }
 
-/** Of the whole grid: every coordinator says the same. They are sums, and name no tenant, job or device. */
+/** Totals of the whole grid, which are the same on every coordinator. They name no tenant, job or device. */
 async function jobMetrics({ services: { store } }: MetricsSource): Promise<Metric[]> {
   const jobs = await store.openJobs(ALL_PARTITIONS);
   const tallies = [...(await store.tallyJobs(jobs.map(({ id }) => id))).values()];
@@ -41,7 +41,7 @@ async function jobMetrics({ services: { store } }: MetricsSource): Promise<Metri
     ),
     gauge(
       'shards',
-      'Shards of open jobs; those that are pending wait for a machine.',
+      'Shards of open jobs; pending shards are the queue.',
       countBy('state', SHARD_STATES, (state) => tallies.reduce((sum, { counts }) => sum + counts[state], 0)),
     ),
   ];
@@ -52,15 +52,15 @@ async function deviceMetrics({ services: { store }, deviceService }: MetricsSour
   return [
     gauge(
       'devices',
-      'Devices of the grid.',
+      'Enrolled devices.',
       countBy('state', DeviceState.options, (state) => rows.filter((row) => row.state === state).length),
     ),
     gauge('slots', 'Attempts that the connected devices can run at once.', cluster.slots),
-    gauge('leases', 'Attempts that they hold now.', cluster.running),
+    gauge('leases', 'Attempts that the connected devices hold.', cluster.running),
     gauge('cores', 'Cores of the connected devices.', cluster.cores),
-    gauge('cores_claimed', 'Those that attempts were promised.', cluster.coresClaimed),
+    gauge('cores_claimed', 'Cores reserved for attempts.', cluster.coresClaimed),
     gauge('memory_bytes', 'Memory of the connected devices.', cluster.memoryBytes),
-    gauge('memory_claimed_bytes', 'That which attempts were promised.', cluster.memoryClaimedBytes),
+    gauge('memory_claimed_bytes', 'Memory reserved for attempts.', cluster.memoryClaimedBytes),
   ];
 }
 
@@ -70,12 +70,12 @@ async function modelMetrics({ models }: MetricsSource): Promise<Metric[]> {
   return [
     gauge(
       'model_replicas',
-      'Models on devices.',
+      'Model replicas on devices.',
       countBy('state', states, (state) => replicas.filter((replica) => replica.state === state).length),
     ),
     gauge(
       'model_slots_busy',
-      'Generations that run on devices.',
+      'Completions running on devices.',
       replicas.reduce((sum, { active }) => sum + active, 0),
     ),
   ];
@@ -85,38 +85,38 @@ function allActors(report: ActorReport): ActorReport[] {
   return [report, ...report.children.flatMap(allActors)];
 }
 
-/** Of the coordinator that answers. */
+/** Metrics of the coordinator that serves the request. */
 function coordinatorMetrics({ actors, version }: MetricsSource): Metric[] {
   const all = allActors(actors.inspect());
   const { handled, queued } = actors.accounting();
   const restarts = new Map<string, number>();
   for (const { protocol, restarts: n } of all) restarts.set(protocol, (restarts.get(protocol) ?? 0) + n);
   return [
-    gauge('build_info', 'The version that runs.', [{ labels: { version }, value: 1 }]),
-    gauge('generations', 'Answers of models that are open here.', all.filter(({ protocol }) => protocol === 'generation').length),
+    gauge('build_info', 'The version of this coordinator; the value is always 1.', [{ labels: { version }, value: 1 }]),
+    gauge('generations', 'Open completions on this coordinator.', all.filter(({ protocol }) => protocol === 'generation').length),
     gauge(
       'actor_restarts',
-      'Restarts after a crash, of the actors that live here.',
+      'Restarts after a crash, summed over the live actors of this coordinator.',
       Array.from(restarts, ([protocol, value]) => ({ labels: { protocol }, value })),
     ),
-    gauge('messages_queued', 'Messages between actors that wait here.', queued),
-    counter('messages_handled', 'Messages that actors have handled here.', handled),
+    gauge('messages_queued', 'Actor messages queued on this coordinator.', queued),
+    counter('messages_handled', 'Actor messages handled on this coordinator.', handled),
     counter(
       'dead_letters',
-      'Messages that nobody took here.',
+      'Undeliverable actor messages on this coordinator.',
       Object.entries(actors.deadLetters().counts).map(([reason, value]) => ({ labels: { reason }, value })),
     ),
   ];
 }
 
-/** What can be read now: figures whose source does not answer are left out, and `corpgrid_missing` says why. */
+/** Metrics whose source is unavailable are left out, and `corpgrid_missing` names the source. */
 export async function gridMetrics(source: MetricsSource, { missing }: Readiness): Promise<Metric[]> {
   const parts = ['database', 'objects', 'cluster', 'presence', 'disk'] as const;
   const read = await Promise.allSettled([jobMetrics(source), deviceMetrics(source), modelMetrics(source)]);
   return [
     gauge(
       'missing',
-      'Whether a part that the coordinator needs does not answer (1), as /readyz says.',
+      '1 for each dependency of this coordinator that /readyz reports as unavailable.',
       countBy('part', parts, (part) => Number(missing.some((one) => one.part === part))),
     ),
     ...coordinatorMetrics(source),

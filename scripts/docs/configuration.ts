@@ -1,0 +1,99 @@
+import { globSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { DEFAULT_URL, ROOT } from '#bin/commands/settings.ts';
+
+import { table } from './markdown.ts';
+
+interface Variable {
+  readonly meaning: string;
+  readonly default?: string;
+  /** The flag that overrides it. */
+  readonly flag?: string;
+}
+
+/** Every environment variable that configures the product, by the process that reads it. `checkVariables` compares it with the source. */
+const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = {
+  'Client commands': {
+    CORPGRID_URL: {
+      meaning: 'The address of the grid, or several separated by commas. Agents read it too',
+      default: DEFAULT_URL,
+      flag: '--url',
+    },
+    CORPGRID_KEY: { meaning: 'The API key', flag: '--key' },
+  },
+  Coordinator: {
+    DATABASE_URL: {
+      meaning: 'A PostgreSQL 15 or newer, instead of the embedded one. A self-signed certificate needs `?sslmode=no-verify`',
+    },
+    REDIS_URL: {
+      meaning: 'A Redis in which several coordinators track which devices are connected. It holds nothing that must be durable',
+    },
+    S3_ENDPOINT: { meaning: 'An S3 service for objects, instead of the data folder. Agents and clients must be able to reach it' },
+    S3_BUCKET: { meaning: 'The bucket. It must be the same for all coordinators' },
+    S3_REGION: { meaning: 'The region of the bucket', default: 'us-east-1' },
+    S3_ACCESS_KEY_ID: { meaning: 'The access key. Agents and clients receive signed URLs, never the secret' },
+    S3_SECRET_ACCESS_KEY: { meaning: 'The secret of the access key' },
+    CORPGRID_KEEP_DAYS: { meaning: 'Days after which finished work is [deleted](../retention.md). Unset: never', flag: '--keep-days' },
+    CORPGRID_KEEP_ANSWERS: {
+      meaning: 'Minutes for which the Responses API [stores responses](../openai-api.md#stored-responses). Unset: none are stored',
+      flag: '--keep-answers',
+    },
+    CORPGRID_AUDIT_SHARE: { meaning: 'The share of completions that are [audited](../inference.md#audits), from 0 to 1', default: '0.05' },
+    HF_ENDPOINT: { meaning: 'The model hub for `hf:` sources', default: 'https://huggingface.co' },
+  },
+  Agent: {
+    CORPGRID_TOKEN: { meaning: 'The enrolment token. It is needed only until the machine has joined', flag: '--token' },
+    CORPGRID_SITE: { meaning: 'The site of the machine, which jobs can select', flag: '--site' },
+    CORPGRID_UPSTREAM_KEY: { meaning: 'The API key for the servers given with `--upstream`' },
+    CUDA_VISIBLE_DEVICES: { meaning: 'The GPUs that CUDA may use' },
+    GGML_VK_VISIBLE_DEVICES: { meaning: 'The GPUs that Vulkan may use for models' },
+    VK_DRIVER_FILES: { meaning: 'The Vulkan drivers, passed on to engines and kernels' },
+    CORPGRID_SOFTWARE_GPU: { meaning: 'For tests: `1` lets kernels run on a [software driver](../gpus.md#testing-without-a-gpu)' },
+    CORPGRID_SYSTEM_ROOT: { meaning: "For tests: the folder that stands for `/` when the agent reads the machine's sensors and sessions" },
+  },
+  Launcher: {
+    MAMBA_EXE: {
+      meaning: 'The program that installs Node and PostgreSQL from conda-forge. Unset: `micromamba`, `mamba` or `conda` on the `PATH`',
+    },
+    CONDA_EXE: { meaning: 'The same; it is tried after `MAMBA_EXE`' },
+  },
+};
+
+/** Variables of the operating system and of npm, which the product reads but which are no settings. */
+const NOT_SETTINGS = /^(PATH|HOME|USER|TERM|TMPDIR|INIT_CWD|PROCESSOR_\w+|XDG_\w+)$/;
+const READ = /\b(?:env|environment)(?:\['([A-Z][A-Z0-9_]+)'\]|\.([A-Z][A-Z0-9_]+)\b)(?! =[^=])|\bvariable: '([A-Z][A-Z0-9_]+)'/g;
+
+/** @throws if the product reads a variable that the table lacks, or the table has one that the source does not mention */
+function checkVariables(): void {
+  const source = globSync('{runtime,store,actors,gateway,coordinator,agent,sdk,bin}/**/*.{ts,js}', {
+    cwd: ROOT,
+    exclude: (name) => path.basename(name) === 'node_modules',
+  })
+    .map((file) => readFileSync(path.join(ROOT, file), 'utf8'))
+    .join('\n');
+  const described = Object.values(VARIABLES).flatMap((group) => Object.keys(group));
+  const read = new Set(Array.from(source.matchAll(READ), (match) => match[1] ?? match[2] ?? match[3] ?? ''));
+  const problems = [
+    ...[...read].filter((name) => !described.includes(name) && !NOT_SETTINGS.test(name)).map((name) => `add ${name}`),
+    ...described.filter((name) => !source.includes(name)).map((name) => `remove ${name}`),
+  ];
+  if (problems.length > 0) throw new Error(`the table in scripts/docs/configuration.ts differs from the source: ${problems.join(', ')}`);
+}
+
+export function configurationPage(): readonly string[] {
+  checkVariables();
+  const code = (text: string | undefined): string => (text === undefined ? '' : `\`${text}\``);
+  return [
+    '# Configuration',
+    'CorpGrid is configured by [flags](cli.md) and by these environment variables. A flag overrides its variable. ' +
+      '`corpgrid doctor` checks the configuration of the shell that it runs in.',
+    ...Object.entries(VARIABLES).flatMap(([heading, group]) => [
+      `## ${heading}`,
+      table(
+        ['variable', 'meaning', 'default', 'flag'],
+        Object.entries(group).map(([name, variable]) => [code(name), variable.meaning, code(variable.default), code(variable.flag)]),
+      ),
+    ]),
+  ];
+}
