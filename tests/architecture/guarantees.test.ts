@@ -1,64 +1,62 @@
-import { readFile } from 'node:fs/promises';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
+import { runningTests } from './running-tests.ts';
+
 const ROOT = path.resolve(import.meta.dirname, '../..');
-/** A sentence, and in brackets after it the tests that hold it. */
-const PROMISE = /^- (.+?\.) \((`.+`)\)$/;
-const NAMED = /^(tests\/[\w./-]+\.(?:test|contract)\.ts) › (.+)$/;
+const NAMED_TEST = /^ {2}- `(tests\/[\w./-]+\.(?:test|contract)\.ts) › (.+)`$/;
 
-interface NamedTest {
-  readonly sentence: string;
-  readonly file: string;
-  readonly title: string;
-}
+/** A guarantee is a list item; the items nested in it name its tests. */
+const guarantees = [...readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8').matchAll(/^- (.+)((?:\n +.+)*)/gm)].map(
+  ([, text, nested = '']) => ({ text, tests: nested.split('\n').slice(1) }),
+);
 
-async function readPromises(page: string): Promise<{ promises: readonly NamedTest[]; strange: readonly string[] }> {
-  const text = await readFile(path.join(ROOT, page), 'utf8');
-  const promises: NamedTest[] = [];
-  const strange: string[] = [];
-  for (const line of text.split('\n').filter((one) => one.startsWith('- '))) {
-    const [, sentence, tests] = PROMISE.exec(line) ?? [];
-    if (sentence === undefined || tests === undefined) {
-      strange.push(line);
-      continue;
-    }
-    for (const one of tests.slice(1, -1).split('`; `')) {
-      const [, file, title] = NAMED.exec(one) ?? [];
-      if (file === undefined || title === undefined) strange.push(one);
-      else promises.push({ sentence, file, title });
-    }
-  }
-  return { promises, strange };
-}
-
-/** The source says `it('title'`, in whatever quotes and after whatever table. */
-function names(source: string, title: string): boolean {
-  return ["'", '"', '`'].some((quote) => source.includes(`${quote}${title}${quote}`));
-}
-
-describe.each(['GUARANTEES.md', 'docs/guarantees.md'])('%s', (page) => {
-  it('names a test for every sentence', async () => {
-    const { promises, strange } = await readPromises(page);
-    expect(strange).toEqual([]);
-    expect(promises.length).toBeGreaterThan(20);
+describe('GUARANTEES.md', () => {
+  it('names a test for every guarantee', () => {
+    expect(guarantees.filter(({ tests }) => tests.length === 0 || !tests.every((line) => NAMED_TEST.test(line)))).toEqual([]);
+    expect(guarantees.length).toBeGreaterThan(70);
   });
 
-  it('names tests that are there', async () => {
-    const missing: string[] = [];
-    const { promises } = await readPromises(page);
-    for (const { file, title } of promises) {
-      const source = await readFile(path.join(ROOT, file), 'utf8').catch(() => '');
-      if (!names(source, title)) missing.push(`${file} › ${title}`);
-    }
-    expect(missing).toEqual([]);
+  it('names only tests that run', () => {
+    const named = guarantees.flatMap(({ tests }) => tests.map((line) => NAMED_TEST.exec(line) ?? []));
+    const notRunning = [...Map.groupBy(named, ([, file = '']) => file)].flatMap(([file, tests]) => {
+      const titles = existsSync(path.join(ROOT, file)) ? runningTests(readFileSync(path.join(ROOT, file), 'utf8')) : [];
+      return tests.filter(([, , title = '']) => !titles.includes(title)).map(([line]) => line);
+    });
+    expect(notRunning).toEqual([]);
   });
 });
 
-describe('the look for a test', () => {
-  it('would notice a test that is gone', () => {
-    expect(names("it('is there', () => {})", 'is there')).toBe(true);
-    expect(names("it('is there no more', () => {})", 'is there')).toBe(false);
+describe('runningTests', () => {
+  it.each([
+    "it('x', () => {})",
+    'test(`x`, { timeout: 1 }, () => {})',
+    "describe('suite', () => it.each([1, 2])('x', () => {}))",
+    "it.runIf(process.platform === 'linux').each([1])('x', () => {})",
+  ])('finds the test in %s', (source) => {
+    expect(runningTests(source)).toEqual(['x']);
+  });
+
+  it.each([
+    "// it('x', () => {})",
+    "/* it('x', () => {}) */",
+    "const title = 'x'",
+    "it('x')",
+    "it.skip('x', () => {})",
+    "it.todo('x', () => {})",
+    "it.fails('x', () => {})",
+    "it.skip.each([1])('x', () => {})",
+    "it.skipIf(true)('x', () => {})",
+    "it.runIf(false)('x', () => {})",
+    "it('x', { skip: true }, () => {})",
+    "it('x', (context) => context.skip())",
+    "it('x', ({ skip }) => skip())",
+    "describe.skip('suite', () => describe('inner', () => it('x', () => {})))",
+    "describe('suite', { skip: true }, () => it('x', () => {}))",
+    "it('x', () => {}); it.only('y', () => {})",
+  ])('does not count the test in %s', (source) => {
+    expect(runningTests(source)).not.toContain('x');
   });
 });
