@@ -3,7 +3,11 @@ import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
 
 // docs/testing.md describes the suites; scripts/test.ts selects the tier. Timeouts only tell a hang from work, also on a much slower machine.
-const common = { expect: { poll: { timeout: 30_000 } } };
+const common = {
+  expect: { poll: { timeout: 30_000 } },
+  // An S3 client without keys must never ask the machine's metadata service.
+  env: { AWS_EC2_METADATA_DISABLED: 'true' },
+};
 // Vitest's default leaves one core unused, which is half of a two-core machine.
 const parallel = { ...common, maxWorkers: availableParallelism() };
 const seeded = { setupFiles: ['tests/support/property-seed.ts'] };

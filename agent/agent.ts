@@ -3,8 +3,6 @@ import { access, constants, readdir, stat } from 'node:fs/promises';
 import { hostname, loadavg } from 'node:os';
 import path from 'node:path';
 
-import { WebSocket } from 'ws';
-
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
@@ -53,6 +51,8 @@ import { loadOrCreateKey, type KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
+import { openWebSocket } from '#runtime/net/open-web-socket.ts';
+import { viaProxy } from '#runtime/net/proxy.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { type OtelTracing, tracingOfProcess } from '#runtime/observe/tracing.ts';
 
@@ -245,7 +245,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         openLink: (events, hello) =>
           createLinkClient<ToAgent, FromAgent>({
             host,
-            connect: () => wsSocket(new WebSocket(addresses.next(), { perMessageDeflate: false, maxPayload: MAX_PAYLOAD })),
+            connect: () => wsSocket(openWebSocket(addresses.next(), { perMessageDeflate: false, maxPayload: MAX_PAYLOAD })),
             peer: membership.device,
             key,
             serverKey: membership.gridKey,
@@ -260,7 +260,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
               events.onOpen(how);
             },
             onUnreachable(error) {
-              const reason = messageOf(error);
+              const reason = messageOf(error) + viaProxy(addresses.current());
               if (!troubles.has(reason)) log.warn({ reason }, 'the grid cannot be reached, trying again');
               troubles.add(reason);
             },

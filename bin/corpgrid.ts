@@ -1,5 +1,7 @@
 import { CommanderError } from 'commander';
 
+import { useProxy } from '#runtime/net/proxy.ts';
+
 import { createProgram } from './program.ts';
 import { EXIT, exitCodeOf, printError } from './terminal/print.ts';
 
@@ -12,6 +14,7 @@ async function main(): Promise<void> {
     });
   }
   const program = createProgram();
+  useProxy(process.env, (warning) => void process.stderr.write(`corpgrid: ${warning}\n`));
   try {
     await program.parseAsync(process.argv);
   } catch (error) {

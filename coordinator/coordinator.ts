@@ -115,7 +115,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
   }
 
   try {
-    const database = await openDatabase({ dataFolder, url: options.databaseUrl, log });
+    const database = await openDatabase({ dataFolder, url: options.databaseUrl, writable: true, log });
     stops.push({ part: 'database', end: () => database.close() });
     const applicationName = connectionName(coordinatorId);
     const { url } = database;

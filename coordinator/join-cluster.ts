@@ -1,7 +1,5 @@
 import { hostname } from 'node:os';
 
-import { WebSocket } from 'ws';
-
 import { DeviceProtocol } from '#actors/device/device.protocol.ts';
 import { GenerationProtocol } from '#actors/generation/generation.protocol.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
@@ -21,6 +19,8 @@ import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
+import { openWebSocket } from '#runtime/net/open-web-socket.ts';
+import { proxyFor } from '#runtime/net/proxy.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { PARTITIONS } from '#store/store.ts';
 
@@ -100,10 +100,10 @@ export function joinCluster(options: JoinClusterOptions): JoinedCluster {
 function dialWebSocket(address: string, onRefused: () => void): SocketLike {
   const url = new URL(PEER_PATH, address);
   url.protocol = url.protocol === 'https:' ? 'wss:' : 'ws:';
-  const ws = new WebSocket(url, { perMessageDeflate: false, maxPayload: largestFrame(), handshakeTimeout: 2_000 });
+  const ws = openWebSocket(url, { perMessageDeflate: false, maxPayload: largestFrame(), handshakeTimeout: 2_000 });
   ws.once('error', (error: NodeJS.ErrnoException) => {
-    // Only a machine that runs refuses: its process is gone.
-    if (error.code === 'ECONNREFUSED') onRefused();
+    // Only a machine that runs refuses: its process is gone. A proxy that refuses says nothing about it.
+    if (error.code === 'ECONNREFUSED' && proxyFor(url) === undefined) onRefused();
   });
   return wsSocket(ws);
 }

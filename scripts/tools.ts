@@ -14,6 +14,7 @@ export interface Tool {
 }
 
 const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
+const outside = (name: string): string => `tests/integration/outside/${name}.slow.test.ts`;
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
@@ -24,7 +25,7 @@ const TOOLS: readonly Tool[] = [
     command: 'redis-server',
     args: ['--version'],
     without: 'presence on a real Redis (tests/contract, tests/integration, tests/faults)',
-    files: ['tests/contract/presence-redis.test.ts', 'tests/contract/node-presence.test.ts', GIVEN_SERVERS],
+    files: ['tests/contract/presence-redis.test.ts', 'tests/contract/node-presence.test.ts', GIVEN_SERVERS, outside('redis-failover')],
   },
   {
     name: 'radosgw',
@@ -56,7 +57,22 @@ const TOOLS: readonly Tool[] = [
     command: '/usr/lib/postgresql/15/bin/postgres',
     args: ['--version'],
     without: 'the oldest PostgreSQL that is supported (tests/contract, tests/integration)',
-    files: ['tests/contract/store-postgres-15.slow.test.ts', GIVEN_SERVERS],
+    files: ['tests/contract/store-postgres-15.slow.test.ts', GIVEN_SERVERS, outside('postgres-failover'), outside('pgbouncer')],
+  },
+  {
+    name: 'pgbouncer',
+    command: '/usr/sbin/pgbouncer',
+    args: ['--version'],
+    without: 'a grid behind PgBouncer',
+    files: [outside('pgbouncer')],
+  },
+  { name: 'tinyproxy', command: 'tinyproxy', args: ['-v'], without: 'a grid behind an HTTP proxy', files: [outside('http-proxy')] },
+  {
+    name: 'garage',
+    command: process.env['CORPGRID_GARAGE'] ?? 'garage',
+    args: ['--version'],
+    without: 'objects on a real Garage, and the credential chain of the AWS SDK',
+    files: ['tests/contract/objects-garage.slow.test.ts', outside('http-proxy')],
   },
 ];
 

@@ -90,8 +90,10 @@ function pause({ after, signal }: Transfer, ms: number): Promise<void> {
 /** What an answer means for the transfer: nothing when it is good, an error of the right kind when it is not. */
 export async function expectOk(response: Response, what: string): Promise<void> {
   if (response.ok) return;
-  await response.body?.cancel();
+  // Garage reports an expired address with 400, other stores with 403.
+  const isAddress = response.status === 400 ? (await response.text()).includes('Date is too old') : response.status === 403;
+  if (!response.bodyUsed) await response.body?.cancel();
   const message = storeAnswered(what, response.status);
   if (response.status >= 500) throw new Error(message);
-  throw response.status === 403 ? new AddressError(message) : new TransferError(message);
+  throw isAddress ? new AddressError(message) : new TransferError(message);
 }

@@ -8,6 +8,7 @@ import { enrolBytes } from '#contract/agent/enrolment.ts';
 import { DeviceId, PublicKey } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
+import { viaProxy } from '#runtime/net/proxy.ts';
 
 import { writeDurably } from './durable-file.ts';
 
@@ -64,7 +65,7 @@ export async function enrol(options: {
       signal: AbortSignal.timeout(REPLY_LIMIT_MS),
     });
   } catch (error) {
-    throw new GridError('UNREACHABLE', `no grid answers at ${url}`, {
+    throw new GridError('UNREACHABLE', `no grid answers at ${url}${viaProxy(url)}`, {
       path: '--url',
       fix: 'check the address and that `corpgrid up` runs there',
       cause: error,

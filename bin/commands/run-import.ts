@@ -64,7 +64,7 @@ interface Loading {
 
 async function load(file: string, { dataFolder, header, progress, signal }: Loading): Promise<ImportReport> {
   const log = createLog('import', 'warn');
-  const database = await openDatabase({ dataFolder, url: process.env['DATABASE_URL'], log });
+  const database = await openDatabase({ dataFolder, url: process.env['DATABASE_URL'], writable: true, log });
   const orm = await openOrm({ url: database.url, entities, migrations, log });
   let close = (): void => {};
   try {

@@ -81,7 +81,7 @@ export async function lookAtObjects(environment: Environment, dataFolder: string
   const settings = s3SettingsOf(environment);
   if (settings === null) return ok(`files below ${dataFolder}`);
   const objects = await openS3Objects({ settings, clock: realHost().clock });
-  objects.close();
+  await objects.checkUploads().finally(() => objects.close());
   return ok(`bucket ${settings.bucket} at ${settings.endpoint} answers`);
 }
 

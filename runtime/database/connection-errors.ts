@@ -11,8 +11,10 @@ import { type Backoff, backoffMs, pause } from './backoff.ts';
  * `pg-pool`, which give no code when they find a connection closed.
  */
 
-/** The connection is gone, or the server takes none at the moment. */
-const LOST_STATES = new Set(['57P01', '57P02', '57P03', '57P05', '25P03', '25P04']);
+/** A write reached a standby: after a failover, the connection leads to the wrong server. */
+export const READ_ONLY = '25006';
+/** The connection is gone or of no use, or the server takes none at the moment. */
+const LOST_STATES = new Set([READ_ONLY, '57P01', '57P02', '57P03', '57P05', '25P03', '25P04']);
 const LOST_SYSTEM = new Set([
   'ECONNREFUSED',
   'ECONNRESET',

@@ -29,6 +29,8 @@ interface WatchOptions {
   readonly backoff?: Backoff;
   /** The server can vanish without a word, as one on another machine can. */
   readonly remote?: boolean;
+  /** Asked of a remote server for its sign of life; a rejection counts as a loss. Default: `select 1`. */
+  readonly check?: (client: SqlClient) => Promise<unknown>;
 }
 
 const BACKOFF: Backoff = { minMs: 50, maxMs: 1_000, jitter: 0.2 };
@@ -36,7 +38,16 @@ const PING_MS = 5_000;
 /** Longer than a thread stands still that does well. */
 const PONG_MS = 10_000;
 
-export function watchConnection({ host, first, connect, backoff = BACKOFF, remote = false }: WatchOptions): ConnectionWatch {
+const selectOne = (client: SqlClient): Promise<unknown> => client.query('select 1');
+
+export function watchConnection({
+  host,
+  first,
+  connect,
+  backoff = BACKOFF,
+  remote = false,
+  check = selectOne,
+}: WatchOptions): ConnectionWatch {
   const lost = new Set<() => void>();
   const back = new Set<() => void>();
   let client: SqlClient | undefined;
@@ -63,13 +74,13 @@ export function watchConnection({ host, first, connect, backoff = BACKOFF, remot
     if (!remote || !referenced) return;
     wait = host.scheduler.after(PING_MS, () => {
       wait = host.scheduler.after(PONG_MS, () => void open.close());
-      open.query('select 1').then(
+      check(open).then(
         () => {
           if (closed || client !== open) return;
           wait?.cancel();
           ping(open);
         },
-        () => undefined,
+        () => open.close(),
       );
     });
   };

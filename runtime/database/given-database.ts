@@ -6,11 +6,11 @@ const OLDEST = 150_000;
 const CONNECT_MS = 10_000;
 
 /**
- * Connects to a server that somebody else runs, and proves that it is new enough.
+ * Connects to a server that somebody else runs, and proves that it is new enough and, with `writable`, that it takes writes.
  * @throws GridError BAD_CONFIGURATION for an address that is none; DATABASE when the server cannot be reached, refuses
  *   the user or the database, or is older than PostgreSQL 15. No message holds the password.
  */
-export async function connectGiven(text: string): Promise<SqlClient> {
+export async function connectGiven(text: string, { writable = false } = {}): Promise<SqlClient> {
   const url = checkDatabaseUrl(text);
   let client: SqlClient;
   try {
@@ -20,6 +20,7 @@ export async function connectGiven(text: string): Promise<SqlClient> {
   }
   try {
     await refuseOld(client, serverName(url));
+    if (writable) await refuseReadOnly(client, serverName(url));
     return client;
   } catch (error) {
     await client.close();
@@ -42,6 +43,16 @@ export async function refuseOld(client: Pick<SqlClient, 'query'>, server: string
       fix: 'Upgrade that server, name another one, or leave DATABASE_URL out to use the PostgreSQL that comes with CorpGrid.',
     },
   );
+}
+
+/** @throws GridError DATABASE when the server is a standby, or set to be read-only */
+export async function refuseReadOnly(client: Pick<SqlClient, 'query'>, server: string): Promise<void> {
+  const [found] = await client.query<{ read_only: string }>("select current_setting('transaction_read_only') as read_only");
+  if (found?.read_only !== 'on') return;
+  throw new GridError('DATABASE', `PostgreSQL at ${server} is read-only.`, {
+    path: 'DATABASE_URL',
+    fix: 'Name the primary, by an address that follows a failover.',
+  });
 }
 
 const FIXES: Record<string, string> = {

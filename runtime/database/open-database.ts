@@ -3,8 +3,10 @@ import { realHost } from '#runtime/host.ts';
 
 import { type ConnectionWatch, watchConnection } from './connection-watch.ts';
 import type { DatabaseLog } from './database-log.ts';
+import { serverName } from './database-url.ts';
 import { startEmbedded } from './embedded/embedded-server.ts';
-import { connectGiven } from './given-database.ts';
+import { connectGiven, refuseReadOnly } from './given-database.ts';
+import type { SqlClient } from './sql-client.ts';
 
 /** A PostgreSQL that answers. */
 export interface Database {
@@ -26,6 +28,8 @@ export interface DatabaseOptions {
   readonly dataFolder: string;
   /** A server to use instead of the embedded one: `DATABASE_URL`. */
   readonly url?: string | undefined;
+  /** A given server that is read-only, as a former primary is after a failover, is refused at first and counts as lost later. */
+  readonly writable?: boolean;
   readonly log: DatabaseLog;
   readonly host?: Host;
 }
@@ -38,10 +42,11 @@ export interface DatabaseOptions {
  * @throws GridError BAD_CONFIGURATION for a malformed url; DATABASE when the server cannot be started or reached, is too
  *   old, or the data folder is in use by another process
  */
-export async function openDatabase({ dataFolder, url, log, host = realHost() }: DatabaseOptions): Promise<Database> {
+export async function openDatabase({ dataFolder, url, writable = false, log, host = realHost() }: DatabaseOptions): Promise<Database> {
   if (url !== undefined) {
-    const connect = () => connectGiven(url);
-    const watch = watchConnection({ host, first: await connect(), connect, remote: true });
+    const connect = () => connectGiven(url, { writable });
+    const check = (client: SqlClient) => refuseReadOnly(client, serverName(new URL(url)));
+    const watch = watchConnection({ host, first: await connect(), connect, remote: true, ...(writable && { check }) });
     return opened({ url, kind: 'given', watch, log, unref: () => watch.unref(), stop: async () => undefined });
   }
   const server = await startEmbedded({ dataFolder, log, host });

@@ -3,7 +3,7 @@ import { Migrator, type Migration } from '@mikro-orm/migrations';
 import { defineConfig, MikroORM, type Options } from '@mikro-orm/postgresql';
 import { type Kysely, sql } from 'kysely';
 import { GridError } from '#runtime/errors.ts';
-import { isRetryable } from './connection-errors.ts';
+import { isRetryable, READ_ONLY } from './connection-errors.ts';
 import type { DatabaseLog } from './database-log.ts';
 import { checkDatabaseUrl, databaseName } from './database-url.ts';
 import { type ProgressOptions, tellProgress } from './migration-progress.ts';
@@ -35,7 +35,12 @@ interface PgClient {
   once(event: 'end', listener: () => void): void;
   /** Back into the pool, or `true`: out of it. */
   release(ended?: boolean): void;
-  readonly connection: { readonly stream: { destroy(): void } };
+  /** Of the server's process, as the other end named it when it accepted the connection. */
+  readonly processID: number;
+  readonly connection: {
+    readonly stream: { destroy(): void };
+    on(event: 'errorMessage', listener: (error: { code?: string }) => void): void;
+  };
 }
 
 /** The part of `pg-pool` that is used here; MikroORM hands it out without its types. */
@@ -104,8 +109,17 @@ function preparePool(pool: PgPool, { url, log, answerMs = 0, onLost }: OrmOption
   });
   // Rows are read by their keys, hundreds at a time, and mostly from memory. With the default of 4 whole tables are read instead.
   // And nothing that was given up here goes on waiting for its locks there.
-  const settings = `set random_page_cost = 1.1${answerMs === 0 ? '' : `; set statement_timeout = ${answerMs}`}`;
-  pool.on('connect', (client) => void client.query(settings).catch(() => {}));
+  const settings = Object.entries({ random_page_cost: 1.1, ...(answerMs !== 0 && { statement_timeout: answerMs }) })
+    .map(([name, value]) => `set_config('${name}', '${value}', false)`)
+    .join();
+  // A pooler such as PgBouncer names a process id of its own. It shares sessions, so a setting would apply to its other clients instead.
+  pool.on('connect', (client) => void client.query(`select ${settings} where pg_backend_pid() = ${client.processID}`).catch(() => {}));
+  // The next connection resolves the address again, and so reaches the new primary.
+  pool.on('connect', ({ connection }) =>
+    connection.on('errorMessage', ({ code }) => {
+      if (code === READ_ONLY) connection.stream.destroy();
+    }),
+  );
   const open = new Set<PgClient>();
   pool.on('connect', (client) => void open.add(client));
   pool.on('remove', (client) => void open.delete(client));

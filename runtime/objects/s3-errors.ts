@@ -1,5 +1,6 @@
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
+import { viaProxy } from '#runtime/net/proxy.ts';
 
 import type { S3Settings } from './s3-settings.ts';
 
@@ -17,6 +18,7 @@ const FIXES: Record<string, string> = {
 const SILENT = new Set(['TimeoutError', 'AbortError']);
 
 const BY_STATUS: Record<number, string> = {
+  400: 'Check that S3_REGION is the region of the server: "auto" for R2, the s3_region of its configuration for Garage.',
   403: 'The server refuses the key: check S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY and the policy of the bucket.',
   404: 'Create the bucket, or correct S3_BUCKET.',
 };
@@ -36,11 +38,17 @@ export function isStoreAway(error: unknown): boolean {
 /** What the server or the line to it did wrong, in words for people. The driver's error stays out: it knows the request. */
 export function unreachable(error: unknown, { endpoint, bucket }: S3Settings): GridError {
   const { name = '', code = '', message = '' } = error as { name?: string; code?: string; message?: string };
+  if (name === 'CredentialsProviderError') {
+    return new GridError('UNREACHABLE', `There are no credentials for the object store at ${endpoint}.`, {
+      path: PATH,
+      fix: 'Set S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY, or give the AWS SDK credentials: AWS_PROFILE, AWS_ACCESS_KEY_ID or a role.',
+    });
+  }
   const status = statusOfS3(error);
   const silence = SILENT.has(name) ? 'it does not answer' : code || message;
   const why = status === undefined ? silence : `${name === 'Unknown' || name === '' ? 'HTTP' : name} ${status}`;
   const fix = FIXES[name] ?? FIXES[code] ?? BY_STATUS[status ?? 0] ?? 'Check that the server runs and can be reached from here.';
-  return new GridError('UNREACHABLE', `The object store at ${endpoint}, bucket ${bucket}, does not work: ${why}.`, {
+  return new GridError('UNREACHABLE', `The object store at ${endpoint}, bucket ${bucket}, does not work: ${why}${viaProxy(endpoint)}.`, {
     path: PATH,
     fix,
   });

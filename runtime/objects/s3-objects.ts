@@ -16,7 +16,6 @@ import {
   type MultipartUpload,
   type _Object,
   PutObjectCommand,
-  S3Client,
   UploadPartCommand,
 } from '@aws-sdk/client-s3';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
@@ -26,20 +25,21 @@ import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { boundsOf, checkedName, checkExpectation, checkPromise, checkRef, checkTtl, tooLarge } from './expectation.ts';
 import { isSha256, objectKey, type ObjectRef, type Objects, type SignedRequest } from './objects.ts';
+import { createS3Client } from './s3-client.ts';
 import { statusOfS3, unreachable } from './s3-errors.ts';
 import type { S3Settings } from './s3-settings.ts';
+import { createPutSigner } from './s3-signed-put.ts';
 import { stagingArea } from './staging.ts';
 
 /**
- * Objects in a bucket of any S3.
+ * Objects in an S3 bucket.
  *
  *   sha256/<hex>        an object. Nothing but its own bytes is ever written there, so a second write does no harm
  *   uploads/<random>    a large object whose hash is not known before its last byte; copied to its name, then deleted
  *   uploads/<area>/<hex>   a tenant's staged upload; copied and deleted when the tenant names it
  *   damaged/<hex>       a copy that failed its hash check
  *
- * A signed address for writing names the SHA-256 of the body in `x-amz-content-sha256` and its length, both as signed headers:
- * the server itself refuses other bytes. Checksum headers that a server may ignore are not relied upon.
+ * The server itself refuses a signed upload with other bytes than it was signed for; see s3-signed-put.ts.
  */
 
 export interface S3ObjectsOptions {
@@ -56,6 +56,8 @@ export interface S3ObjectsOptions {
 }
 
 export interface S3Objects extends Objects {
+  /** Makes a signed test upload. @throws GridError UNREACHABLE when the server takes none */
+  checkUploads(): Promise<void>;
   close(): void;
 }
 
@@ -63,7 +65,6 @@ const FOUR_GIB = 4 * 1024 ** 3;
 const EIGHT_MIB = 8 * 1024 ** 2;
 /** S3 takes no more parts of one object. */
 const MOST_PARTS = 10_000;
-const CONNECT_MS = 30_000;
 const MAX_PARALLEL_COPIES = 32;
 
 /** @throws GridError UNREACHABLE when the server, the key or the bucket are not what the settings say */
@@ -75,17 +76,9 @@ export async function openS3Objects({
   startMs = 15_000,
   silenceMs = 120_000,
 }: S3ObjectsOptions): Promise<S3Objects> {
-  const { endpoint, bucket: Bucket, region, accessKeyId, secretAccessKey } = settings;
-  const client = new S3Client({
-    endpoint,
-    region,
-    forcePathStyle: true,
-    credentials: { accessKeyId, secretAccessKey },
-    requestHandler: { connectionTimeout: CONNECT_MS, socketTimeout: silenceMs },
-    // Left alone, the driver signs the checksum of an empty body into addresses, and frames streams as older servers store them.
-    requestChecksumCalculation: 'WHEN_REQUIRED',
-    responseChecksumValidation: 'WHEN_REQUIRED',
-  });
+  const { bucket: Bucket } = settings;
+  const client = createS3Client(settings, silenceMs);
+  const signer = createPutSigner(client, settings, clock);
 
   /** What the server answers; its failures in our words. */
   async function ask<T>(work: () => Promise<T>): Promise<T> {
@@ -173,9 +166,11 @@ export async function openS3Objects({
         heldSize += chunk.length;
         if (heldSize < partBytes) continue;
         upload ??= await multipart(Key);
-        await upload.part(Buffer.concat(held));
-        held = [];
-        heldSize = 0;
+        // R2 requires that all parts but the last have the same size.
+        let rest = Buffer.concat(held);
+        for (; rest.length >= partBytes; rest = rest.subarray(partBytes)) await upload.part(rest.subarray(0, partBytes));
+        held = [rest];
+        heldSize = rest.length;
       }
       const ref = { sha256: hash.digest('hex'), size };
       checkPromise(ref, expected);
@@ -194,15 +189,6 @@ export async function openS3Objects({
       await upload?.abort().catch(() => undefined);
       throw error;
     }
-  }
-
-  async function presign(command: GetObjectCommand | PutObjectCommand, ttlSeconds: number, signed: readonly string[]): Promise<string> {
-    return getSignedUrl(client, command, {
-      expiresIn: ttlSeconds,
-      signingDate: new Date(clock.wall()),
-      unhoistableHeaders: new Set(signed),
-      signableHeaders: new Set(['host', ...signed]),
-    });
   }
 
   async function* stored(Prefix: string): AsyncGenerator<_Object> {
@@ -299,25 +285,18 @@ export async function openS3Objects({
       checkRef(ref);
       checkTtl(ttlSeconds);
       const Key = stageFor === undefined ? keyOf(ref.sha256) : stagedKeyOf(stageFor, ref.sha256);
-      const command = new PutObjectCommand({ Bucket, Key, ContentLength: ref.size });
-      const headers = { 'x-amz-content-sha256': ref.sha256 };
-      command.middlewareStack.add(
-        (next) => (args) => {
-          Object.assign((args.request as { headers: Record<string, string> }).headers, headers);
-          return next(args);
-        },
-        { step: 'build', name: 'bindContent' },
-      );
-      // Whoever sends the body also says its length, without being told.
-      return { method: 'PUT', url: await presign(command, ttlSeconds, ['x-amz-content-sha256', 'content-length']), headers };
+      return signer.sign(Key, ref, ttlSeconds);
     },
 
     async presignGet(ref, ttlSeconds): Promise<SignedRequest> {
       checkRef(ref);
       checkTtl(ttlSeconds);
-      return { method: 'GET', url: await presign(new GetObjectCommand({ Bucket, Key: keyOf(ref.sha256) }), ttlSeconds, []), headers: {} };
+      const command = new GetObjectCommand({ Bucket, Key: keyOf(ref.sha256) });
+      const url = await ask(() => getSignedUrl(client, command, { expiresIn: ttlSeconds, signingDate: new Date(clock.wall()) }));
+      return { method: 'GET', url, headers: {} };
     },
 
+    checkUploads: () => signer.check(),
     close: () => client.destroy(),
   };
 }

@@ -4,21 +4,25 @@ export interface S3Settings {
   readonly endpoint: string;
   readonly bucket: string;
   readonly region: string;
-  readonly accessKeyId: string;
-  readonly secretAccessKey: string;
+  /** Both undefined: the AWS SDK's credential chain. */
+  readonly accessKeyId?: string | undefined;
+  readonly secretAccessKey?: string | undefined;
+  readonly sessionToken?: string | undefined;
 }
 
-const FIX = 'Set S3_ENDPOINT, S3_BUCKET, S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY, or none of them to keep objects on the disk.';
+const FIX =
+  'Set S3_ENDPOINT and S3_BUCKET, with both S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY or neither; set none to keep objects on the disk.';
 
 /**
  * The S3 of the environment: S3_ENDPOINT, S3_BUCKET, S3_REGION (us-east-1 unless told otherwise), S3_ACCESS_KEY_ID,
- * S3_SECRET_ACCESS_KEY. Null when S3_ENDPOINT and S3_BUCKET are both missing.
+ * S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN. Null when S3_ENDPOINT and S3_BUCKET are both missing.
  * @throws GridError BAD_CONFIGURATION, with the variable as its path
  */
 export function s3SettingsOf(environment: Readonly<Record<string, string | undefined>>): S3Settings | null {
-  const { S3_ENDPOINT, S3_BUCKET, S3_REGION, S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY } = environment;
+  const { S3_ENDPOINT, S3_BUCKET, S3_REGION, S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN } = environment;
   if (S3_ENDPOINT === undefined && S3_BUCKET === undefined) return null;
-  const wanted = { S3_ENDPOINT, S3_BUCKET, S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY };
+  const hasKeys = [S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN].some(Boolean);
+  const wanted = { S3_ENDPOINT, S3_BUCKET, ...(hasKeys && { S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY }) };
   for (const [name, value] of Object.entries(wanted)) {
     if (value === undefined || value === '') throw new GridError('BAD_CONFIGURATION', `${name} is missing.`, { path: name, fix: FIX });
   }
@@ -26,8 +30,9 @@ export function s3SettingsOf(environment: Readonly<Record<string, string | undef
     endpoint: S3_ENDPOINT ?? '',
     bucket: S3_BUCKET ?? '',
     region: S3_REGION ?? 'us-east-1',
-    accessKeyId: S3_ACCESS_KEY_ID ?? '',
-    secretAccessKey: S3_SECRET_ACCESS_KEY ?? '',
+    accessKeyId: S3_ACCESS_KEY_ID || undefined,
+    secretAccessKey: S3_SECRET_ACCESS_KEY || undefined,
+    sessionToken: S3_SESSION_TOKEN || undefined,
   };
   const url = URL.canParse(settings.endpoint) ? new URL(settings.endpoint) : null;
   if (url === null || !/^https?:$/.test(url.protocol) || url.username !== '' || url.password !== '') {

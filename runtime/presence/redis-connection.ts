@@ -2,7 +2,7 @@ import { Redis } from 'ioredis';
 
 import { GridError } from '#runtime/errors.ts';
 
-import { checkRedisUrl, redisServerName } from './redis-url.ts';
+import { checkRedisUrl, redisServerName, sentinelOptions } from './redis-url.ts';
 
 /** A command or a connection that takes longer than this counts as lost: a Redis that is well answers in a millisecond. */
 const ANSWER_MS = 2_000;
@@ -18,7 +18,8 @@ export async function connectRedis(text: string): Promise<Redis> {
   const url = checkRedisUrl(text);
   let lastError: unknown;
   let given = false;
-  const client = new Redis(text, {
+  const retryStrategy = (times: number): number | null => (given ? Math.min(RECONNECT_MS.max, RECONNECT_MS.min * times) : null);
+  const options = {
     lazyConnect: true,
     enableOfflineQueue: false,
     autoResendUnfulfilledCommands: false,
@@ -26,8 +27,21 @@ export async function connectRedis(text: string): Promise<Redis> {
     connectTimeout: ANSWER_MS,
     commandTimeout: ANSWER_MS,
     socketTimeout: ANSWER_MS,
-    retryStrategy: (times) => (given ? Math.min(RECONNECT_MS.max, RECONNECT_MS.min * times) : null),
-  });
+    retryStrategy,
+    // After a failover the connection stays open to what is now a replica; a new one reaches the new primary.
+    reconnectOnError: ({ message }: Error) => message.includes('READONLY'),
+  };
+  const sentinel = sentinelOptions(url);
+  const client =
+    sentinel === null
+      ? new Redis(text, options)
+      : new Redis({
+          ...options,
+          ...sentinel,
+          failoverDetector: true,
+          sentinelCommandTimeout: ANSWER_MS,
+          sentinelRetryStrategy: retryStrategy,
+        });
   // Without a listener every lost connection would be printed. Presence hears of it by 'close'.
   client.on('error', (error) => {
     lastError = error;
@@ -49,6 +63,7 @@ export async function connectRedis(text: string): Promise<Redis> {
 const FIXES: readonly (readonly [RegExp, string])[] = [
   [/WRONGPASS|invalid password/, 'The user or the password is wrong: correct it.'],
   [/NOAUTH/, 'The server wants a password: add it, as in redis://:password@host:6379.'],
+  [/sentinels are unreachable/, 'No Sentinel names a primary: check their addresses, sentinelPassword and the name in ?master=.'],
   [/ECONNREFUSED/, 'Nothing listens there: start the server, or correct host and port.'],
   [/ENOTFOUND|EAI_AGAIN/, 'The host name is not known: correct it.'],
   [/DB index is out of range/, 'The server has no database of this number: correct it.'],

@@ -1,8 +1,14 @@
+import { unescape } from 'node:querystring';
+
+import type { RedisOptions } from 'ioredis';
+
 import { GridError } from '#runtime/errors.ts';
+
+const SENTINEL_PORT = '26379';
 
 /**
  * Checks the form of a `REDIS_URL` before anything connects: `redis://` or `rediss://` (TLS), a host, and at most the number of a
- * database as its path.
+ * database as its path. With `+sentinel` behind the scheme the host is a Sentinel; see `sentinelOptions`.
  * @throws GridError BAD_CONFIGURATION, with path `REDIS_URL`. The message never holds the password.
  */
 export function checkRedisUrl(text: string): URL {
@@ -12,17 +18,43 @@ export function checkRedisUrl(text: string): URL {
   } catch {
     throw wrong('is not an address');
   }
-  if (url.protocol !== 'redis:' && url.protocol !== 'rediss:') {
-    throw wrong(`starts with "${url.protocol}//", but only redis:// and rediss:// are understood`);
+  if (!/^rediss?(\+sentinel)?:$/.test(url.protocol)) {
+    throw wrong(`starts with "${url.protocol}//", but only redis:// and rediss://, and both with +sentinel, are understood`);
   }
   if (url.hostname === '') throw wrong('names no host');
   if (!/^\/?\d{0,4}$/.test(url.pathname)) throw wrong('has a path that is not the number of a database');
+  sentinelOptions(url);
   return url;
+}
+
+/**
+ * The client's options for `redis+sentinel://[user:password@]host[:port][/database]?master=NAME[&sentinel=host:port]…[&sentinelPassword=…]`.
+ * User and password are those of the Redis servers. Null for another scheme.
+ */
+export function sentinelOptions(url: URL): Omit<RedisOptions, 'replyMapping'> | null {
+  if (!url.protocol.endsWith('+sentinel:')) return null;
+  const { searchParams: query } = url;
+  const name = query.get('master');
+  if (name === null || name === '') throw wrong('names no master: end it with ?master=NAME');
+  const sentinels = [url.host, ...query.getAll('sentinel')].map((text) => {
+    const { hostname = '', port = '' } = URL.parse(`redis://${text}`) ?? {};
+    if (hostname === '') throw wrong('has a sentinel that is not like host:26379');
+    return { host: hostname.replaceAll(/[[\]]/g, ''), port: Number(port || SENTINEL_PORT) };
+  });
+  const secrets = { username: unescape(url.username), password: unescape(url.password), sentinelPassword: query.get('sentinelPassword') };
+  return {
+    name,
+    sentinels,
+    db: Number(url.pathname.slice(1)),
+    ...Object.fromEntries(Object.entries(secrets).filter(([, value]) => value)),
+    ...(url.protocol.startsWith('rediss') && { tls: {}, sentinelTLS: {}, enableTLSForSentinelMode: true }),
+  };
 }
 
 /** `host:port/database` of a checked address: enough to know which server is meant, and nothing secret. */
 export function redisServerName(url: URL): string {
-  return `${url.hostname}:${url.port === '' ? '6379' : url.port}/${url.pathname.replace(/^\//, '') || '0'}`;
+  const usual = url.protocol.endsWith('+sentinel:') ? SENTINEL_PORT : '6379';
+  return `${url.hostname}:${url.port || usual}/${url.pathname.replace(/^\//, '') || '0'}`;
 }
 
 function wrong(what: string): GridError {

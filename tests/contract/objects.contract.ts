@@ -13,6 +13,8 @@ export interface ObjectsUnderTest {
   /** HTTP statuses that tell of other bytes, and of more bytes, than an address was signed for. */
   readonly otherBytes: number;
   readonly moreBytes: number;
+  /** Statuses for an address that has expired or is used for another request; default: 403 alone. */
+  readonly invalidAddress?: readonly number[];
   /** Closes the store and fails when it left anything behind that is no object. */
   dispose(): Promise<void>;
 }
@@ -269,7 +271,7 @@ export function objectsContract(name: string, make: () => Promise<ObjectsUnderTe
         await objects.put(body);
         const [get, put] = await test.longAgo(() => Promise.all([objects.presignGet(ref, 60), objects.presignPut(ref, 60)]));
         for (const response of [await send(get), await send(put, body)]) {
-          expect(response.status).toBe(403);
+          expect(test.invalidAddress ?? [403]).toContain(response.status);
           await response.body?.cancel();
         }
       });
@@ -286,7 +288,7 @@ export function objectsContract(name: string, make: () => Promise<ObjectsUnderTe
         ];
         for (const attack of attacks) {
           const response = await send(attack, attack.method === 'PUT' ? Buffer.from('never stored') : undefined);
-          expect(response.status).toBe(403);
+          expect(test.invalidAddress ?? [403]).toContain(response.status);
           await response.body?.cancel();
         }
         expect(await objects.head(absent.sha256)).toBeNull();

@@ -45,7 +45,7 @@ export interface Grid {
   /** Starts the coordinator again on the same data and port, after it was killed or stopped. */
   restartCoordinator(options?: Pick<GridOptions, 'program'>): Promise<void>;
   /** Another coordinator on the same database, at an address of its own. With objects on disk it has to share the first one's folder. */
-  joinCoordinator(options?: { readonly folder?: string }): Promise<GridProcess & { readonly url: string }>;
+  joinCoordinator(options?: { readonly folder?: string; readonly port?: string }): Promise<GridProcess & { readonly url: string }>;
   /** A command of the CLI, run to its end against this grid. */
   corpgrid(...args: string[]): Promise<Ended>;
   end(): Promise<void>;
@@ -230,8 +230,8 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
       const again = await startCoordinator(program);
       coordinator = again.process;
     },
-    async joinCoordinator({ folder: data } = {}) {
-      const { ready, process: joined } = await startCoordinator(undefined, '0', data);
+    async joinCoordinator({ folder: data, port: at = '0' } = {}) {
+      const { ready, process: joined } = await startCoordinator(undefined, at, data);
       return { ...joined, url: ready.url };
     },
     corpgrid: (...args) => runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: adminKey }),

@@ -21,12 +21,13 @@ export interface Postgres15 {
   end(): Promise<void>;
 }
 
-export async function startPostgres15(): Promise<Postgres15> {
+/** @param primary start as a streaming standby of this server */
+export async function startPostgres15({ primary }: { primary?: Postgres15 } = {}): Promise<Postgres15> {
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-pg15-'));
   const data = path.join(folder, 'data');
   const runAs = await chooseRunAs();
   const port = await choosePort(realHost(), null);
-  const password = crypto.randomUUID();
+  const password = primary === undefined ? crypto.randomUUID() : new URL(primary.url).password;
   const passwordFile = path.join(folder, 'password');
   await writeFile(passwordFile, password, { mode: 0o600 });
   const initdb = [
@@ -43,8 +44,9 @@ export async function startPostgres15(): Promise<Postgres15> {
     'UTF8',
     '--no-locale',
   ];
-  const made = await runProgram(initdb, runAs.ids);
-  if (made.status !== 0) throw new Error(`initdb failed: ${made.stderr}`);
+  const copy = (url: string): string[] => [...runAs.prefix, `${BIN}/pg_basebackup`, '-d', url, '-D', data, '-R', '--checkpoint=fast'];
+  const made = await runProgram(primary === undefined ? initdb : copy(primary.url), runAs.ids);
+  if (made.status !== 0) throw new Error(`the cluster was not made: ${made.stderr}`);
   const log = openSync(path.join(folder, 'log'), 'a');
   const settings = ['listen_addresses=127.0.0.1', 'unix_socket_directories=', `port=${port}`, 'max_connections=60'];
   const [command = '', ...args] = [...runAs.prefix, `${BIN}/postgres`, '-D', data, ...settings.flatMap((setting) => ['-c', setting])];

@@ -12,6 +12,8 @@ export interface Proxy {
   swallow(): void;
   /** New connections pass again. What was swallowed is lost, and so is its connection, as after a real outage. */
   mend(): void;
+  /** New connections go to this address, as after a change in DNS. Open ones stay where they are. */
+  redirect(target: string): void;
   close(): Promise<void>;
 }
 
@@ -21,7 +23,7 @@ interface Line {
 }
 
 export async function startProxy(target: string): Promise<Proxy> {
-  const { hostname, port } = new URL(target);
+  let { hostname, port } = new URL(target);
   const lines = new Set<Line>();
   let state: 'passing' | 'cut' | 'swallowing' = 'passing';
 
@@ -77,6 +79,9 @@ export async function startProxy(target: string): Promise<Proxy> {
     },
     mend() {
       state = 'passing';
+    },
+    redirect(next) {
+      ({ hostname, port } = new URL(next));
     },
     async close() {
       state = 'cut';

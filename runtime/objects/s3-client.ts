@@ -1,0 +1,28 @@
+import { S3Client } from '@aws-sdk/client-s3';
+
+import { proxyFor, proxySettings } from '#runtime/net/proxy.ts';
+
+import type { S3Settings } from './s3-settings.ts';
+
+const CONNECT_MS = 30_000;
+
+/** Without keys in `settings` the SDK's credential chain applies: AWS_* variables, shared files, web identity, container and instance roles. */
+export function createS3Client({ endpoint, region, accessKeyId, secretAccessKey, sessionToken }: S3Settings, silenceMs: number): S3Client {
+  const proxyEnv = proxySettings();
+  const hasKeys = accessKeyId !== undefined && secretAccessKey !== undefined;
+  return new S3Client({
+    endpoint,
+    region,
+    forcePathStyle: true,
+    ...(hasKeys && { credentials: { accessKeyId, secretAccessKey, ...(sessionToken !== undefined && { sessionToken }) } }),
+    requestHandler: {
+      connectionTimeout: CONNECT_MS,
+      socketTimeout: silenceMs,
+      // A proxy may close the connection after each plain request without announcing it, as tinyproxy does.
+      ...(proxyEnv && { httpAgent: { proxyEnv, keepAlive: proxyFor(new URL(endpoint)) === undefined }, httpsAgent: { proxyEnv } }),
+    },
+    // By default the SDK signs the checksum of an empty body into URLs, and frames streams in a way that older servers store as it is.
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    responseChecksumValidation: 'WHEN_REQUIRED',
+  });
+}

@@ -1,0 +1,109 @@
+import { createHash, randomBytes, randomUUID } from 'node:crypto';
+
+import { DeleteObjectCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
+import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
+
+import type { Clock } from '#runtime/actor/host.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { ObjectRef, SignedRequest } from './objects.ts';
+import { unreachable } from './s3-errors.ts';
+import type { S3Settings } from './s3-settings.ts';
+
+/**
+ * A signed upload names the SHA-256 of its body in a signed header, so that the server refuses other bytes. Servers differ in the header that
+ * they honour: AWS and Ceph take the payload hash of the signature; Garage allows only an unsigned payload in a URL, and checks the checksum.
+ */
+const BINDINGS: readonly Binding[] = [
+  (sha256) => ({ 'x-amz-content-sha256': sha256 }),
+  (sha256) => ({ 'x-amz-checksum-sha256': Buffer.from(sha256, 'hex').toString('base64') }),
+];
+
+type Binding = (sha256: string) => Record<string, string>;
+
+const PROBE_TTL_SECONDS = 900;
+const PROBE_MS = 15_000;
+
+export interface PutSigner {
+  sign(key: string, ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest>;
+  /** Finds the header by test uploads, once; `sign` does so too. @throws GridError UNREACHABLE when no signed upload works */
+  check(): Promise<void>;
+}
+
+export function createPutSigner(client: S3Client, settings: S3Settings, clock: Clock): PutSigner {
+  const { bucket: Bucket } = settings;
+  let found: Promise<Binding> | undefined;
+
+  async function sign(bind: Binding, Key: string, ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest> {
+    const command = new PutObjectCommand({ Bucket, Key, ContentLength: ref.size });
+    const headers = bind(ref.sha256);
+    command.middlewareStack.add(
+      (next) => (args) => {
+        Object.assign((args.request as { headers: Record<string, string> }).headers, headers);
+        return next(args);
+      },
+      { step: 'build', name: 'bindContent' },
+    );
+    // Every HTTP client sends the length by itself.
+    const signed = [...Object.keys(headers), 'content-length'];
+    const url = await getSignedUrl(client, command, {
+      expiresIn: ttlSeconds,
+      signingDate: new Date(clock.wall()),
+      unhoistableHeaders: new Set(signed),
+      signableHeaders: new Set(['host', ...signed]),
+    });
+    return { method: 'PUT', url, headers };
+  }
+
+  /** Whether the server takes the upload. @throws when it gives no verdict */
+  async function takes({ url, method, headers }: SignedRequest, body: Uint8Array): Promise<boolean> {
+    const response = await fetch(url, { method, headers, body, signal: AbortSignal.timeout(PROBE_MS) });
+    await response.body?.cancel();
+    if (response.status === 429 || (response.status >= 500 && response.status !== 501)) throw new Error(`HTTP ${response.status}`);
+    return response.ok;
+  }
+
+  async function probe(): Promise<Binding | undefined> {
+    const Key = `uploads/${randomUUID()}`;
+    const body = randomBytes(32);
+    const ref = { sha256: createHash('sha256').update(body).digest('hex'), size: body.length };
+    let unchecked: Binding | undefined;
+    try {
+      for (const bind of BINDINGS) {
+        const request = await sign(bind, Key, ref, PROBE_TTL_SECONDS);
+        if (!(await takes(request, body))) continue;
+        if (!(await takes(request, randomBytes(body.length)))) return bind;
+        // Earlier versions used the first header without a test, so grids on a server that ignores it keep working.
+        if (bind === BINDINGS[0]) unchecked = bind;
+      }
+      return unchecked;
+    } finally {
+      // Otherwise it goes with the other stale uploads.
+      await client.send(new DeleteObjectCommand({ Bucket, Key }), { abortSignal: AbortSignal.timeout(PROBE_MS) }).catch(() => undefined);
+    }
+  }
+
+  async function find(): Promise<Binding> {
+    const bind = await probe().catch((error: unknown) => Promise.reject(unreachable(error, settings)));
+    if (bind !== undefined) return bind;
+    throw new GridError(
+      'UNREACHABLE',
+      `The object store at ${settings.endpoint}, bucket ${Bucket}, takes no signed upload whose SHA-256 it checks.`,
+      {
+        path: 'S3_ENDPOINT',
+        fix: 'Let the key write to the bucket, and use a server that checks x-amz-content-sha256 or x-amz-checksum-sha256.',
+      },
+    );
+  }
+
+  const binding = (): Promise<Binding> =>
+    (found ??= find().catch((error: unknown) => {
+      found = undefined;
+      throw error;
+    }));
+
+  return {
+    sign: async (key, ref, ttlSeconds) => sign(await binding(), key, ref, ttlSeconds),
+    check: async () => void (await binding()),
+  };
+}
