@@ -78,6 +78,8 @@ export type Change =
       readonly at: number;
       /** Pause before the shard is leased again when the attempt failed: the first, doubled with each failure up to the most. */
       readonly pause?: { readonly firstMs: number; readonly mostMs: number };
+      /** The shard fails, while its job continues, when this many of its attempts have failed. */
+      readonly failShardAt?: number;
     };
 
 /** `applied: false`: the state had moved on (a late vote, an attempt that had ended), nothing was written. */

@@ -63,6 +63,19 @@ export function anyMayRun(devices: readonly string[], barred: readonly string[])
   return devices.some((device) => !barred.includes(device));
 }
 
+/** Limits what the candidates want to the room that their jobs have under `maxParallel`. Jobs without such a limit are not in `rooms`. */
+export function withinParallelRooms(candidates: readonly Candidate[], rooms: ReadonlyMap<string, number>): readonly Candidate[] {
+  if (rooms.size === 0) return candidates;
+  const left = new Map(rooms);
+  return candidates.flatMap((candidate) => {
+    const room = left.get(candidate.job);
+    if (room === undefined) return candidate;
+    const wanted = Math.min(candidate.wanted, room);
+    left.set(candidate.job, room - wanted);
+    return wanted === 0 ? [] : { ...candidate, wanted };
+  });
+}
+
 export interface Admitted {
   readonly candidate: Candidate;
   readonly device: string;

@@ -1,4 +1,5 @@
 import { ApiKey, EnrolmentToken, Tenant } from './entities/access.ts';
+import { AttemptLog, AttemptReport } from './entities/attempt-reports.ts';
 import { ClusterEntity, ClusterNode, ClusterSecret, ClusterTimer, Coordinator, Partition } from './entities/cluster.ts';
 import { Device, FormerKeyEntity } from './entities/devices.ts';
 import {
@@ -48,6 +49,8 @@ export const entities = [
   ChunkAttempt,
   VoteSignature,
   RefusedVote,
+  AttemptLog,
+  AttemptReport,
   DeletedJob,
   Checkpoint,
   Manifest,

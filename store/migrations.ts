@@ -24,6 +24,7 @@ import { NoEvents } from './migrations/2026-12-22-no-events.ts';
 import { PartitionsOfIds } from './migrations/2026-12-22-partitions-of-ids.ts';
 import { SharedUsage } from './migrations/2026-12-22-shared-usage.ts';
 import { ListedJobs } from './migrations/2026-12-22-listed-jobs.ts';
+import { CommandJobs } from './migrations/2026-12-26-command-jobs.ts';
 import { SealedAttempts } from './migrations/2026-12-26-sealed-attempts.ts';
 import { ObjectOwners } from './migrations/2026-12-26-object-owners.ts';
 
@@ -57,4 +58,5 @@ export const migrations = [
   { name: '2026-12-22-listed-jobs', class: ListedJobs },
   { name: '2026-12-26-sealed-attempts', class: SealedAttempts },
   { name: '2026-12-26-object-owners', class: ObjectOwners },
+  { name: '2026-12-26-command-jobs', class: CommandJobs },
 ];

@@ -1,3 +1,4 @@
+import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**
@@ -8,4 +9,9 @@ import { GridError } from '#runtime/errors.ts';
 export function refuseWithout(needs: readonly string[], there: { has(id: string): boolean }): void {
   const gone = needs.find((id) => !there.has(id));
   if (gone !== undefined) throw new GridError('NOT_FOUND', `job ${gone}, which it needs, is gone`, { fix: 'submit that one again first' });
+}
+
+/** The jobs that must exist when a job with this spec is created. */
+export function requiredJobsOf(spec: JobSpec): string[] {
+  return [...new Set([...needsOf(spec), ...(spec.retryOf === undefined ? [] : [spec.retryOf])])];
 }

@@ -16,6 +16,8 @@ export interface JobRow {
   readonly reason: string | null;
   readonly submittedAt: number;
   readonly finishedAt: number | null;
+  /** Something that its submitter should know, whatever its state. */
+  readonly warning?: string;
 }
 
 export interface ShardRow {
@@ -149,6 +151,14 @@ export interface NewJob {
   readonly submittedBy: string;
   readonly spec: JobSpec;
   readonly at: number;
+  /** Shards that start as accepted, with the results of the job `spec.retryOf`. */
+  readonly inherited?: readonly InheritedShard[];
+}
+
+export interface InheritedShard {
+  readonly index: number;
+  readonly output: ObjectRef;
+  readonly decided?: Decided | undefined;
 }
 
 /** Some of a job's shards: one, those from `from` to before `to`, or all of a job that is known to be small. */

@@ -12,7 +12,7 @@ import type { Change, Lessons, Outcome } from './changes.ts';
  *
  * A shard is `pending` (or `blocked`, the merge shard until the map is done) and wants as many attempts as its quorum.
  * A claim lowers `wanted` by what it leases and makes it `leased`; the first vote makes it `voting`, an accepting one
- * `provisional`, sealing the job `sealed`. It is `failed` when it failed too often and its job failed with it. It never
+ * `provisional`, sealing the job `sealed`. It is `failed` when too many of its attempts have failed. It never
  * goes back, but for one way: a provisional shard of a job that goes by belief is taken back to `voting` for a check by a
  * trusted device, or because its voters are worth less than when it was accepted. While it is open (pending, leased,
  * voting) this holds: wanted + leased attempts + votes that count >= quorum.
@@ -64,7 +64,9 @@ export interface Scene {
 
 /** States in which a shard takes votes and may want attempts. */
 export const OPEN_SHARD_STATES: readonly ShardState[] = ['pending', 'leased', 'voting'];
-/** The same of shards that somebody was given: a pending one has no attempt. */
+/** The states of shards when a job that continued past failures is sealed. Its merge shard stays blocked. */
+export const FINISHED_SHARD_STATES: readonly ShardState[] = ['provisional', 'failed', 'blocked'];
+/** The open states of shards that somebody was given: a pending one has no attempt. */
 export const BEGUN_SHARD_STATES: readonly ShardState[] = ['leased', 'voting'];
 /** States in which an attempt may still vote. */
 export const VOTING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'expired'];
@@ -199,6 +201,11 @@ function applyEnd(scene: Scene, change: EndChange): Outcome {
     if (change.state === 'failed') {
       shard.failures += 1;
       if (change.pause !== undefined) shard.retryAt = change.at + pauseAfter(shard.failures, change.pause);
+      // In the same commit, so that no claim starts a further attempt.
+      if (shard.failures >= (change.failShardAt ?? Number.POSITIVE_INFINITY)) {
+        shard.state = 'failed';
+        shard.wanted = 0;
+      }
     }
   }
   close(attempt, change.state, storableText(change.reason), change.state === 'suspect' ? null : change.at);

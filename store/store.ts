@@ -3,6 +3,7 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { DeviceState, JobState } from '#contract/jobs/job-states.ts';
 
 import type { AnswerVerbs } from './answer-verbs.ts';
+import type { AttemptReportMethods } from './attempt-reports.ts';
 import type { Change, Outcome } from './changes.ts';
 import type { ClaimRequest, Lease } from './claims.ts';
 import type { HistoryVerbs } from './history.ts';
@@ -59,6 +60,7 @@ export class StaleEpoch extends Error {
 export interface Store
   extends
     AnswerVerbs,
+    AttemptReportMethods,
     KeyVerbs,
     TenantVerbs,
     KeepingVerbs,
@@ -126,8 +128,13 @@ export interface Store
   resolveSpec(id: string, epoch: number, spec: JobSpec): Promise<boolean>;
   /** Lets the merge shard be claimed (blocked → pending). */
   unblockMerge(id: string, epoch: number): Promise<boolean>;
-  /** One transaction: all shards provisional → sealed, live attempts ended, the manifest kept, the job done. */
-  seal(manifest: ManifestRow, epoch: number): Promise<boolean>;
+  /**
+   * One transaction: all shards provisional → sealed, live attempts ended, the manifest kept, the job done. With `failure`, shards may also
+   * be failed or blocked; the job then fails with that reason, and its accepted shards stay provisional.
+   */
+  seal(manifest: ManifestRow, epoch: number, failure?: string): Promise<boolean>;
+  /** Replaces the job's warning. */
+  noteWarning(job: string, warning: string): Promise<void>;
   /** Notes how these provisional shards were decided (null: by a plain count of votes), before their job is sealed. */
   noteDecided(job: string, epoch: number, decided: ReadonlyMap<number, Decided | null>): Promise<void>;
   /** Leaf hashes of the log of manifests, in the order of the seals: from position `from` to before `to`, or to the end. Only ever grows. */

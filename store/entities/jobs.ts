@@ -83,9 +83,15 @@ export const Job = defineEntity({
     outline: p.json<JobOutline>().columnType('json').nullable(),
     /** Of the shards, when nothing can happen to them any more; null before. */
     tally: p.json<JobTally>().columnType('json').nullable(),
+    /** From the spec, for claims. */
+    maxParallel: p.integer().nullable(),
+    /** From the spec: the job whose votes prove the shards that this one inherited. It cannot be deleted before this one. */
+    retryOf: p.uuid().nullable(),
+    warning: p.text().nullable(),
   },
   indexes: [
     { name: 'jobs_open', properties: ['partition'], where: "state in ('queued', 'running', 'paused', 'sealing')" },
+    { name: 'jobs_retry_of', properties: ['retryOf'], where: 'retry_of is not null' },
     { name: 'jobs_recent', properties: ['submittedAt'] },
     { name: 'jobs_of_tenant', properties: ['tenant', 'submittedAt'] },
   ],

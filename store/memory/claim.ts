@@ -1,7 +1,7 @@
 import { classByOf, mapShardCount, maxErrorOf } from '#contract/jobs/job-spec.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 
-import { admissible, anyMayRun, barredFrom, boundClass, type KnownDevices, takesAnyMachine } from '../claim-rules.ts';
+import { admissible, anyMayRun, barredFrom, boundClass, type KnownDevices, takesAnyMachine, withinParallelRooms } from '../claim-rules.ts';
 import { NO_QUOTAS, Quotas } from '../quota.ts';
 import { OPEN_SHARD_STATES, type ShardUnderChange } from '../shard-rules.ts';
 import type { JobRow } from '../rows.ts';
@@ -23,16 +23,39 @@ export async function claim(connection: Connection, tables: Tables, request: Cla
     const partitions = await holdPartitionsWithWork(tx, tables, known);
     if (partitions.size === 0) return [];
     const { limit, draws, classes, at } = request;
+    const rooms = await holdParallelRooms(tx, tables, partitions);
     const locked = draws
-      ? await lockDrawn(tx, tables, draws, { partitions, devices, classes, limit, at })
-      : await lockCandidates(tx, tables, { partitions, devices, classes, limit, at });
+      ? await lockDrawn(tx, tables, draws, { partitions, rooms, devices, classes, limit, at })
+      : await lockCandidates(tx, tables, { partitions, rooms, devices, classes, limit, at });
     if (locked.length === 0) return [];
-    const candidates = (await readCandidates(tx, tables, locked, request)).filter(({ barred }) => anyMayRun(devices, barred));
+    const runnable = (await readCandidates(tx, tables, locked, request)).filter(({ barred }) => anyMayRun(devices, barred));
+    const candidates = withinParallelRooms(runnable, rooms);
     const takeAny = new Set(candidates.flatMap(({ job }) => (takesAny(tables, job) ? job : [])));
     const quotas = await holdQuotas(tx, tables, new Set(locked.map(({ job }) => job)));
     const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.rooms));
     return leases.length === 0 ? [] : write(tx, tables, leases, { epochs: partitions, at });
   });
+}
+
+/** As `postgres/parallel-rooms.ts`. */
+async function holdParallelRooms(
+  tx: Transaction,
+  tables: Tables,
+  partitions: ReadonlyMap<number, number>,
+): Promise<ReadonlyMap<string, number>> {
+  const limited = [...tables.jobs.values()].filter(
+    ({ row }) => row.spec.maxParallel !== undefined && row.state === 'running' && partitions.has(row.partition),
+  );
+  const rooms = new Map(limited.map(({ row }) => [row.id, 0]));
+  if (limited.length === 0) return rooms;
+  await tx.statement();
+  const held = limited.filter(({ row }) => tx.tryLock('parallel limit', row.id, 'update'));
+  await tx.statement();
+  for (const { row, shards } of held) {
+    const attempts = shards.flatMap((shard) => (OPEN_SHARD_STATES.includes(shard.state) ? attemptsOfShard(tables, shard) : []));
+    rooms.set(row.id, Math.max(0, (row.spec.maxParallel ?? 0) - attempts.filter(({ state }) => state === 'leased').length));
+  }
+  return rooms;
 }
 
 /** What tenants of these jobs may have is held first, and counted in a view that is newer. */
@@ -89,6 +112,7 @@ async function holdPartitionsWithWork(tx: Transaction, tables: Tables, known: Kn
 
 interface Wanted {
   readonly partitions: ReadonlyMap<number, number>;
+  readonly rooms: ReadonlyMap<string, number>;
   readonly devices: readonly string[];
   readonly classes: ClaimRequest['classes'];
   readonly limit: number;
@@ -119,15 +143,17 @@ function lockShardsOf(
   tx: Transaction,
   tables: Tables,
   jobs: readonly MemoryJob[],
-  { partitions, devices, classes, limit, at }: Wanted,
+  { partitions, rooms, devices, classes, limit, at }: Wanted,
 ): ShardUnderChange[] {
   const locked: ShardUnderChange[] = [];
   for (const job of jobs) {
     const { row } = job;
     if (row.state !== 'running' || !partitions.has(row.partition)) continue;
     const bars = barsOf(tables, row, { devices, classes });
+    const until = locked.length + (rooms.get(row.id) ?? limit);
     for (const shard of inOrderOfLocks(job)) {
       if (locked.length >= limit) return locked;
+      if (locked.length >= until) break;
       if (shard.wanted === 0 || !OPEN_SHARD_STATES.includes(shard.state) || (shard.retryAt ?? 0) > at) continue;
       if (!anyMayRun(devices, barredOf(tables, shard, bars))) continue;
       const isFree = hasRow(job, shard) ? tx.tryLock('shard', shard.id, 'no key update') : tx.tryLock('unbegun', row.id, 'no key update');

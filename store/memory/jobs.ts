@@ -1,4 +1,4 @@
-import { mapShardCount, needsOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { mapShardCount, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 import { SHARD_STATES, type JobState } from '#contract/jobs/job-states.ts';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -7,10 +7,10 @@ import { takesAnyMachine } from '../claim-rules.ts';
 import { NOT_NEEDED } from '../history.ts';
 import { outlineOf } from '../job-list.ts';
 import { emptyTally, type JobTally } from '../job-tally.ts';
-import { refuseWithout } from '../needed-jobs.ts';
+import { refuseWithout, requiredJobsOf } from '../needed-jobs.ts';
 import { partitionOf } from '../partition.ts';
 import { idOfDeleted } from '../retention.ts';
-import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES, type ShardUnderChange } from '../shard-rules.ts';
+import { FINISHED_SHARD_STATES, OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES, type ShardUnderChange } from '../shard-rules.ts';
 import { storableText } from '../storable-text.ts';
 import type { ActiveJob, JobRow, NewJob, ShardRange, ShardRow } from '../rows.ts';
 import type { Store } from '../store.ts';
@@ -29,6 +29,7 @@ type Jobs = Pick<
   | 'moveJob'
   | 'unblockMerge'
   | 'seal'
+  | 'noteWarning'
   | 'findManifest'
   | 'manifestLog'
   | 'logPosition'
@@ -51,7 +52,7 @@ export function jobVerbs(connection: Connection, tables: Tables): Jobs {
         await tx.lock('new job', [job.id], 'update');
         const there = tables.jobs.get(job.id);
         if (there) return { created: false, job: jobRow(there) };
-        const needs = needsOf(job.spec);
+        const needs = requiredJobsOf(job.spec);
         if (needs.length > 0) {
           await tx.statement();
           await tx.lock('job', needs.toSorted(), 'key share');
@@ -127,12 +128,13 @@ export function jobVerbs(connection: Connection, tables: Tables): Jobs {
         tx.set(merge, { state: 'pending' });
         return true;
       }),
-    seal: (manifest, epoch) =>
+    seal: (manifest, epoch, failure) =>
       connection.transaction('seal', async (tx) => {
         await holdEpochs(tx, tables, [[partitionOf(manifest.job), epoch]]);
         await lockShards(tx, tables, manifest.job);
         const job = tables.jobs.get(manifest.job);
-        const ready = job !== undefined && job.shards.every((shard) => shard.state === 'provisional');
+        const finished = failure === undefined ? ['provisional'] : FINISHED_SHARD_STATES;
+        const ready = job !== undefined && job.row.state !== 'failed' && job.shards.every(({ state }) => finished.includes(state));
         if (!ready) {
           await tx.statement();
           const sealed = tables.manifests.get(manifest.job);
@@ -141,13 +143,21 @@ export function jobVerbs(connection: Connection, tables: Tables): Jobs {
         await tx.statement();
         await tx.lock('job', [manifest.job], 'no key update');
         if (FINAL.has(job.row.state)) return false;
-        tx.set<MemoryJob>(job, { row: { ...job.row, state: 'done', finishedAt: manifest.sealedAt } });
-        for (const shard of job.shards) tx.set(shard, { state: 'sealed' });
+        const end = failure === undefined ? ({ state: 'done' } as const) : ({ state: 'failed', reason: storableText(failure) } as const);
+        tx.set<MemoryJob>(job, { row: { ...job.row, ...end, finishedAt: manifest.sealedAt } });
+        if (failure === undefined) for (const shard of job.shards) tx.set(shard, { state: 'sealed' });
         endLiveAttempts(tx, tables, job, manifest.sealedAt);
         tx.put(tables.manifests, manifest.job, { ...manifest });
         await tx.lock('manifest log', ['all'], 'no key update');
         tx.append(tables.manifestLog, { job: manifest.job, leaf: logLeaf(manifest, sha256) });
         return true;
+      }),
+    noteWarning: (id, warning) =>
+      connection.transaction('noteWarning', async (tx) => {
+        await tx.statement();
+        await tx.lock('job', [id], 'no key update');
+        const job = tables.jobs.get(id);
+        if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, warning: storableText(warning) } });
       }),
     noteDecided: (id, epoch, decided) =>
       connection.transaction('noteDecided', async (tx) => {
@@ -265,11 +275,15 @@ export function bySubmission(a: Submitted, b: Submitted): number {
   return a.row.submittedAt - b.row.submittedAt || (a.row.id < b.row.id ? -1 : 1);
 }
 
-function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, spec, at }: NewJob): MemoryJob {
+function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, spec, at, inherited }: NewJob): MemoryJob {
   const shards = Array.from({ length: shardCount(spec) }, (_, index): ShardUnderChange => {
     const state = index < mapShardCount(spec) ? 'pending' : 'blocked';
     return { id: (tables.shardIds += 1), job: id, index, state, wanted: quorumOf(spec), failures: 0, output: null, coreOnly: false };
   });
+  for (const { index, output, decided } of inherited ?? []) {
+    const shard = shards[index];
+    if (shard !== undefined) shards[index] = { ...shard, state: 'provisional', wanted: 0, output, decided };
+  }
   for (const shard of shards) tx.put(tables.shards, shard.id, shard);
   const row: JobRow = {
     id,
@@ -282,7 +296,8 @@ function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, spec
     submittedAt: at,
     finishedAt: null,
   };
-  const job: MemoryJob = { row, shards, begun: takesAnyMachine(spec) ? 0 : mapShardCount(spec), votes: [] };
+  const begun = takesAnyMachine(spec) && inherited === undefined ? 0 : mapShardCount(spec);
+  const job: MemoryJob = { row, shards, begun, votes: [], logs: [], reports: new Map() };
   tx.put(tables.jobs, id, job);
   return job;
 }

@@ -6,6 +6,7 @@ import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
 import type { Store } from '../store.ts';
 import { accessVerbs } from './access.ts';
 import { answerVerbs } from './answers.ts';
+import { attemptReportMethods } from './attempt-reports.ts';
 import { checkpointVerbs } from './checkpoints.ts';
 import { claim } from './claim.ts';
 import { memoryClusterStore } from './cluster.ts';
@@ -87,6 +88,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...objectVerbs(connection, tables),
         ...objectInventoryMethods(connection, tables),
         ...checkpointVerbs(connection, tables),
+        ...attemptReportMethods(connection, tables),
         ...retentionVerbs(connection, tables),
         ...modelVerbs(connection, tables),
         ...servingVerbs(connection, tables),

@@ -1,15 +1,17 @@
-import { needsOf } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
 
+import { requiredJobsOf } from '../needed-jobs.ts';
 import type { RetentionVerbs, Served } from '../retention.ts';
+import type { JobRow } from '../rows.ts';
 import { FINAL } from './jobs.ts';
 import { attemptsOfShard, type MemoryJob, type Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
-/** Jobs that open ones need, and one that needs each. */
+/** The jobs that open jobs need or that retries inherited from, each with one job that refers to it. */
 function needed(tables: Tables): ReadonlyMap<string, string> {
-  const open = [...tables.jobs.values()].filter(({ row }) => !FINAL.has(row.state)).sort((a, b) => (a.row.id < b.row.id ? 1 : -1));
-  return new Map(open.flatMap(({ row }) => needsOf(row.spec).map((id) => [id, row.id] as const)));
+  const rows = [...tables.jobs.values()].map(({ row }) => row).sort((a, b) => (a.id < b.id ? 1 : -1));
+  const referredBy = ({ state, spec }: JobRow): string[] => (FINAL.has(state) ? [spec.retryOf ?? []].flat() : requiredJobsOf(spec));
+  return new Map(rows.flatMap((row) => referredBy(row).map((id) => [id, row.id] as const)));
 }
 
 function isOld({ row }: MemoryJob, before: number): boolean {

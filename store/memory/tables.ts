@@ -4,6 +4,7 @@ import type { FormerKey } from '#contract/receipts/former-keys.ts';
 import type { NewNode, NodeLife, NodeRow } from '#runtime/cluster/cluster-store.ts';
 
 import type { AnswerRow } from '../answer-verbs.ts';
+import type { AttemptReportRow, LogRow } from '../attempt-reports.ts';
 import type { CheckpointRow } from '../keeping.ts';
 import type { ShardUnderChange } from '../shard-rules.ts';
 import type { StandingUnderChange } from '../standing-rules.ts';
@@ -41,6 +42,10 @@ export interface MemoryJob {
   begun: number;
   /** In the order in which they came. */
   readonly votes: VoteRow[];
+  /** In the order of their ids. */
+  logs: readonly LogRow[];
+  /** By attempt. */
+  reports: ReadonlyMap<number, AttemptReportRow>;
 }
 
 export type MemoryToken = Mutable<EnrolmentTokenRow>;
@@ -68,6 +73,8 @@ export interface Tables {
   fences: number;
   /** The last shard id that was given. */
   shardIds: number;
+  /** The last id of a log chunk. */
+  logIds: number;
   readonly secrets: Map<string, Uint8Array>;
   /** By hash. */
   readonly apiKeys: Map<string, ApiKeyRow>;
@@ -121,6 +128,7 @@ export function emptyTables(): Tables {
     nodes: new Map(),
     fences: 0,
     shardIds: 0,
+    logIds: 0,
     secrets: new Map(),
     apiKeys: new Map(),
     tokens: new Map(),

@@ -2,13 +2,14 @@ import { sql } from 'kysely';
 
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 
-import { admissible, anyMayRun } from '../claim-rules.ts';
+import { admissible, anyMayRun, withinParallelRooms } from '../claim-rules.ts';
 import type { Candidate, ClaimRequest, Lease } from '../claims.ts';
 import { numbers, words } from './arrays.ts';
 import { type AskingDevices, askingDevices, barredOfAnyMachine, barredOfChosen } from './barred.ts';
 import { staleEpoch } from './hold-epochs.ts';
 import { holdQuotas } from './hold-quotas.ts';
 import { lockWanting, type RunningJob, type Wanting } from './lock-wanting.ts';
+import { holdParallelRooms } from './parallel-rooms.ts';
 import { isJobId } from './rows.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 import { nextFences, writeLeases } from './write-leases.ts';
@@ -16,7 +17,7 @@ import { nextFences, writeLeases } from './write-leases.ts';
 /**
  * Leases shards of running jobs, highest priority first, then the job that was submitted first, then by shard.
  *
- * 1. The partitions that have running jobs are held at their epochs, and those jobs are read.
+ * 1. The partitions that have running jobs are held at their epochs, and those jobs are read, with the room that `maxParallel` leaves them.
  * 2. Candidates are locked, past those that somebody else holds (skip locked). The walk goes job by job over a partial
  *    index of shards that want attempts, so paused and finished jobs cost nothing. Those without rows yet come last.
  * 3. New statements hold the jobs' rows and read who is barred: the view of statement 2 is older than its locks. Nobody is barred from a
@@ -39,7 +40,11 @@ export async function claim(db: Database, asked: ClaimRequest): Promise<readonly
     if (running.size === 0) return [];
     const { at, classes } = request;
     const asking = askingDevices(devices, classes);
-    const wanting = await lockWanting(tx, request, { running, devices, asking, at });
+    const rooms = await holdParallelRooms(
+      tx,
+      [...running.values()].flatMap(({ id, isLimited }) => (isLimited ? id : [])),
+    );
+    const wanting = await lockWanting(tx, request, { running, rooms, devices, asking, at });
     if (wanting.length === 0) return [];
     // As many as can be needed, so that nobody waits for them later; there are always more.
     const fences = nextFences(
@@ -48,7 +53,8 @@ export async function claim(db: Database, asked: ClaimRequest): Promise<readonly
     );
     fences.catch(() => {});
     const jobs = await holdJobs(tx, [...new Set(wanting.map(({ job }) => job))]);
-    const candidates = (await readCandidates(tx, wanting, { jobs, asking })).filter(({ barred }) => anyMayRun(devices, barred));
+    const runnable = (await readCandidates(tx, wanting, { jobs, asking })).filter(({ barred }) => anyMayRun(devices, barred));
+    const candidates = withinParallelRooms(runnable, rooms);
     const takeAny = new Set([...jobs.values()].filter(takesAny).map(({ id }) => id));
     const limited = [...jobs.values()].flatMap(({ tenant, has_quota: hasQuota }) => (hasQuota ? tenant : []));
     const quotas = await holdQuotas(tx, [...new Set(limited)]);
@@ -60,8 +66,8 @@ export async function claim(db: Database, asked: ClaimRequest): Promise<readonly
 /** Jobs to be looked at, in the order of claims: highest priority first, then the one that was submitted first. Their partitions stay as they are. */
 async function holdWork(tx: Tx, { epochs, draws }: Pick<ClaimRequest, 'epochs' | 'draws'>): Promise<ReadonlyMap<string, RunningJob>> {
   const drawn = draws === undefined ? sql`` : sql`and j.id = any(${words(draws.flatMap(({ jobs }) => jobs.filter(isJobId)))}::uuid[])`;
-  const { rows } = await sql<{ partition: number; epoch: number; id: string | null; any_machine: boolean }>`
-    select p.id as partition, p.epoch, j.id, j.app is null and j.class_by is null as any_machine from (
+  const { rows } = await sql<{ partition: number; epoch: number; id: string | null; any_machine: boolean; is_limited: boolean }>`
+    select p.id as partition, p.epoch, j.id, j.app is null and j.class_by is null as any_machine, j.max_parallel is not null as is_limited from (
       select id, epoch from partitions
       where id in (select partition from jobs where state = 'running' and partition = any(${numbers([...epochs.keys()])}::int[]))
       order by id for share
@@ -71,7 +77,9 @@ async function holdWork(tx: Tx, { epochs, draws }: Pick<ClaimRequest, 'epochs' |
   for (const { partition, epoch } of rows) {
     if (epochs.get(partition) !== epoch) throw staleEpoch(partition, epochs.get(partition), epoch);
   }
-  return new Map(rows.flatMap(({ id, any_machine: anyMachine }) => (id === null ? [] : [[id, { id, anyMachine }]])));
+  return new Map(
+    rows.flatMap(({ id, any_machine: anyMachine, is_limited: isLimited }) => (id === null ? [] : [[id, { id, anyMachine, isLimited }]])),
+  );
 }
 
 interface HeldJob {

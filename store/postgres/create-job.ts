@@ -1,13 +1,14 @@
 import { sql } from 'kysely';
 
-import { classByOf, mapShardCount, maxErrorOf, needsOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { classByOf, mapShardCount, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 
 import { takesAnyMachine } from '../claim-rules.ts';
-import { refuseWithout } from '../needed-jobs.ts';
+import { refuseWithout, requiredJobsOf } from '../needed-jobs.ts';
 import { partitionOf } from '../partition.ts';
 import { programOf } from '../program.ts';
 import { idOfDeleted } from '../retention.ts';
 import type { JobRow, NewJob } from '../rows.ts';
+import { numbers, words } from './arrays.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { JOB_COLUMNS, type JobRecord, jobRow } from './rows.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
@@ -18,15 +19,16 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
   return inTransaction(db, async (tx) => {
     await holdEpochs(tx, [[partition, epoch]]);
     const { rows } = await sql<JobRecord>`
-      insert into jobs as j (id, partition, tenant, submitted_by, spec, priority, app, class_by, state, epoch, submitted_at)
+      insert into jobs as j (id, partition, tenant, submitted_by, spec, priority, app, class_by, state, epoch, submitted_at, max_parallel, retry_of)
       values (${job.id}, ${partition}, ${job.tenant}, ${job.submittedBy}, ${JSON.stringify(job.spec)}::json, ${job.spec.priority},
-        ${maxErrorOf(job.spec) === null ? null : programOf(job.spec).sha256}, ${classByOf(job.spec)}, 'queued', ${epoch}, ${job.at})
+        ${maxErrorOf(job.spec) === null ? null : programOf(job.spec).sha256}, ${classByOf(job.spec)}, 'queued', ${epoch}, ${job.at},
+        ${job.spec.maxParallel ?? null}, ${job.spec.retryOf ?? null})
       on conflict (id) do nothing
       returning ${JOB_COLUMNS}
     `.execute(tx);
     const [record] = rows;
     if (!record) return { created: false, job: await existing(tx, job.id) };
-    const needs = needsOf(job.spec);
+    const needs = requiredJobsOf(job.spec);
     if (needs.length > 0) {
       // Locked: whoever is about to delete one of them sees this job, or this one sees that it is gone. Its own row is there already.
       const found = await sql<{ id: string }>`
@@ -35,17 +37,18 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
       refuseWithout(needs, new Set(found.rows.map(({ id }) => id)));
     }
     await insertShards(tx, job);
+    await acceptInherited(tx, job);
     return { created: true, job: jobRow(record) };
   });
 }
 
 /**
  * The merge shard, when there is one, comes last and waits `blocked` for the map. Other shards get their rows when somebody is given them,
- * but for jobs that look at who that is. There are none when a job of this id was deleted: only a statement after the job's own row was
+ * except in jobs that look at who that is, or that inherit shards. There are none when a job of this id was deleted: only a statement after the job's own row was
  * written sees that for sure.
  */
-async function insertShards(tx: Tx, { id, spec }: NewJob): Promise<void> {
-  const unbegun = takesAnyMachine(spec) ? mapShardCount(spec) : 0;
+async function insertShards(tx: Tx, { id, spec, inherited }: NewJob): Promise<void> {
+  const unbegun = takesAnyMachine(spec) && inherited === undefined ? mapShardCount(spec) : 0;
   const { rows } = await sql`
     with ids as materialized (
       select nextval('shard_ids') as first
@@ -61,6 +64,22 @@ async function insertShards(tx: Tx, { id, spec }: NewJob): Promise<void> {
     select first from ids
   `.execute(tx);
   if (rows.length === 0) throw idOfDeleted(id);
+}
+
+async function acceptInherited(tx: Tx, { id, inherited = [] }: NewJob): Promise<void> {
+  if (inherited.length === 0) return;
+  await sql`
+    update job_shards s
+    set state = 'provisional', wanted = 0, output_sha256 = n.sha256, output_size = n.size, decided_by = n.decided_by, belief = n.belief
+    from unnest(
+      ${numbers(inherited.map(({ index }) => index))}::int[],
+      ${words(inherited.map(({ output }) => output.sha256))}::text[],
+      ${numbers(inherited.map(({ output }) => output.size))}::bigint[],
+      ${words(inherited.map(({ decided }) => decided?.by ?? null))}::text[],
+      ${numbers(inherited.map(({ decided }) => decided?.belief ?? null))}::float8[]
+    ) n (index, sha256, size, decided_by, belief)
+    where s.job_id = ${id} and s.shard_index = n.index
+  `.execute(tx);
 }
 
 async function existing(tx: Tx, id: string): Promise<JobRow> {

@@ -23,7 +23,7 @@ export async function listJobs(db: Database, { tenant, limit, before }: JobListQ
   const ofTenant = tenant === null ? sql`` : sql`and j.tenant = ${tenant}`;
   const older = before === undefined ? sql`` : sql`and (j.submitted_at, j.id) < (${before.submittedAt}::bigint, ${before.id}::uuid)`;
   const { rows } = await sql<ListedRecord>`
-    select j.id, j.tenant, j.submitted_by, j.state, j.reason, j.submitted_at, j.finished_at, j.outline, j.tally
+    select j.id, j.tenant, j.submitted_by, j.state, j.reason, j.submitted_at, j.finished_at, j.warning, j.outline, j.tally
     from jobs j where true ${ofTenant} ${older} order by j.submitted_at desc, j.id desc limit ${limit}
   `.execute(db);
   const outlines = await readOutlines(db, rows.flatMap(({ id, outline }) => (outline === null ? id : []))); // prettier-ignore
@@ -52,6 +52,7 @@ function listedJob(record: ListedRecord, outline: JobOutline, tally: JobTally): 
     reason: record.reason,
     submittedAt: record.submitted_at,
     finishedAt: record.finished_at,
+    ...(record.warning === null ? {} : { warning: record.warning }),
     outline,
     tally,
   };

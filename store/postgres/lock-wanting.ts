@@ -23,6 +23,8 @@ export interface Wanting {
 export interface LockScope {
   /** In the order of claims. */
   readonly running: ReadonlyMap<string, RunningJob>;
+  /** The attempts that jobs with `maxParallel` may still start. */
+  readonly rooms: ReadonlyMap<string, number>;
   readonly devices: readonly string[];
   /** The same devices as rows. */
   readonly asking: AskingDevices;
@@ -33,6 +35,8 @@ export interface RunningJob {
   readonly id: string;
   /** It counts votes of any machine: see `takesAnyMachine`. */
   readonly anyMachine: boolean;
+  /** It has `maxParallel`. */
+  readonly isLimited: boolean;
 }
 
 /**
@@ -45,8 +49,8 @@ export async function lockWanting(tx: Tx, { draws, limit }: Pick<ClaimRequest, '
   for (const draw of draws ?? [{ jobs: [...running.keys()], limit }]) {
     const until = Math.min(found.length + draw.limit, limit);
     for (const jobs of alike(draw.jobs.flatMap((id) => running.get(id) ?? []))) {
-      const room = until - found.length;
-      if (room <= 0) break;
+      const room = Math.min(until - found.length, scope.rooms.get(jobs[0]?.id ?? '') ?? limit);
+      if (room <= 0) continue;
       const ids = words(jobs.map(({ id }) => id));
       const locked = jobs[0]?.anyMachine === true ? await lockOfAnyMachine(tx, ids, room, scope) : await lockOfChosen(tx, ids, room, scope);
       for (const shard of locked) found.push(shard);
@@ -55,12 +59,12 @@ export async function lockWanting(tx: Tx, { draws, limit }: Pick<ClaimRequest, '
   return found;
 }
 
-/** Jobs of one kind that stand together are looked at by one statement. */
+/** Adjacent jobs of one kind share a statement. A job with `maxParallel` has its own, because it has its own limit. */
 function alike(jobs: readonly RunningJob[]): RunningJob[][] {
   const runs: RunningJob[][] = [];
   for (const job of jobs) {
     const last = runs.at(-1);
-    if (last?.[0]?.anyMachine === job.anyMachine) last.push(job);
+    if (last?.[0]?.anyMachine === job.anyMachine && !last[0].isLimited && !job.isLimited) last.push(job);
     else runs.push([job]);
   }
   return runs;

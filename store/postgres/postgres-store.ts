@@ -36,6 +36,8 @@ import { seal } from './seal.ts';
 import { listStoredModels, removeStoredModel, storeModel } from './stored-models.ts';
 import { servingVerbs } from './serving.ts';
 import { findAnswer, recordAnswers, recordFinding } from './answers.ts';
+import { attemptReportMethods } from './attempt-reports.ts';
+import { noteWarning } from './note-warning.ts';
 import { auditsOf, pardon, standings } from './standings.ts';
 import { takePartitions } from './take-partitions.ts';
 import { tallyJobs } from './tally-jobs.ts';
@@ -90,7 +92,8 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     moveJob: (id, epoch, from, to, reason, at) => moveJob(db, { id, epoch, from, to, reason, at }),
     resolveSpec: (id, epoch, spec) => resolveSpec(db, id, epoch, spec),
     unblockMerge: (id, epoch) => unblockMerge(db, id, epoch),
-    seal: (manifest, epoch) => seal(db, manifest, epoch),
+    seal: (manifest, epoch, failure) => seal(db, manifest, epoch, failure),
+    noteWarning: (job, warning) => noteWarning(db, job, warning),
     noteDecided: (job, epoch, decided) => noteDecided(db, job, epoch, decided),
     manifestLog: (from, to) => manifestLog(db, from, to),
     logPosition: (job) => logPosition(db, job),
@@ -112,6 +115,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     ...objectVerbs(db),
     ...objectInventoryMethods(db),
     ...checkpointVerbs(db),
+    ...attemptReportMethods(db),
     ...retentionVerbs(db),
 
     recordModels: (models, at) => recordModels(db, models, at),

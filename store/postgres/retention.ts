@@ -8,11 +8,13 @@ import { type Database, inTransaction } from './transaction.ts';
 const OPEN = sql`('queued', 'running', 'paused', 'sealing')`;
 const OVER = sql`('done', 'failed', 'cancelled')`;
 
-/** What open jobs need, as text, and which of them needs it. */
+/** The jobs that open jobs need or that retries inherited from, as text, each with the job that refers to it. */
 const NEEDED = sql`
   select needed, j.id as by from jobs j, json_array_elements_text(j.spec -> 'needs') needed where j.state in ${OPEN}
   union all
   select j.spec -> 'shards' ->> 'outputsOf', j.id from jobs j where j.state in ${OPEN} and j.spec -> 'shards' ->> 'outputsOf' is not null
+  union all
+  select j.retry_of::text, j.id from jobs j where j.retry_of is not null
 `;
 const NOT_NEEDED = sql`not exists (select from needs n where n.needed = j.id::text)`;
 
@@ -79,6 +81,12 @@ async function clearShards(db: Database, limit: number): Promise<boolean> {
   `.execute(db);
   if (rows.length === 0) return false;
   const jobs = rows.map(({ job_id: id }) => id);
+  for (const table of ['attempt_logs', 'attempt_reports'].map((name) => sql.table(name))) {
+    const reports = await sql`
+      delete from ${table} where ctid = any(array(select ctid from ${table} where job_id = any(${jobs}::uuid[]) limit ${limit}))
+    `.execute(db);
+    if ((reports.numAffectedRows ?? 0n) >= limit) return true;
+  }
   const chunks = await inTransaction(db, (tx) =>
     sql`
       with chosen as materialized (select first_id from shard_chunks where job_id = any(${jobs}::uuid[]) limit ${limit} for update),

@@ -11,7 +11,7 @@ import type { AttemptRow, Decided, DeviceRow, JobRow, ShardRow } from '../rows.t
  * `bigint` comes as a number because runtime/database parses it so (and rejects what a number cannot hold).
  */
 
-export const JOB_COLUMNS = sql`j.id, j.partition, j.tenant, j.submitted_by, j.spec, j.state, j.reason, j.submitted_at, j.finished_at`;
+export const JOB_COLUMNS = sql`j.id, j.partition, j.tenant, j.submitted_by, j.spec, j.state, j.reason, j.submitted_at, j.finished_at, j.warning`;
 
 export interface JobRecord {
   id: string;
@@ -23,6 +23,7 @@ export interface JobRecord {
   reason: string | null;
   submitted_at: number;
   finished_at: number | null;
+  warning: string | null;
 }
 
 export function jobRow(r: JobRecord): JobRow {
@@ -36,6 +37,7 @@ export function jobRow(r: JobRecord): JobRow {
     reason: r.reason,
     submittedAt: r.submitted_at,
     finishedAt: r.finished_at,
+    ...(r.warning === null ? {} : { warning: r.warning }),
   };
 }
 

@@ -1,14 +1,17 @@
 import { sql } from 'kysely';
 
+import type { ShardState } from '#contract/jobs/job-states.ts';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import { NOT_NEEDED } from '../history.ts';
 import { partitionOf } from '../partition.ts';
 import type { ManifestRow } from '../rows.ts';
+import { FINISHED_SHARD_STATES } from '../shard-rules.ts';
+import { storableText } from '../storable-text.ts';
 import { unfoldWhere } from './chunks.ts';
 import { holdEpochs } from './hold-epochs.ts';
-import { isJobId } from './rows.ts';
+import { isJobId, stateList } from './rows.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
 /**
@@ -17,14 +20,16 @@ import { type Database, inTransaction, type Tx } from './transaction.ts';
  *
  * Answers true again for the very manifest that sealed the job: after a commit of unknown outcome it is simply repeated.
  */
-export async function seal(db: Database, manifest: ManifestRow, epoch: number): Promise<boolean> {
+export async function seal(db: Database, manifest: ManifestRow, epoch: number, failure?: string): Promise<boolean> {
   const { job } = manifest;
   if (!isJobId(job)) return false;
   return inTransaction(db, async (tx) => {
     await holdEpochs(tx, [[partitionOf(job), epoch]]);
-    if (!(await lockAllProvisional(tx, job))) return sameManifest(tx, manifest);
+    if (!(await lockAllFinished(tx, job, failure === undefined ? ['provisional'] : FINISHED_SHARD_STATES)))
+      return sameManifest(tx, manifest);
     const { rows } = await sql`
-      update jobs set state = 'done', finished_at = ${manifest.sealedAt}
+      update jobs set finished_at = ${manifest.sealedAt},
+        ${failure === undefined ? sql`state = 'done'` : sql`state = 'failed', reason = ${storableText(failure)}`}
       where id = ${job} and state not in ('done', 'failed', 'cancelled')
       returning id
     `.execute(tx);
@@ -61,15 +66,15 @@ async function appendToLog(tx: Tx, manifest: ManifestRow): Promise<void> {
   `.execute(tx);
 }
 
-async function lockAllProvisional(tx: Tx, job: string): Promise<boolean> {
+async function lockAllFinished(tx: Tx, job: string, states: readonly ShardState[]): Promise<boolean> {
   const chunks = await sql<{ ready: boolean | null }>`
     select bool_and(state = 'provisional') as ready
     from (select state from shard_chunks where job_id = ${job} order by first_id for no key update) locked
   `.execute(tx);
   if (chunks.rows[0]?.ready === false) return false;
   const { rows } = await sql<{ ready: boolean | null }>`
-    select coalesce(bool_and(state = 'provisional'), ${chunks.rows[0]?.ready === true}::boolean)
-      and not exists (select from jobs where id = ${job} and state = 'done')
+    select coalesce(bool_and(state in (${stateList(states)})), ${chunks.rows[0]?.ready === true}::boolean)
+      and not exists (select from jobs where id = ${job} and state in ('done', 'failed'))
       and not exists (select from unbegun_shards where job_id = ${job} and begun < total) as ready
     from (select state from job_shards where job_id = ${job} order by id for no key update) locked
   `.execute(tx);

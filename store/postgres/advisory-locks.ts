@@ -1,0 +1,2 @@
+/** The first key of the store's two-key advisory locks, by purpose. The second key is the hash of a job's id. */
+export const ADVISORY_LOCKS = { logs: 24_001, parallelLimit: 24_002 } as const;
