@@ -6,7 +6,10 @@ import { programOf } from './program.ts';
 import type { JobRow } from './rows.ts';
 
 /** What people see of a spec, which itself may be megabytes. The spec that a queued job's needs come to has the same. */
-export type JobOutline = Pick<JobSummary, 'name' | 'shards' | 'quorum' | 'maxError' | 'verified' | 'module' | 'view' | 'hasMerge'>;
+export type JobOutline = Pick<
+  JobSummary,
+  'name' | 'shards' | 'quorum' | 'maxError' | 'verified' | 'module' | 'view' | 'hasMerge' | 'hasOutputs' | 'inherited'
+>;
 
 /** A job as lists show it. */
 export interface ListedJob extends Omit<JobRow, 'partition' | 'spec'> {
@@ -42,5 +45,7 @@ export function outlineOf(spec: JobSpec): JobOutline {
     module: programOf(spec).sha256,
     view: spec.view ?? null,
     hasMerge: spec.merge !== undefined,
+    ...(spec.outputs !== undefined && { hasOutputs: true }),
+    ...(spec.retryOf !== undefined && { inherited: { job: spec.retryOf, shards: spec.inheritedShards ?? 0 } }),
   };
 }

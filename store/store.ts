@@ -149,7 +149,7 @@ export interface Store
 
   /** Reading for people and for receipts: in the order of `byShardAndTime`, refused votes included. */
   votesOf(job: string, range: ShardRange): Promise<readonly VoteRow[]>;
-  attemptsOf(job: string, index: number | null): Promise<readonly AttemptRow[]>;
+  attemptsOf(job: string, range: ShardRange): Promise<readonly AttemptRow[]>;
   /** In their order. */
   shardsOf(job: string, range?: ShardRange): Promise<readonly ShardRow[]>;
   /** Of each shard, its place in SHARD_STATES. Empty when there is no such job. */

@@ -4,17 +4,20 @@ import type { AttemptEvent, JobsRef } from '#actors/job/jobs.protocol.ts';
 import type { ModelsRef, ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
-import { isGridFault, LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
+import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { isDiskFull, type Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 import type { AttemptRow, Session } from '#store/rows.ts';
 
+import { attemptEndOf } from './attempt-ends.ts';
 import { AwaitedCommands } from './awaited-commands.ts';
+import { createCommandBatcher } from './command-batcher.ts';
 import { Condition } from './condition.ts';
 import { DeviceModels } from './device-models.ts';
 import { deviceSummary } from './device-view.ts';
@@ -24,7 +27,6 @@ import { createDownlink } from './downlink.ts';
 import { Draining } from './draining.ts';
 import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
 import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
-import { inRunBatches } from './run-batches.ts';
 import { SeenEpochs } from './seen-epochs.ts';
 import {
   canAudit, commandInItsWords, endForItsTenant, GENERATION_2, inItsWords, receiptInItsWords, refusalOf, taskInItsWords, tenantInItsWords,
@@ -32,6 +34,7 @@ import {
 import { takeBack } from './stray-leases.ts';
 import { createVoteRelay } from './vote-relay.ts';
 import type { DevicesRef } from './devices.protocol.ts';
+import { ReportRelay } from './report-relay.ts';
 
 export interface DeviceArgs {
   readonly services: Services;
@@ -50,12 +53,6 @@ export interface DeviceArgs {
 
 /** The job that a slot was leased for may be starting anew; after this long its slot serves others. */
 const COMMAND_WITHIN_MS = 10_000;
-
-/** Until then the agent hears that its votes are durable, alone or with what it is given next: a message costs more than what it says. */
-const ACCEPTED_WITHIN_MS = 50;
-
-/** What agents say that take many commands in one message, and votes' answers likewise. */
-const BATCHES = 'batches';
 
 /** What agents say that judge a stop by the epoch of its sender. Others go by the epoch of the lease. */
 const STOP_EPOCHS = 'stop-epochs';
@@ -76,10 +73,6 @@ export const deviceActor = defineActor({
     const attempts = new HeldAttempts(hello.held);
     const awaited = new AwaitedCommands();
     const epochs = new SeenEpochs(hello.epochs);
-    /** Commands that go out together at the end of the turn. */
-    let runs: RunCommand[] = [];
-    /** Durable votes that the agent has not heard of. */
-    let accepted: Fence[] = [];
     let turnEnds = false;
     /** The feed knows how this device is. */
     let isShown = true;
@@ -105,15 +98,25 @@ export const deviceActor = defineActor({
       now: () => context.clock.now(),
     });
     const features = new Set(hello.capabilities.features);
+    const hasProcessTree = features.has(PROCESS_TREE);
     const slots = hello.capabilities.kinds.some((kind) => kind !== 'inference') ? hello.capabilities.slots : 0;
     const draining = new Draining(features, row.state === 'draining');
     let load: number | null = null;
     const condition = new Condition(hello.vitals, draining, () => context.clock.now());
     const downlink = createDownlink({ link, after: (ms, run) => context.after(ms, run), isSuspended: () => condition.unheard });
+    const batcher = createCommandBatcher({ features, send: command, after: (ms, run) => context.after(ms, run) });
+    const reports = features.has(ATTEMPT_REPORTS) ? new ReportRelay(device, args.jobs) : null;
     const relay = createVoteRelay({
       attempts,
       jobs: args.jobs,
-      sender: () => ({ device, publicKey: row.publicKey, principal: row.principal, trusted: row.trusted, from: context.self }),
+      sender: () => ({
+        device,
+        publicKey: row.publicKey,
+        principal: row.principal,
+        trusted: row.trusted,
+        hasProcessTree,
+        from: context.self,
+      }),
       vacated: (fences) => void args.placement().vacated({ device, sessionEpoch, fences }),
     });
 
@@ -142,12 +145,12 @@ export const deviceActor = defineActor({
     /** Tells each job which attempts came back with this session. */
     function reportAttempts(leased: readonly AttemptRow[]): void {
       const held = new Set(hello.held.map(fenceText));
-      const reports = leased.map((attempt) => ({ attempt, held: held.has(fenceText(attempt.fence)), device: context.self }));
-      for (const { attempt, held: isHeld } of reports) {
+      const found = leased.map((attempt) => ({ attempt, held: held.has(fenceText(attempt.fence)), device: context.self }));
+      for (const { attempt, held: isHeld } of found) {
         const { job, index, fence } = attempt;
-        if (isHeld) attempts.add({ job, index, fence });
+        if (isHeld) hold({ job, index, fence });
       }
-      if (reports.length > 0) args.jobs().report(reports);
+      if (found.length > 0) args.jobs().report(found);
     }
 
     /** The record has no votes for these leases. Of one that is not here any more, a fail-over may have lost the vote. */
@@ -156,7 +159,7 @@ export const deviceActor = defineActor({
       if (gone.length === 0 || !features.has(RECALL)) return;
       attempts.recalled(gone);
       // An acknowledgement that came after the question would put its vote aside again.
-      sendAccepted();
+      batcher.sendAccepted();
       for (let n = 0; n < gone.length; n += MAX_VOTE_BATCH) command({ type: 'recall', fences: gone.slice(n, n + MAX_VOTE_BATCH) });
     }
 
@@ -233,19 +236,9 @@ export const deviceActor = defineActor({
       return downlink.send(message);
     }
 
-    function sendAccepted(): void {
-      if (accepted.length === 0) return;
-      const fences = accepted;
-      accepted = [];
-      command({ type: 'votesAccepted', fences });
-    }
-
-    function sendRuns(): void {
-      const waiting = runs;
-      if (waiting.length === 0) return;
-      runs = [];
-      sendAccepted();
-      for (const message of inRunBatches(waiting, features.has(BATCHES))) command(message);
+    function hold(attempt: HeldAttempt): void {
+      attempts.add(attempt);
+      reports?.held(attempt);
     }
 
     function release(fence: Fence, outcome: AttemptOutcome): HeldAttempt | undefined {
@@ -255,6 +248,7 @@ export const deviceActor = defineActor({
     function releaseAll(fences: readonly Fence[], outcome: AttemptOutcome): readonly HeldAttempt[] {
       const released = attempts.remove(fences);
       if (released.length === 0) return released;
+      for (const attempt of released) reports?.released(attempt);
       freed(
         released.map(({ fence }) => fence),
         outcome,
@@ -289,12 +283,16 @@ export const deviceActor = defineActor({
         case 'votes':
         case 'offer':
           return relay.heard(message);
-        case 'attemptFailed':
-          return gaveUp(message, message.reason === LOWER_EPOCH ? 'released' : 'failed');
         case 'attemptReport':
+          return reports?.received(message);
+        case 'attemptFailed':
+        case 'attemptReleased': {
+          const { fence, reason } = message;
+          const { event, outcome } = attemptEndOf(message, condition.mayGiveBack);
+          const known = release(fence, outcome);
+          if (known !== undefined) args.jobs().attempt({ job: known.job, index: known.index, fence, event, reason });
           return;
-        case 'attemptReleased':
-          return gaveUp(message, condition.mayGiveBack ? 'released' : 'failed');
+        }
         case 'drained':
           draining.answered();
           return changed();
@@ -316,13 +314,6 @@ export const deviceActor = defineActor({
         default:
           message satisfies never;
       }
-    }
-
-    function gaveUp({ fence, reason }: { readonly fence: Fence; readonly reason: string }, event: 'failed' | 'released'): void {
-      const failure = isGridFault(reason) ? 'unserved' : 'failed';
-      // A machine that refuses an epoch would refuse the next lease of the same owner too: placement lets it wait.
-      const known = release(fence, reason === LOWER_EPOCH ? 'unserved' : event === 'failed' ? failure : 'none');
-      if (known !== undefined) args.jobs().attempt({ job: known.job, index: known.index, fence: known.fence, event, reason });
     }
 
     /** An answer that a coordinator before this one had begun here. */
@@ -378,9 +369,9 @@ export const deviceActor = defineActor({
             args.jobs().attempt({ job, index, fence, event: 'failed', reason: refusal });
             continue;
           }
-          attempts.add({ job, index, fence });
+          hold({ job, index, fence });
           epochs.admit(message.partition, fence.epoch);
-          runs.push(commandInItsWords(message, features));
+          batcher.run(commandInItsWords(message, features));
         }
         if (attempts.size === before) return;
         changed();
@@ -392,23 +383,18 @@ export const deviceActor = defineActor({
         const said = features.has(STOP_EPOCHS) ? { epoch } : {};
         // The agent would go on with the attempt, so its slot stays taken.
         if (!epochs.admit(partition, said.epoch ?? fence.epoch)) return;
-        sendRuns();
+        batcher.sendRuns();
         command({ type: 'stop', partition, fence, ...said, reason });
         release(fence, failed === true ? 'failed' : 'none');
       },
       turnEnded() {
         turnEnds = false;
-        sendRuns();
+        batcher.sendRuns();
         if (!isShown) args.feed.device(summary());
         isShown = true;
       },
       votesAccepted(fences) {
-        if (!features.has(BATCHES)) for (const fence of fences) command({ type: 'voteSettled', fence, outcome: 'accepted' });
-        else {
-          if (accepted.length + fences.length > MAX_VOTE_BATCH) sendAccepted();
-          if (accepted.length === 0) context.after(ACCEPTED_WITHIN_MS, sendAccepted);
-          accepted.push(...fences);
-        }
+        batcher.accept(fences);
         releaseAll(fences, 'accepted');
       },
       voteSettled({ fence, outcome, reason }) {

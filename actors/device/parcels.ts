@@ -6,8 +6,11 @@ import { messageSize } from '#runtime/link/message-size.ts';
 const PARCEL_BYTES = 1_048_576;
 const BODY_BYTES = 1_024;
 
-function bytesOf({ input, args }: RunCommand): number {
-  return BODY_BYTES * (1 + input.length) + args.reduce((sum, text) => sum + 3 * text.length, 0);
+function bytesOf({ input, args, process }: RunCommand): number {
+  const texts = process === undefined ? args : [args, process.argv ?? [], process.outputs ?? [], ...Object.entries(process.env)].flat();
+  const bodies = 1 + input.length + (process === undefined ? 0 : 1 + process.bundles.length);
+  const inline = input.reduce((sum, { bytes }) => sum + (bytes?.length ?? 0), 0);
+  return BODY_BYTES * bodies + inline + texts.reduce((sum, text) => sum + 3 * text.length, 0);
 }
 
 /** Whether the link would refuse it. Only what is large by the estimate is measured. */

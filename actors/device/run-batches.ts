@@ -8,10 +8,32 @@ export function inRunBatches(waiting: readonly RunCommand[], takesBatches: boole
   return [...batches.values()].flatMap(inParcels).flatMap((batch): readonly ToAgent[] => {
     const [first] = batch;
     if (first === undefined || !takesBatches || batch.length === 1) return batch;
-    const { partition, job, kind, module, framed, limits, kernel, through } = first;
-    const shared = { partition, job, kind, module, framed, limits, ...(kernel && { kernel }), ...(through && { through }) };
+    const { partition, job, kind, module, framed, limits, kernel, through, reports } = first;
+    const shared = {
+      partition,
+      job,
+      kind,
+      module,
+      framed,
+      limits,
+      ...(kernel && { kernel }),
+      ...(through && { through }),
+      ...(reports && { reports }),
+    };
     const shards = batch.map(
-      ({ type: _t, partition: _p, job: _j, kind: _k, module: _m, framed: _f, limits: _l, kernel: _k2, through: _t2, ...own }) => own,
+      ({
+        type: _t,
+        partition: _p,
+        job: _j,
+        kind: _k,
+        module: _m,
+        framed: _f,
+        limits: _l,
+        kernel: _k2,
+        through: _t2,
+        reports: _r,
+        ...own
+      }) => own,
     );
     return [{ type: 'runs', ...shared, shards }];
   });

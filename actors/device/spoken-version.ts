@@ -1,6 +1,8 @@
 import type { FromAgent, RunCommand } from '#contract/agent/agent-link.ts';
+import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 
 import { isTooLarge } from './parcels.ts';
 
@@ -89,9 +91,12 @@ const GIVES_WAY = 'gives-way';
 
 /** A command as an agent can read it: one that makes no checkpoints gets no order for them, and begins every shard anew. */
 export function commandInItsWords(command: RunCommand, features: ReadonlySet<string>): RunCommand {
-  const { checkpoint, through, ...plain } = command;
+  const { checkpoint, through, process, ...plain } = command;
   return {
     ...plain,
+    // Placement gives an agent without this feature only jobs that need no process order.
+    ...(process !== undefined && features.has(PROCESS_TREE) ? { process } : {}),
+    ...(features.has(ATTEMPT_REPORTS) ? { reports: true } : {}),
     ...(checkpoint !== undefined && features.has(CHECKPOINTS) ? { checkpoint } : {}),
     ...(through !== undefined && features.has(GIVES_WAY) ? { through } : {}),
   };

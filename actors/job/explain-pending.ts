@@ -11,13 +11,15 @@ export interface PendingFacts {
   /** Wall clock, ms. */
   readonly at: number;
   readonly pending: number;
+  /** Shards that are leased. */
+  readonly running?: number;
   readonly devices: readonly Pick<DeviceRow, 'id' | 'state'>[];
   /** Null: placement knows nothing of the job. */
   readonly blocks: Blocks | null;
 }
 
 /** Why shards wait, in words and in counts. Every enrolled device is counted once: eligible, or under its first reason. */
-export function explainPending({ job, shard, pending, devices, blocks, at }: PendingFacts): WhyPending {
+export function explainPending({ job, shard, pending, running = 0, devices, blocks, at }: PendingFacts): WhyPending {
   const counts = new Map<DeviceReason, number>(blocks?.reasons);
   const connected = new Set(blocks?.connected);
   if (blocks !== null) {
@@ -29,12 +31,21 @@ export function explainPending({ job, shard, pending, devices, blocks, at }: Pen
   }
   const reasons = [...counts].sort(([, a], [, b]) => b - a).map(([reason, n]) => ({ reason, devices: n, text: REASON_TEXT[reason] }));
   const eligible = blocks?.eligible ?? 0;
-  const { hold, text } = holdOf({ job, shard, blocks, at }) ?? { hold: 'none' as const, text: sentence(eligible, devices.length, reasons) };
+  const { hold, text } = holdOf({ job, shard, running, blocks, at }) ?? {
+    hold: 'none' as const,
+    text: sentence(eligible, devices.length, reasons),
+  };
   return { job: job.id, shard: shard?.index ?? null, pending, hold, text, devices: devices.length, eligible, reasons };
 }
 
 /** What no device can help; null when it is a matter of devices. */
-function holdOf({ job, shard, blocks, at }: Omit<PendingFacts, 'pending' | 'devices'>): { hold: JobHold; text: string } | null {
+function holdOf({
+  job,
+  shard,
+  running = 0,
+  blocks,
+  at,
+}: Omit<PendingFacts, 'pending' | 'devices'>): { hold: JobHold; text: string } | null {
   if (job.state === 'queued' && needsOf(job.spec).length > 0)
     return { hold: 'needs', text: job.reason ?? 'it waits for the jobs that it needs' };
   if (job.state === 'queued') return { hold: 'queued', text: job.reason ?? 'the job has not begun yet' };
@@ -46,6 +57,10 @@ function holdOf({ job, shard, blocks, at }: Omit<PendingFacts, 'pending' | 'devi
   if (shard !== null && shard.wanted === 0) return { hold: 'none', text: `the shard is ${shard.state}: it waits for no device` };
   if (shard !== null && shard.retryAt !== undefined && shard.retryAt > at) {
     return { hold: 'retry', text: `an attempt of it failed: it runs again in ${Math.ceil((shard.retryAt - at) / 1_000)} s` };
+  }
+  const { maxParallel } = job.spec;
+  if (maxParallel !== undefined && running >= maxParallel) {
+    return { hold: 'parallel', text: `${running} shards are running, and the job allows ${maxParallel} at a time (maxParallel)` };
   }
   if (blocks?.overQuota === true) return { hold: 'quota', text: `the tenant ${job.tenant} runs as much as it may` };
   return null;

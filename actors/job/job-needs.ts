@@ -44,7 +44,7 @@ export function outputCount(spec: JobSpec): number {
  * @throws GridError NOT_FOUND when it cannot begin without a job that is deleted
  */
 export async function specAgain(store: Store, { id, spec, state, tenant }: JobRow): Promise<JobSpec> {
-  const { needs = [], ...alone } = spec;
+  const { needs = [], retryOf: _retryOf, inheritedShards: _inheritedShards, ...alone } = spec;
   if (needs.length > 0 && (await store.historyOf(id, { index: null, limit: 1, trouble: false })).length > 0) return alone;
   const gone = new Set<string>();
   for (const need of needsOf(spec)) if ((await store.findJob(need))?.tenant !== tenant) gone.add(need);
@@ -69,7 +69,7 @@ export async function withInputs(places: { store: Store; objects: Objects }, spe
   const inputs: ObjectRef[] = [];
   for (let index = from; index < from + outputCount(source.spec); index += WINDOW) {
     const range = { from: index, to: index + WINDOW };
-    const [shards, inline] = await Promise.all([store.shardsOf(outputsOf, range), smallOutputs(store, outputsOf, range)]);
+    const [shards, inline] = await Promise.all([store.shardsOf(outputsOf, range), smallOutputs(store, source, range)]);
     for (const { output, index: shard } of shards) {
       if (output === null) throw new Error(`shard ${shard} of job ${outputsOf} has no output`);
       inputs.push(output);
@@ -78,7 +78,8 @@ export async function withInputs(places: { store: Store; objects: Objects }, spe
     await store.grantObjects(source.tenant, outputs, at);
     await keep(places.objects, outputs, inline);
   }
-  return { ...spec, needs: needsOf(spec), shards: { inputs } };
+  const extract = source.spec.outputs !== undefined && spec.kind === 'process';
+  return { ...spec, needs: needsOf(spec), shards: { inputs, ...(extract && { extract }) } };
 }
 
 /** Small outputs live in their votes only; as inputs of others they are objects like all inputs. */

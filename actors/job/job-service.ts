@@ -10,20 +10,25 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { emptyTally } from '#store/job-tally.ts';
 import { partitionOf } from '#store/partition.ts';
-import type { JobRow } from '#store/rows.ts';
+import type { InheritedShard, JobRow } from '#store/rows.ts';
 
 import { barsOf, wantingShard } from './asked-shard.ts';
 import { checkModules } from './check-module.ts';
 import { explainPending } from './explain-pending.ts';
+import { inheritableShards } from './inheritance.ts';
 import { outputCount, specAgain } from './job-needs.ts';
 import { jobSummary, listedSummary } from './job-view.ts';
 import type { JobRef } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
 import type { JobService, JobsRef, Submitter } from './jobs.protocol.ts';
+import { provingVotes } from './proving-votes.ts';
+import { readLogs } from './read-logs.ts';
 import { Receipts } from './receipts.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { SealedLog } from './sealed-log.ts';
 import { readShard } from './shard-detail.ts';
+import { ShardReports } from './shard-reports.ts';
+import { TableRows } from './table-rows.ts';
 
 /** How long a question to one job may take. */
 const ASK = { timeoutMs: 10_000 };
@@ -46,20 +51,12 @@ function tenantOf({ tenant }: JobSpec, by: Submitter): string {
   });
 }
 
-/** What the schema knows and no machine can meet yet: the job would wait for ever. */
-function refuseUnmet({ resources }: JobSpec): void {
-  if (resources?.sandbox !== 'strong') return;
-  throw new GridError('BAD_SPEC', 'resources.sandbox: no machine has a strong sandbox yet', {
-    path: 'resources.sandbox',
-    fix: 'ask for `limited`: the operating system shuts the job in, and does not bound its memory',
-  });
-}
-
 /** The JobService of one coordinator. */
 export function createJobService({ services, jobs, placement, feed, clock }: JobServiceArgs): JobService {
   const { store, objects } = services;
   const log = new SealedLog(services);
   const receipts = new Receipts(services, log);
+  const shardReports = new ShardReports(services);
 
   /** Jobs that it needs must be there and may still become done; how many outputs it works on is known from them. */
   async function counted(spec: JobSpec, tenant: string): Promise<JobSpec> {
@@ -126,27 +123,32 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     return shards.flatMap((s) => (s.output === null ? [] : [{ index: s.index, ref: s.output }])).sort((a, b) => a.index - b.index);
   }
 
-  async function submit(submission: Submission, by: Submitter): Promise<JobSummary> {
+  async function submit(submission: Submission, by: Submitter, inherited?: readonly InheritedShard[]): Promise<JobSummary> {
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
-    refuseUnmet(submission.spec);
     const sent = await counted(submission.spec, tenant);
     await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(sent), clock.wall());
     const spec = await checkModules(sent, objects);
+    if ('table' in spec.shards) await new TableRows(objects, spec.shards.table).check();
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
-    const { created, job } = await store.createJob({ id, tenant, submittedBy: by.name, spec, at: clock.wall() }, epoch);
+    const { created, job } = await store.createJob(
+      { id, tenant, submittedBy: by.name, spec, at: clock.wall(), ...(inherited && { inherited }) },
+      epoch,
+    );
     if (job.tenant !== tenant) throw new GridError('CONFLICT', 'this job id is taken', { path: 'id', fix: 'use a fresh random UUID' });
     if (!created && !isMadeFrom(job.spec, spec)) {
       throw new GridError('CONFLICT', `id: job ${id} is there already, with another spec`, { path: 'id', fix: 'use a fresh random UUID' });
     }
     if (!isFinal(job.state)) jobs.created(id);
-    return jobSummary(job, { counts: { ...emptyTally().counts, pending: mapShardCount(spec), blocked: spec.merge ? 1 : 0 }, votes: 0 });
+    const provisional = inherited?.length ?? 0;
+    const counts = { ...emptyTally().counts, pending: mapShardCount(spec) - provisional, provisional, blocked: spec.merge ? 1 : 0 };
+    return jobSummary(job, { counts, votes: 0 });
   }
 
   return {
-    submit,
-    async retry(job, id, by) {
+    submit: (submission, by) => submit(submission, by),
+    async retry(job, id, by, failedOnly = false) {
       const row = await rowOf(job, by.role === 'admin' ? null : by.tenant);
       const { state, tenant } = row;
       if (state !== 'failed' && state !== 'cancelled') {
@@ -154,7 +156,11 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
           fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it is over, or cancel it',
         });
       }
-      return submit({ id, spec: { ...(await specAgain(store, row)), tenant } }, by);
+      const spec = { ...(await specAgain(store, row)), tenant };
+      const inherited = failedOnly ? await inheritableShards(services, row) : [];
+      if (inherited.length === 0) return submit({ id, spec }, by);
+      const retry: JobSpec = { ...spec, retryOf: row.id, inheritedShards: inherited.length };
+      return submit({ id, spec: retry }, by, inherited);
     },
     async control(id, action, tenant) {
       const { state } = await rowOf(id, tenant);
@@ -173,6 +179,11 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       const [gone] = await store.deleteJobs({ ids: [id] });
       if (gone !== undefined) return void feed.gone([id]);
       const by = await store.neededBy(id);
+      if (by !== null && (await store.findJob(by))?.spec.retryOf === id) {
+        throw new GridError('CONFLICT', `job ${by} inherited results from job ${id}, and its receipts need them`, {
+          fix: `delete job ${by} first`,
+        });
+      }
       if (by !== null) {
         throw new GridError('CONFLICT', `job ${id} is needed by job ${by}, which is open`, {
           fix: 'wait until that one is over, or cancel it',
@@ -192,6 +203,11 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       return snapshot ?? storedSnapshot((await store.findJob(id)) ?? job);
     },
     shard: async (id, index, tenant) => readShard(services, await rowOf(id, tenant), index),
+    shardReports: async (id, range, tenant) => shardReports.of(await rowOf(id, tenant), range),
+    async logs(id, request, tenant) {
+      await rowOf(id, tenant);
+      return readLogs(store, id, request);
+    },
     async history(id, query, tenant) {
       await rowOf(id, tenant);
       const [rows, devices] = await Promise.all([store.historyOf(id, query), store.listDevices()]);
@@ -203,22 +219,22 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     async why(id, index, tenant) {
       const job = await rowOf(id, tenant);
       const [devices, tallies] = await Promise.all([store.listDevices(), store.tallyJobs([id])]);
-      const { pending, blocked } = (tallies.get(id) ?? emptyTally()).counts;
+      const { pending, blocked, leased } = (tallies.get(id) ?? emptyTally()).counts;
       const shard = index !== null ? (await store.shardsOf(id, index))[0] : pending > 0 ? undefined : await wantingShard(store, id);
       if (index !== null && shard === undefined) throw new GridError('NOT_FOUND', `job ${id} has no shard ${index}`);
       const { barred, machineClass } = await barsOf(store, job, shard, devices);
       const blocks =
         job.state === 'running' ? await placement.blocks({ job: id, shard: shard?.index ?? null, barred, machineClass }, ASK) : null;
-      return explainPending({ job, shard: shard ?? null, pending: pending + blocked, devices, blocks, at: clock.wall() });
+      return explainPending({ job, shard: shard ?? null, pending: pending + blocked, running: leased, devices, blocks, at: clock.wall() });
     },
     outputs: outputsOf,
     async output(id, index, tenant) {
-      await rowOf(id, tenant);
+      const job = await rowOf(id, tenant);
       const [shard] = await store.shardsOf(id, index);
       if (shard === undefined || shard.output === null)
         throw new GridError('NOT_FOUND', `shard ${index} of job ${id} has no accepted output yet`);
       const ref = shard.output;
-      const votes = await store.votesOf(id, index);
+      const votes = await provingVotes(store, job, index);
       const inline = votes.find((v) => v.bytes !== null && v.refusal === null && v.output.sha256 === ref.sha256);
       return { ref, bytes: inline?.bytes ?? null };
     },

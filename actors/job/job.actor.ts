@@ -7,31 +7,29 @@ import type { TrustBook } from '#actors/quorum/trust-book.ts';
 import type { Services } from '#actors/services.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';
 import type { ShardProtocol } from '#actors/shard/shard.protocol.ts';
-import type { RunCommand } from '#contract/agent/agent-link.ts';
-import { objectOfOtherBytes } from '#contract/agent/grid-fault.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { mapShardCount, needsOf } from '#contract/jobs/job-spec.ts';
-import type { Body, ObjectRef } from '#contract/primitives.ts';
+import { continuesOnFailure, mapShardCount, needsOf, needsProcessTree } from '#contract/jobs/job-spec.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Lease } from '#store/claims.ts';
 import { programOf } from '#store/program.ts';
-import type { JobRow, ShardRange } from '#store/rows.ts';
+import type { JobRow } from '#store/rows.ts';
 import { isStaleEpoch } from '#store/stale-epoch.ts';
 
-import { withCheckpoint } from './checkpoints.ts';
-import { deleteDamaged } from './damaged-object.ts';
+import { failureSummary, shardFailure } from './failure-reasons.ts';
 import { goneJob, takenJob } from './gone-job.ts';
 import { InheritedLeases } from './inherited-leases.ts';
 import { lookAtNeeds, withInputs } from './job-needs.ts';
+import { JobProgress } from './job-progress.ts';
 import { jobSummary } from './job-view.ts';
 import { JobProtocol } from './job.protocol.ts';
-import { CONTROLS, afterVote, isFinal, nextStep, ShardTable, type Control } from './job.state.ts';
+import { CONTROLS, afterVote, isClosed, isFinal, nextStep, ShardTable, type Control } from './job.state.ts';
 import { makeManifest, type Sealed } from './manifest.ts';
 import { MergeInput } from './merge-input.ts';
+import type { ReportWriter } from './report-writer.ts';
 import { reviewPass } from './review-pass.ts';
-import { inputDigest, isMergeShard, moduleOf, rememberSigned, runCommand } from './run-command.ts';
-import { smallOutputs } from './small-outputs.ts';
+import { moduleOf } from './run-command.ts';
+import { createShardCommands } from './shard-commands.ts';
 
 /** After a coordinator was lost, devices get this long to come back with the attempts that they hold. */
 const GRACE_MS = 10_000;
@@ -58,6 +56,7 @@ export interface JobArgs {
   /** Credit of devices, shared by all jobs of this coordinator. */
   readonly book: TrustBook;
   readonly auditSecret: Uint8Array;
+  readonly reports: Pick<ReportWriter, 'flush'>;
 }
 
 /**
@@ -92,25 +91,19 @@ export const jobActor = defineActor({
     const mergeInput = new MergeInput(job.spec);
     await readOutputs();
     const inherited = new InheritedLeases(active.attempts);
-    const tools = {
-      objects: services.objects,
-      modules: rememberSigned<Body>(() => context.clock.now()),
-      mergedInputs: rememberSigned<Pick<RunCommand, 'input' | 'inputList'>>(() => context.clock.now()),
-      smallOutputs: (range: ShardRange) => smallOutputs(services.store, args.job, range),
-      record: (object: ObjectRef) => services.store.recordObjects([object], context.clock.wall()),
-    };
-    /** Of shards that are being worked on. */
-    const digests = new Map<number, string>();
     let working = false;
     let reviews = 0;
     let beginning = false;
     let begunAgain = false;
-    const trust = await services.patiently(() => args.book.page(programOf(job.spec).sha256, job.spec.kind));
+    const trust = await services.patiently(() => args.book.page(programOf(job.spec).sha256, job.spec.kind, needsProcessTree(job.spec)));
+    const isTrusted = (device: string): boolean => trust.memberOf(device)?.trusted === true;
+    const commands = createShardCommands({ services, clock: context.clock, job: () => job, mergeInput, isTrusted });
+    const progress = new JobProgress(table.states.length);
 
     if (isFinal(job.state)) context.stop();
     if (job.state === 'queued' && needsOf(job.spec).length === 0) await move(['queued'], 'running');
     // An earlier life took results back, and ended before it said that the job goes on.
-    if (job.state === 'sealing' && table.settled < table.states.length) await move(['sealing'], 'running');
+    if (job.state === 'sealing' && !table.isComplete) await move(['sealing'], 'running');
 
     const quorum = context.spawn({
       id: 'quorum',
@@ -129,8 +122,7 @@ export const jobActor = defineActor({
         trust,
         book: args.book,
         auditSecret: args.auditSecret,
-        inputDigest: (index) =>
-          digests.get(index) ?? (isMergeShard(job.spec, index) ? mergeInput.digest : inputDigest(job.spec, index, [])),
+        inputDigest: (index) => commands.inputDigest(index),
         moduleOf: (spec, index) => moduleOf(spec, index).sha256,
       },
     });
@@ -139,7 +131,13 @@ export const jobActor = defineActor({
       id: 'shards',
       actor: args.shard,
       restart: 'transient',
-      args: { services, job, epoch, owner: context.self, commands: (leases) => services.patiently(() => Promise.all(leases.map(command))) },
+      args: {
+        services,
+        job,
+        epoch,
+        owner: context.self,
+        commands: (leases) => services.patiently(() => Promise.all(leases.map(commandOf))),
+      },
     });
 
     expireUnclaimed();
@@ -218,7 +216,7 @@ export const jobActor = defineActor({
     }
 
     async function readOutputs(): Promise<void> {
-      if (!job.spec.merge || votes === 0) return;
+      if (!job.spec.merge || table.settled === 0) return;
       for (let from = 0; from < table.states.length; from += WINDOW) {
         const shards = await services.patiently(() => services.store.shardsOf(job.id, { from, to: from + WINDOW }));
         for (const { index, output } of shards) if (output !== null) mergeInput.accepted(index, output);
@@ -230,24 +228,24 @@ export const jobActor = defineActor({
       if (inherited.isEmpty) return;
       context.after(GRACE_MS, () => {
         for (const { fence, index } of inherited.giveUp()) {
-          if (table.get(index) === 'provisional') continue;
+          if (isClosed(table.get(index))) continue;
           const reason = 'the device did not come back after the coordinator restarted';
           shards.attempt({ job: job.id, index, fence, event: 'expired', reason });
         }
       });
     }
 
-    async function command(lease: Lease): Promise<RunCommand> {
-      const isMerge = isMergeShard(job.spec, lease.index);
-      const made = await runCommand(job, lease, isMerge ? mergeInput.outputs : [], tools);
-      // What the merge shard reads may still be corrected.
-      if (!isMerge) digests.set(lease.index, made.inputDigest);
-      const { store, objects, log } = services;
-      return withCheckpoint({ store, objects, log, job, trusted: (id) => trust.memberOf(id)?.trusted === true }, lease, made);
+    function commandOf(lease: Lease): ReturnType<typeof commands.commandOf> {
+      return commands.commandOf(lease).catch((error: unknown) => {
+        const isLost = error instanceof GridError && error.code === 'OBJECT_MISSING';
+        if (isLost) context.self.abort({ index: lease.index, reason: `${error.message}: ${error.fix}` });
+        throw error;
+      });
     }
 
     function summary(): JobSummary {
-      return jobSummary(job, { counts: table.counts(), votes, ...(byTrusted !== undefined && { byTrusted }) });
+      const view = jobSummary(job, { counts: table.counts(), votes, ...(byTrusted !== undefined && { byTrusted }) });
+      return job.state === 'running' ? { ...view, progress: progress.view(context.clock.now(), table.finished) } : view;
     }
 
     function publish(): void {
@@ -301,6 +299,7 @@ export const jobActor = defineActor({
         epoch,
         quorum,
         lastWord: reviews >= REVIEWS,
+        isPartial: table.count('failed') > 0,
         onReopened(shards) {
           for (const index of shards) {
             mergeInput.takenBack(index);
@@ -339,23 +338,30 @@ export const jobActor = defineActor({
         await move(['sealing'], 'failed', 'a map result was corrected after the merge had run: submit the job again');
         return;
       }
+      // A client that sees the job end must find its logs.
+      await args.reports.flush();
+      const failure = await failureSummary(services.store, job, table, commands);
+      if (failure !== undefined && table.settled === 0) return void (await move(['sealing'], 'failed', failure));
       const at = context.clock.wall();
       const manifest = makeManifest(job, evidence.sealed, epoch, { key: services.key, at });
-      if (!(await services.store.seal(manifest, epoch))) throw new Error(`job ${job.id} could not be sealed: a shard is not provisional`);
+      if (!(await services.store.seal(manifest, epoch, failure)))
+        throw new Error(`job ${job.id} could not be sealed: a shard is not provisional`);
       if (!evidence.sealed.plain) byTrusted = (await services.patiently(() => services.store.tallyJobs([job.id]))).get(job.id)?.byTrusted;
-      table.setAll('provisional', 'sealed');
-      job = { ...job, state: 'done', finishedAt: at };
+      if (failure === undefined) table.setAll('provisional', 'sealed');
+      job = { ...job, ...(failure === undefined ? { state: 'done' } : { state: 'failed', reason: failure }), finishedAt: at };
       services.log.info({ job: job.id, shards: table.states.length, votes }, 'job sealed');
     }
 
-    /** A machine's word alone deletes nothing. */
-    async function wasGivenDamaged(reason: string): Promise<boolean> {
-      const sha256 = objectOfOtherBytes(reason);
-      if (sha256 === undefined) return false;
-      return deleteDamaged(services.objects, sha256).catch((error: unknown) => {
-        services.log.warn({ job: job.id, sha256, error }, 'an object that may be damaged could not be looked at');
-        return false;
-      });
+    async function abort({ index, reason }: { index: number; reason: string }): Promise<void> {
+      close(index, 'failed');
+      const [why] = await Promise.all([shardFailure(commands, index, reason), args.reports.flush()]);
+      if (await move(['running', 'paused'], 'failed', why)) finish();
+    }
+
+    function close(index: number, state: 'provisional' | 'failed'): void {
+      table.set(index, state);
+      commands.closed(index);
+      progress.forget(index);
     }
 
     function finish(): void {
@@ -368,6 +374,7 @@ export const jobActor = defineActor({
     return {
       leased(placed) {
         quorum.leased(placed.map((p) => p.lease));
+        progress.working(context.clock.now(), table.finished);
         for (const one of placed) {
           // Leased before this life began and delivered in it: nobody has to come back with it.
           inherited.claimed(one.lease.fence);
@@ -378,7 +385,7 @@ export const jobActor = defineActor({
         }
         shards.leased(placed);
         // Others may have settled them while their leases were on the way.
-        const settled = placed.flatMap(({ lease: { index } }) => (table.get(index) === 'provisional' ? index : []));
+        const settled = placed.flatMap(({ lease: { index } }) => (isClosed(table.get(index)) ? index : []));
         if (settled.length > 0) shards.decided({ voted: [], settled });
         publish();
       },
@@ -412,14 +419,14 @@ export const jobActor = defineActor({
         for (const { index } of counted) table.set(index, afterVote(table.get(index)));
         for (const { index, output } of provisional) {
           mergeInput.accepted(index, output);
-          table.set(index, 'provisional');
-          digests.delete(index);
+          close(index, 'provisional');
         }
         shards.decided({ voted: counted.map(({ fence }) => fence), settled: provisional.map(({ index }) => index) });
         publish();
         if (provisional.length > 0) step();
       },
-      reopened({ lost }) {
+      reopened({ index, lost }) {
+        progress.forget(index);
         if (lost) placement.lost(job.id);
         else placement.wake(job.id);
       },
@@ -427,14 +434,30 @@ export const jobActor = defineActor({
         if (job.state === 'queued' && needsOf(job.spec).includes(id)) begin();
       },
       async shardFailed({ index, reason }) {
-        table.set(index, 'failed');
-        // Before anybody hears of the failure: he may try again at once.
-        const advice = (await wasGivenDamaged(reason))
-          ? '; its copy in the store was damaged and is removed: submit the job again that brings it'
-          : '';
-        if (await move(['running', 'paused'], 'failed', `shard ${index}: ${reason}${advice}`)) finish();
+        if (!continuesOnFailure(job.spec)) return abort({ index, reason });
+        // Before the job ends: its submitter may upload the object again at once.
+        await commands.removeDamagedInput(index, reason);
+        close(index, 'failed');
+        quorum.failed(index);
+        placement.wake(job.id);
+        publish();
+        step();
+      },
+      abort,
+      warn(warning) {
+        job = { ...job, warning };
+        publish();
+        context.pipe(services.store.noteWarning(job.id, warning), (result) => {
+          if (!result.ok) services.log.warn({ job: job.id, error: result.error }, 'the warning of a job was not stored');
+        });
+      },
+      progress({ index, fraction }) {
+        if (isClosed(table.get(index))) return;
+        progress.report(index, fraction);
+        publish();
       },
       async control(action: Control) {
+        if (action === 'pause') progress.pause();
         const { from, to: usual } = CONTROLS[action];
         // What needs others looks at them first.
         const to = usual === 'running' && needsOf(job.spec).length > 0 ? 'queued' : usual;

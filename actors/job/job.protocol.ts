@@ -26,8 +26,13 @@ export const JobProtocol = protocol('job', {
     readonly counted: readonly { readonly index: number; readonly fence: Fence }[];
     readonly provisional: readonly { readonly index: number; readonly output: ObjectRef }[];
   }>(),
-  /** From the ShardActor: attempts failed too often. */
+  /** From the ShardActor: too many attempts failed. In a job that continues on failure, the store already has the shard as failed. */
   shardFailed: tell<{ index: number; reason: string }>(),
+  /** The job cannot succeed because of this shard, whether or not it continues on failure. */
+  abort: tell<{ index: number; reason: string }>(),
+  warn: tell<string>(),
+  /** The share of a running shard's work that its program reports as done. */
+  progress: tell<{ index: number; fraction: number }>(),
   /** From the ShardActor: the shard wants another attempt; `lost`: its last one did not fail, but went with its device or was given back. */
   reopened: tell<{ index: number; lost?: boolean }>(),
   /** Another job has ended: it may be one that this one waits for. */

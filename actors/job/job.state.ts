@@ -1,4 +1,4 @@
-import { mapShardCount, shardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { continuesOnFailure, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
 
 /**
@@ -9,7 +9,8 @@ import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job
  *   queued, running, paused ──its deadline passed──▶ failed
  *   running ⇄ paused               by people; paused jobs are not claimed from, attempts under way may still vote
  *   running ──all shards provisional──▶ sealing ──manifest signed──▶ done
- *   running ──a shard failed too often──▶ failed
+ *   running ──a shard failed, and the job stops on failure──▶ failed
+ *   running ──every shard has a result or has failed──▶ sealing ──manifest signed──▶ failed
  *   queued, running, paused ──by people──▶ cancelled
  *
  * Persisted: the state, each shard's state and accepted output. Everything here is recomputed from them on activation.
@@ -76,6 +77,21 @@ export class ShardTable {
     return this.count('provisional') + this.count('sealed');
   }
 
+  /** Shards that need no further attempt. */
+  get finished(): number {
+    return this.settled + this.count('failed');
+  }
+
+  /** Whether nothing is left to run. A merge shard stays blocked if a map shard has failed. */
+  get isComplete(): boolean {
+    return this.finished + (this.count('failed') > 0 ? this.count('blocked') : 0) === this.states.length;
+  }
+
+  /** The index of the first shard in this state, or -1. */
+  first(state: ShardState): number {
+    return this.states.indexOf(codeOf(state));
+  }
+
   counts(): Record<ShardState, number> {
     return Object.fromEntries(SHARD_STATES.map((name, code) => [name, this.#counts[code] ?? 0])) as Record<ShardState, number>;
   }
@@ -92,7 +108,9 @@ export class ShardTable {
 export function nextStep(spec: JobSpec, state: JobState, table: ShardTable): 'none' | 'unblockMerge' | 'seal' {
   if (state === 'sealing') return 'seal';
   if (state !== 'running') return 'none';
-  if (table.settled === shardCount(spec)) return 'seal';
+  // A job that stops on failure is about to fail.
+  if (table.count('failed') > 0 && !continuesOnFailure(spec)) return 'none';
+  if (table.isComplete) return 'seal';
   if (spec.merge && table.get(mapShardCount(spec)) === 'blocked' && table.settled === mapShardCount(spec)) return 'unblockMerge';
   return 'none';
 }
@@ -100,4 +118,9 @@ export function nextStep(spec: JobSpec, state: JobState, table: ShardTable): 'no
 /** A shard that is leased has a vote: it waits for its quorum. */
 export function afterVote(state: ShardState): ShardState {
   return state === 'pending' || state === 'leased' ? 'voting' : state;
+}
+
+/** Whether a shard of a running job needs no further attempt. */
+export function isClosed(state: ShardState): boolean {
+  return state === 'provisional' || state === 'failed';
 }

@@ -40,6 +40,7 @@ export const jobsRouterActor = defineActor({
       offer: (offer) => cluster.tellJob(offer.job, 'offer', offer),
       attempt: (event) => cluster.tellJob(event.job, 'attempt', event),
       checkpoint: (event) => cluster.tellJob(event.job, 'checkpoint', event),
+      attemptReport: (report) => cluster.tellJob(report.job, 'attemptReport', report),
       report: (reports) => perJob(reports, ({ attempt }) => attempt.job, 'report'),
       reload: () => void local.reload(),
       gained: notRouted,

@@ -12,8 +12,9 @@ import type { JobArgs } from './job.actor.ts';
 import type { JobProtocol, JobRef } from './job.protocol.ts';
 import { isFinal } from './job.state.ts';
 import { JobsProtocol, type IncomingVote, type IncomingVotes } from './jobs.protocol.ts';
+import { createReportWriter } from './report-writer.ts';
 
-export interface JobsArgs extends Omit<JobArgs, 'job' | 'epoch' | 'book' | 'auditSecret'> {
+export interface JobsArgs extends Omit<JobArgs, 'job' | 'epoch' | 'book' | 'auditSecret' | 'reports'> {
   readonly makeBook: typeof createTrustBook;
   readonly job: ActorDefinition<typeof JobProtocol, JobArgs>;
   /** Epochs of the partitions that are this coordinator's own; without it all of the services'. */
@@ -38,6 +39,12 @@ export const jobsActor = defineActor({
     const refusals = new RefusalQuota();
     let book = args.makeBook(services.store, context.clock);
     const auditSecret = await services.patiently(() => services.store.clusterSecret());
+    const reports = createReportWriter({
+      services,
+      after: (ms, run) => context.after(ms, run),
+      pipe: (work, then) => context.pipe(work, then),
+    });
+    context.onStop(() => reports.flush());
     /** Grows and shrinks as partitions move. */
     const owned = new Map(args.owned ?? services.epochs);
     /** Their jobs go on elsewhere: nobody shall hear that they ended. */
@@ -79,7 +86,7 @@ export const jobsActor = defineActor({
         actor: args.job,
         restart: 'transient',
         mailbox: { capacity: 65_536 },
-        args: { ...args, job: id, epoch: epochOf(partitionOf(id)), book, auditSecret },
+        args: { ...args, job: id, epoch: epochOf(partitionOf(id)), book, auditSecret, reports },
       });
       live.set(id, ref);
       context.watch(ref, () => {
@@ -183,9 +190,13 @@ export const jobsActor = defineActor({
       checkpoint(event) {
         live.get(event.job)?.checkpoint(event);
       },
-      report(reports) {
-        const byJob = new Map<string, typeof reports>();
-        for (const one of reports) {
+      attemptReport(report) {
+        reports.add(report);
+        if (report.progress !== undefined) live.get(report.job)?.progress({ index: report.index, fraction: report.progress });
+      },
+      report(held) {
+        const byJob = new Map<string, typeof held>();
+        for (const one of held) {
           const list = byJob.get(one.attempt.job) ?? [];
           list.push(one);
           byJob.set(one.attempt.job, list);

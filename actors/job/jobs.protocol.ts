@@ -2,6 +2,7 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { CheckpointMessage, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
 import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
@@ -9,9 +10,12 @@ import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
+import type { NewAttemptReport } from '#store/attempt-reports.ts';
 import type { Lease } from '#store/claims.ts';
 import type { HistoryQuery } from '#store/history.ts';
 import type { AttemptRow } from '#store/rows.ts';
+
+import type { LogRequest } from './read-logs.ts';
 
 /** A lease that is durable, and the session that shall run it. */
 export interface PlacedLease {
@@ -26,6 +30,8 @@ export interface IncomingVote {
   readonly publicKey: string;
   readonly principal: string;
   readonly trusted: boolean;
+  /** Its agent runs programs in the process-tree sandbox. */
+  readonly hasProcessTree?: boolean;
   readonly from: DeviceRef;
   /** It may have come before, to a life of the job that did not answer: no offence if it is on record already. */
   readonly again: boolean;
@@ -81,6 +87,8 @@ export const JobsProtocol = protocol('jobs', {
   offer: tell<OutputOffer>(),
   attempt: tell<AttemptEvent>(),
   checkpoint: tell<CheckpointEvent>(),
+  /** Logs, progress and usage. They are stored also after the job has ended. */
+  attemptReport: tell<NewAttemptReport>(),
   report: tell<AttemptReport[]>(),
   /** The database was away: what its last commits did is unknown, so every job is read again. */
   reload: tell(),
@@ -103,8 +111,8 @@ export interface Submitter {
 /** What people and programs ask of jobs. Reads the store itself, so that routing never waits for a long answer. */
 export interface JobService {
   submit(submission: Submission, by: Submitter): Promise<JobSummary>;
-  /** Submits the spec of a job that failed or was cancelled again, as the job `id`. */
-  retry(job: string, id: string, by: Submitter): Promise<JobSummary>;
+  /** Submits the spec of a job that failed or was cancelled again, as the job `id`. With `failedOnly` it inherits the accepted shards. */
+  retry(job: string, id: string, by: Submitter, failedOnly?: boolean): Promise<JobSummary>;
   /** `tenant` null: any tenant's. NOT_FOUND when there is none that may be seen. */
   control(job: string, action: 'pause' | 'resume' | 'cancel', tenant: string | null): Promise<JobSummary>;
   /** Deletes a job that is over, with all that belongs to it. CONFLICT while it is open, and while an open job needs it. */
@@ -113,6 +121,9 @@ export interface JobService {
   /** The summary and the state of every shard: who only wants to know how far the job is asks for the summary. */
   snapshot(job: string, tenant: string | null): Promise<JobSnapshot>;
   shard(job: string, index: number, tenant: string | null): Promise<ShardDetail>;
+  /** The input, outcome and usage of the shards from `from` to before `to`. */
+  shardReports(job: string, range: { readonly from: number; readonly to: number }, tenant: string | null): Promise<ShardReport[]>;
+  logs(job: string, request: LogRequest, tenant: string | null): Promise<LogPage>;
   /** The newest of what happened to its shards, newest first. */
   history(job: string, query: HistoryQuery, tenant: string | null): Promise<HistoryEntry[]>;
   /** Why shards of the job wait, or why this one does. */

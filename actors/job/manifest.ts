@@ -1,7 +1,16 @@
 import { toHex } from '#contract/hex.ts';
 import { classByOf, comparatorOf, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
-import { leafOf, Manifest, manifestBytes, specDigestOf, type ReceiptLeaf, voteBytes } from '#contract/receipts/receipt.ts';
+import {
+  emptyLeafHashOf,
+  leafHashOf,
+  leafOf,
+  Manifest,
+  manifestBytes,
+  specDigestOf,
+  type ReceiptLeaf,
+  voteBytes,
+} from '#contract/receipts/receipt.ts';
 import { pathOf, signedBytes } from '#contract/receipts/vote-batch.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -32,7 +41,7 @@ export function resultOf({ fence, output }: Pick<VoteRow, 'fence' | 'output'>, g
   return groups?.get(fenceText(fence)) ?? output.sha256;
 }
 
-/** One leaf per shard, in shard order. A function of rows that never change after sealing, so leaves need not be stored. */
+/** One leaf per shard that has a result, in shard order. A function of rows that never change after sealing, so leaves need not be stored. */
 export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
   const { job, mapOutputs, shards, votes, groups } = evidence;
   const byIndex = new Map<number, VoteRow[]>();
@@ -43,8 +52,9 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
     byIndex.set(vote.index, list);
   }
   const ordered = shards.toSorted((a, b) => a.index - b.index);
-  return ordered.map((shard) => {
+  return ordered.flatMap((shard) => {
     const { output } = shard;
+    if (shard.state === 'failed' || shard.state === 'blocked') return [];
     if (output === null) throw new Error(`shard ${shard.index} of job ${job.id} has no accepted output`);
     const digest = inputDigest(job.spec, shard.index, mapOutputs);
     const agreeing = (byIndex.get(shard.index) ?? []).filter((v) => resultOf(v, groups ?? null) === output.sha256);
@@ -61,7 +71,18 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
         ...(v.machineClass === undefined ? {} : { machineClass: v.machineClass }),
       };
     });
-    return leafOf(shard.index, output, sealed, shard.decided);
+    const leaf = leafOf(shard.index, output, sealed, shard.decided);
+    const inherited = agreeing.find((vote) => vote.job !== job.id);
+    return inherited === undefined ? leaf : { ...leaf, inheritedFrom: inherited.job };
+  });
+}
+
+/** What the job's tree holds for each of these shards, in their order. `leaves` are those of the shards that have a result. */
+export function leafHashesOf(shards: readonly Pick<ShardRow, 'index'>[], leaves: readonly ReceiptLeaf[]): Uint8Array[] {
+  const byShard = new Map(leaves.map((leaf) => [leaf.shard, leaf]));
+  return shards.map(({ index }) => {
+    const leaf = byShard.get(index);
+    return leaf === undefined ? emptyLeafHashOf(index, sha256) : leafHashOf(leaf, sha256);
   });
 }
 
@@ -74,7 +95,7 @@ function keyOf({ job, publicKeys, formerKeys }: Evidence, vote: VoteRow, inputDi
   const { index, fence, output, batch, signature } = vote;
   const module = moduleOf(job.spec, index).sha256;
   const bytes = signedBytes(
-    voteBytes({ job: job.id, shard: index, fence, module, inputDigest, output }),
+    voteBytes({ job: vote.job, shard: index, fence, module, inputDigest, output }),
     batch && pathOf(batch, sha256),
     sha256,
   );

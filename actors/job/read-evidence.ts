@@ -7,6 +7,7 @@ import type { JobRow, ShardRange, ShardRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import type { Evidence } from './manifest.ts';
+import { provingVotes } from './proving-votes.ts';
 import { isMergeShard } from './run-command.ts';
 
 /** Shards whose evidence is in memory at once. */
@@ -34,7 +35,7 @@ export async function* readEvidence({ store, objects }: EvidenceSource, job: Job
   const publicKeys = new Map((await store.listDevices()).map((d) => [d.id, d.publicKey]));
   const formerKeys = await readFormerKeys(store);
   const mapOutputs: ObjectRef[] = [];
-  const readFrom = (from: number): Promise<Rows> => read(store, job.id, { from, to: Math.min(from + WINDOW, end) });
+  const readFrom = (from: number): Promise<Rows> => read(store, job, { from, to: Math.min(from + WINDOW, end) });
   let next = readFrom(first);
   for (let from = first; from < end; from += WINDOW) {
     const { shards, votes } = await next;
@@ -49,8 +50,8 @@ export async function* readEvidence({ store, objects }: EvidenceSource, job: Job
   }
 }
 
-async function read(store: Store, job: string, range: Indexes): Promise<Rows> {
-  const [shards, votes] = await Promise.all([store.shardsOf(job, range), store.votesOf(job, range)]);
+async function read(store: Store, job: JobRow, range: Indexes): Promise<Rows> {
+  const [shards, votes] = await Promise.all([store.shardsOf(job.id, range), provingVotes(store, job, range)]);
   return { shards, votes };
 }
 

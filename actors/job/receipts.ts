@@ -2,11 +2,11 @@ import type { Services } from '#actors/services.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import type { LogProof } from '#contract/receipts/manifest-log.ts';
 import { ProvingTree } from '#contract/receipts/merkle.ts';
-import { leafHashOf, makeReceipt, Manifest, type Receipt } from '#contract/receipts/receipt.ts';
+import { makeReceipt, Manifest, type Receipt } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { JobRow, ManifestRow } from '#store/rows.ts';
 
-import { comparedOutputs, leavesOf } from './manifest.ts';
+import { comparedOutputs, leafHashesOf, leavesOf } from './manifest.ts';
 import { readEvidence } from './read-evidence.ts';
 import type { SealedLog } from './sealed-log.ts';
 
@@ -84,7 +84,7 @@ export class Receipts {
   async #grow(job: JobRow): Promise<ProvingTree> {
     const tree = new ProvingTree(shardCount(job.spec), sha256);
     for await (const evidence of readEvidence(this.#source, job)) {
-      for (const leaf of leavesOf(evidence)) tree.push(leafHashOf(leaf, sha256));
+      for (const hash of leafHashesOf(evidence.shards, leavesOf(evidence))) tree.push(hash);
     }
     return tree;
   }

@@ -1,14 +1,14 @@
 import type { KnownLeaves, QuorumRef, ReviewAnswer } from '#actors/quorum/quorum.protocol.ts';
 import { isPlainCount, mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
 import { GrowingTree } from '#contract/receipts/merkle.ts';
-import { leafHashOf } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { Decided, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { notedOf, withDecided } from './decided.ts';
-import { isMergeStale, leavesOf, type Evidence, type Sealed } from './manifest.ts';
+import { isMergeStale, leafHashesOf, leavesOf, type Evidence, type Sealed } from './manifest.ts';
+import { inheritedIndexes } from './proving-votes.ts';
 import { readEvidence } from './read-evidence.ts';
 
 /** A review reads evidence and may take back many shards. */
@@ -22,6 +22,8 @@ export interface ReviewScope {
   readonly quorum: QuorumRef;
   /** What is still in doubt goes to a trusted device at once. */
   readonly lastWord: boolean;
+  /** Some shards have failed, so the merge shard will never run. */
+  readonly isPartial?: boolean;
   /** Told of each window by itself, before any vote that comes after it is durable: a long pass may see them accepted anew. */
   readonly onReopened: (shards: readonly number[]) => void;
 }
@@ -62,22 +64,21 @@ async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 
       continue;
     }
     for await (const evidence of readEvidence({ store, objects }, job, part)) {
-      const { shards, votes } = evidence;
-      const answer = await quorum.review({ shards, votes, lastWord, again: !first }, { timeoutMs: REVIEW_MS });
+      const { shards } = evidence;
+      const answer = await quorum.review({ ...ownResults(evidence), lastWord, again: !first }, { timeoutMs: REVIEW_MS });
       first = false;
       onReopened(answer.reopened);
       const [lost] = answer.lost;
       if (lost !== undefined) return { type: 'lost', ...lost };
       reopened.push(...answer.reopened);
-      if (reopened.length > 0 || isWaiting(evidence)) continue;
+      if (reopened.length > 0 || (scope.isPartial !== true && isWaiting(evidence))) continue;
       const decided = decidedOf(evidence, answer, plain);
       if (decided === 'not plain') return decided;
       await note(store, { job, epoch }, evidence, decided);
       const judged = shards.map((row) => withDecided(row, decided.get(row.index) ?? null));
-      for (const leaf of leavesOf({ ...evidence, shards: judged })) {
-        staleMerge ||= isMergeStale(job, leaf);
-        tree.push(leafHashOf(leaf, sha256));
-      }
+      const found = leavesOf({ ...evidence, shards: judged });
+      staleMerge ||= found.some((leaf) => isMergeStale(job, leaf));
+      for (const hash of leafHashesOf(shards, found)) tree.push(hash);
     }
   }
   if (reopened.length > 0) return { type: 'reopened', reopened };
@@ -109,10 +110,25 @@ function isWaiting({ job, shards }: Evidence): boolean {
   return job.spec.merge !== undefined && shards.at(-1)?.index === mapShardCount(job.spec) && shards.at(-1)?.output === null;
 }
 
-function decidedOf({ shards }: Evidence, { standing }: ReviewAnswer, plain: boolean): ReadonlyMap<number, Decided | null> | 'not plain' {
+/** Inherited results were reviewed in the job that computed them, and failed shards have none. */
+function ownResults({ job, shards, votes }: Evidence): Pick<Evidence, 'shards' | 'votes'> {
+  const others = new Set([...inheritedIndexes(job, votes), ...shards.flatMap(({ index, state }) => (state === 'failed' ? index : []))]);
+  if (others.size === 0) return { shards, votes };
+  return { shards: shards.filter(({ index }) => !others.has(index)), votes: votes.filter(({ index }) => !others.has(index)) };
+}
+
+const COUNTED: Decided = { by: 'quorum', belief: null };
+
+function decidedOf(
+  { job, shards, votes }: Evidence,
+  { standing }: ReviewAnswer,
+  plain: boolean,
+): ReadonlyMap<number, Decided | null> | 'not plain' {
+  const inherited = inheritedIndexes(job, votes);
   const decided = new Map<number, Decided | null>();
-  for (const { index } of shards) {
-    const how = standing.get(index);
+  for (const { index, output, decided: before = COUNTED } of shards) {
+    if (output === null) continue;
+    const how = inherited.has(index) ? before : standing.get(index);
     if (plain && how !== undefined && how.by !== 'quorum') return 'not plain';
     decided.set(index, plain || how === undefined ? null : notedOf(how));
   }

@@ -2,13 +2,17 @@ import type { RunCommand } from '#contract/agent/agent-link.ts';
 import type { Disturbance } from '#contract/agent/vitals.ts';
 import { inputLine } from '#contract/jobs/input-list.ts';
 import { argumentsOf, inputOf, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
+import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { INLINE_LIMIT, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { inputDigestOf } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
-import { programOf } from '#store/program.ts';
+import { programOf, settingsOf } from '#store/program.ts';
+
+import { type Address, inlineBody, processOrderOf, rowBody } from './process-order.ts';
 
 /** Long enough for an agent that was offline over a weekend; the object's hash is checked by the agent anyway. */
 const URL_TTL_SECONDS = 72 * 3600;
@@ -28,10 +32,20 @@ function inputsOf(spec: JobSpec, index: number, outputs: readonly ObjectRef[]): 
   return ref === undefined ? [] : [ref];
 }
 
+/** The arguments, followed by the values of a grid or an array that reach the program in another way. */
+function signedArguments(spec: JobSpec, index: number): string[] {
+  const args = argumentsOf(spec, index);
+  const hasOtherValues = 'array' in spec.shards || ('grid' in spec.shards && settingsOf(spec) !== null);
+  if (!hasOtherValues || isMergeShard(spec, index)) return args;
+  return [...args, ...Array.from(parametersOf(spec, index, null), ([name, value]) => `${name}=${value}`)];
+}
+
 /** What a vote on this shard signs as its input. */
 export function inputDigest(spec: JobSpec, index: number, outputs: readonly ObjectRef[]): string {
-  const inputs = inputsOf(spec, index, outputs).map(({ sha256 }) => sha256);
-  return inputDigestOf({ args: argumentsOf(spec, index), inputs, framed: isMergeShard(spec, index) }, sha256);
+  // The vote also signs the shard's index, so the hash of the table determines the row.
+  const table = 'table' in spec.shards && !isMergeShard(spec, index) ? [spec.shards.table.object] : [];
+  const inputs = [...inputsOf(spec, index, outputs), ...table, settingsOf(spec) ?? []].flat().map(({ sha256 }) => sha256);
+  return inputDigestOf({ args: signedArguments(spec, index), inputs, framed: isMergeShard(spec, index) }, sha256);
 }
 
 async function addressedBody(ref: ObjectRef, objects: Objects): Promise<Body> {
@@ -104,7 +118,10 @@ export function rememberSigned<T>(now: () => number): Remembered<T> {
 
 export interface CommandTools {
   readonly objects: Objects;
-  readonly modules: Remembered<Body>;
+  /** Objects that many shards use, by digest: the module, bundles and packs. */
+  readonly shared: Remembered<Body>;
+  /** The shard's row, if the job has a table. */
+  readonly rowOf: (index: number) => Promise<TableRow | null>;
   /** By digest. */
   readonly mergedInputs: Remembered<Input>;
   /** The bytes of the job's small outputs, by digest. */
@@ -118,8 +135,23 @@ function throughOf({ constraints }: JobSpec): Disturbance[] {
   return [...(constraints?.owner === 'any' ? (['owner'] as const) : []), ...(constraints?.power === 'any' ? (['battery'] as const) : [])];
 }
 
-async function ownInput(spec: JobSpec, index: number, objects: Objects): Promise<Input> {
+/** The standard input of a map shard. An input that goes into the working directory is part of the process order instead. */
+async function ownInput(spec: JobSpec, index: number, row: TableRow | null, address: Address, objects: Objects): Promise<Input> {
+  const { shards } = spec;
+  if (row?.text !== undefined) return { input: [inlineBody(Buffer.from(row.text))] };
+  if (row !== null && 'table' in shards)
+    return { input: shards.table.placeFiles === true ? [] : [(await rowBody(spec, row, address)) ?? []].flat() };
+  if ('inputs' in shards && shards.extract === true) return { input: [] };
   return { input: await Promise.all(inputsOf(spec, index, []).map((ref) => addressedBody(ref, objects))) };
+}
+
+/** The arguments of a module. Released forms of shards keep their own rule for placeholders. */
+function moduleArguments(spec: JobSpec, index: number, row: TableRow | null): string[] {
+  const { shards } = spec;
+  const hasValues = 'array' in shards || ('table' in shards && (shards.table.columns.length > 0 || shards.table.placeFiles === true));
+  return hasValues && spec.run === undefined && !isMergeShard(spec, index)
+    ? shardCommandOf(spec, index, row).argv
+    : argumentsOf(spec, index);
 }
 
 /** The command that carries out one lease. `outputs` are those of the map shards, needed for the merge shard only. */
@@ -129,6 +161,10 @@ export async function runCommand(job: JobRow, lease: Lease, outputs: readonly Ob
   const isMerge = isMergeShard(spec, index);
   const digest = inputDigest(spec, index, outputs);
   const module = moduleOf(spec, index);
+  const row = 'table' in spec.shards ? await tools.rowOf(index) : null;
+  const address: Address = (object) => tools.shared(object.sha256, () => addressedBody(object, tools.objects));
+  // A merge shard has no values of its own.
+  const template = isMerge ? { ...spec, shards: { count: index } } : spec;
   return {
     type: 'run',
     partition: job.partition,
@@ -136,13 +172,16 @@ export async function runCommand(job: JobRow, lease: Lease, outputs: readonly Ob
     job: job.id,
     shard: index,
     kind: spec.kind,
-    module: await tools.modules(module.sha256, () => addressedBody(module, tools.objects)),
-    args: argumentsOf(spec, index),
-    ...(isMerge ? await tools.mergedInputs(digest, () => mergedInput(outputs, tools)) : await ownInput(spec, index, tools.objects)),
+    module: spec.run === undefined ? await address(module) : module,
+    args: moduleArguments(spec, index, row),
+    ...(isMerge
+      ? await tools.mergedInputs(digest, () => mergedInput(outputs, tools))
+      : await ownInput(spec, index, row, address, tools.objects)),
     framed: isMerge,
     inputDigest: digest,
     limits: spec.limits,
     ...(spec.kernel && { kernel: spec.kernel }),
+    ...(spec.kind === 'process' && { process: await processOrderOf(template, index, row, address) }),
     through: throughOf(spec),
   };
 }

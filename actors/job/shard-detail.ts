@@ -4,13 +4,14 @@ import { GridError } from '#runtime/errors.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import { resultOf } from './manifest.ts';
+import { provingVotes } from './proving-votes.ts';
 import { groupsByComparator, type EvidenceSource } from './read-evidence.ts';
 
 /** One shard as people see it: who worked on it, who voted, and which votes are for the accepted result by the rule that its receipt goes by. */
 export async function readShard({ store, objects }: EvidenceSource, job: JobRow, index: number): Promise<ShardDetail> {
   const [shards, votes, attempts, devices] = await Promise.all([
     store.shardsOf(job.id, index),
-    store.votesOf(job.id, index),
+    provingVotes(store, job, index),
     store.attemptsOf(job.id, index),
     store.listDevices(),
   ]);

@@ -25,6 +25,8 @@ export class AppStandings {
   /** An attempt has left the device. */
   ended(device: string, { job, demand }: Pick<OpenJob, 'job' | 'demand'>, { outcome, at }: { outcome: AttemptOutcome; at: number }): void {
     const task = { job, app: demand.app, work: demand.work };
+    // Where failed shards are expected, bad inputs must not slow the good ones down.
+    if (outcome === 'programFailed' && demand.continuesOnFailure) return;
     if (outcome === 'accepted') this.backoff.succeeded(device, task);
     else if (outcome !== 'none') this.backoff.failed(device, task, at, outcome === 'unserved');
   }

@@ -1,4 +1,4 @@
-import { classByOf, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { classByOf, continuesOnFailure, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import { Constraints, SANDBOX_GRADES, type GpuBackend, type JobKind, type SandboxGrade } from '#contract/jobs/requirements.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -26,14 +26,16 @@ export interface Demand {
   readonly classBy: ClassBy | null;
   /** Attempts that a new shard wants. */
   readonly attempts: number;
+  readonly needsProcessTree: boolean;
+  readonly continuesOnFailure: boolean;
+  /** The end of an attempt may let another one start. */
+  readonly hasParallelLimit: boolean;
 }
 
 const ANYWHERE: Constraints = Constraints.parse({});
 
-type DemandingSpec = Pick<JobSpec, 'kind' | 'module' | 'args' | 'shards' | 'limits' | 'resources' | 'constraints' | 'trust' | 'quorum'>;
-
 /** A job that says nothing of resources takes one core. Of memory it takes what its limits allow, whatever it says: its module may grow to that. */
-export function demandOf(spec: DemandingSpec): Demand {
+export function demandOf(spec: JobSpec): Demand {
   const { resources = {} } = spec;
   return {
     kind: spec.kind,
@@ -49,12 +51,15 @@ export function demandOf(spec: DemandingSpec): Demand {
     constraints: spec.constraints ?? ANYWHERE,
     classBy: classByOf(spec),
     attempts: quorumOf(spec),
+    needsProcessTree: needsProcessTree(spec),
+    continuesOnFailure: continuesOnFailure(spec),
+    hasParallelLimit: spec.maxParallel !== undefined,
   };
 }
 
 /** Of many inputs the first says enough: this is looked at for every job that opens. */
 function workOf({ args, shards }: Pick<JobSpec, 'args' | 'shards'>): string {
-  const asked = 'inputs' in shards ? [shards.inputs.length, shards.inputs[0]] : shards;
+  const asked = 'inputs' in shards ? [shards.inputs.length, shards.inputs[0]] : 'table' in shards ? shards.table.object : shards;
   return sha256Hex(Buffer.from(JSON.stringify([args, asked])));
 }
 

@@ -1,6 +1,7 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -35,6 +36,7 @@ export interface FleetNode {
   readonly os: Capabilities['os'];
   readonly arch: Capabilities['arch'];
   readonly kinds: readonly JobKind[];
+  readonly hasProcessTree: boolean;
   readonly site: string | null;
   readonly sandboxRank: number;
   readonly classes: MachineClasses;
@@ -76,6 +78,7 @@ export function fleetNode({ device, capabilities: c, vitals, draining = false }:
     os: c.os,
     arch: c.arch,
     kinds: c.kinds,
+    hasProcessTree: c.features?.includes(PROCESS_TREE) === true,
     site: c.site ?? null,
     sandboxRank: rankOf(c.sandbox),
     classes: machineClasses(c),

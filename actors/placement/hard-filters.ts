@@ -24,6 +24,7 @@ export function standingBlock(node: FleetNode, demand: Demand, standing: Standin
   if (vitals.paused !== undefined) return 'paused';
   if (node.suspended) return 'suspended';
   if (!node.kinds.includes(demand.kind)) return 'kind';
+  if (demand.needsProcessTree && !node.hasProcessTree) return 'agentVersion';
   if (c.os !== undefined && !c.os.includes(node.os)) return 'os';
   if (c.arch !== undefined && !c.arch.includes(node.arch)) return 'arch';
   if (c.sites !== undefined && (node.site === null || !c.sites.includes(node.site))) return 'site';

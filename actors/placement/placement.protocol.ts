@@ -18,8 +18,8 @@ export interface SessionOf {
   readonly sessionEpoch: number;
 }
 
-/** How an attempt left its device. `unserved`: it failed because the device could not have what the grid owed it. */
-export type AttemptOutcome = 'accepted' | 'failed' | 'unserved' | 'none';
+/** How an attempt left its device. `unserved`: it failed because the device could not have what the grid owed it. `programFailed`: the agent says that the program itself failed. */
+export type AttemptOutcome = 'accepted' | 'failed' | 'programFailed' | 'unserved' | 'none';
 
 /** What keeps the pending shards of a job from being placed. */
 export interface Blocks {

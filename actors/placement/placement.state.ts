@@ -132,8 +132,8 @@ export class PlacementBook {
     if (held === undefined) return null;
     const { node, job, index } = held;
     if (outcome === 'accepted') this.failed.done(job, index);
-    if ((outcome === 'failed' || outcome === 'unserved') && this.jobs.has(job)) this.failed.add(job, index, node.device, at);
-    if (outcome === 'accepted' && held.vacated) this.#aside.voted(job);
+    if (outcome !== 'accepted' && outcome !== 'none' && this.jobs.has(job)) this.failed.add(job, index, node.device, at);
+    if (outcome === 'accepted' && held.vacated && held.open?.demand.hasParallelLimit !== true) this.#aside.voted(job);
     else this.#aside.takeUp(job);
     this.#tenantFreed(job);
     this.#unstick(node);

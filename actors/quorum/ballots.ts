@@ -137,7 +137,9 @@ export class Ballots {
     const member = this.#trust.memberOf(device);
     const compared = this.#comparator === null ? {} : { compared: { fence, sha256: output.sha256, value } };
     const alike = machineClass === undefined ? {} : { machineClass };
+    const sandbox = this.#trust.sandboxOf(device);
     return {
+      ...(sandbox && { sandbox }),
       device,
       principal: member?.principal ?? device,
       core: member?.trusted ?? false,

@@ -27,9 +27,13 @@ export function lessonsOf(ballot: ShardBallot, verdict: Verdict, machines: Machi
   const { leading } = verdict;
   if (verdict.decision !== 'accept' || leading === null) return NOBODY;
   // Of machines that compute otherwise than the one that decided nothing can be said.
-  const isAlike = ({ machineClass }: BallotVote): boolean =>
+  const isAlike = ({ machineClass, sandbox, group }: BallotVote): boolean =>
     ballot.votes.some(
-      (vote) => vote.group === leading.group && vote.core === (verdict.by === 'core') && vote.machineClass === machineClass,
+      (vote) =>
+        vote.group === leading.group &&
+        vote.core === (verdict.by === 'core') &&
+        vote.machineClass === machineClass &&
+        (vote.sandbox === sandbox || vote.group === group),
     );
   const others = ballot.votes.filter((vote) => !vote.core && machines.counts(vote.device) && isAlike(vote));
   if (verdict.by === 'core') return others.length === 0 ? NOBODY : truth(ballot, leading, others, machines);

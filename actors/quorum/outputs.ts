@@ -2,8 +2,10 @@ import type { Services } from '#actors/services.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { VoteRow } from '#store/rows.ts';
 
+import { fileSetProblem } from './check-file-set.ts';
 import { readOutputs } from './read-outputs.ts';
 
 /** How long the leave to upload one output is good. */
@@ -16,6 +18,8 @@ export type Values = ReadonlyMap<string, Comparable | null> | null;
 export interface Measured {
   readonly stored: ReadonlyMap<string, ObjectRef | null>;
   readonly values: Values;
+  /** Why an output is not a valid set of declared files. */
+  readonly problems?: ReadonlyMap<string, string | null>;
 }
 
 export const NOTHING_MEASURED: Measured = { stored: new Map(), values: null };
@@ -36,6 +40,7 @@ export function createOutputs(
   tenant: string,
   comparator: Comparator | null,
   now: () => number,
+  areFileSets = false,
 ): Outputs {
   /** The job's tenant produced them. Call this before looking for them, so that the sweep keeps them. */
   const recordWanted = (outputs: readonly ObjectRef[]): Promise<void> => store.grantObjects(tenant, outputs, now());
@@ -66,7 +71,15 @@ export function createOutputs(
       if (uploaded.length > 0) await patiently(() => recordWanted(uploaded.map(({ output }) => output)));
       const stored = new Map(await Promise.all(Array.from(names, async (name) => [name, await look(name)] as const)));
       const values = await valuesOf(uploaded.map(({ output }) => ({ output: stored.get(output.sha256) ?? output, bytes: null })));
-      return { stored, values };
+      if (!areFileSets) return { stored, values };
+      const problems = new Map<string, string | null>();
+      for (const { output, bytes } of votes) {
+        // A vote with other bytes than its hash is refused anyway, and must not vouch for that hash.
+        const actual = bytes === undefined ? stored.get(output.sha256) : { sha256: sha256Hex(bytes), size: bytes.length };
+        if (problems.has(output.sha256) || actual?.sha256 !== output.sha256) continue;
+        problems.set(output.sha256, await patiently(() => fileSetProblem(objects, actual, bytes)));
+      }
+      return { stored, values, problems };
     },
     async leaveToUpload(output) {
       await patiently(() => recordWanted([output]));

@@ -12,6 +12,7 @@ import { isHandedOver } from '#store/stale-epoch.ts';
 
 import { AUDIT_SHARE, auditCoin } from './audit-coin.ts';
 import { Ballots, type Rows } from './ballots.ts';
+import { watchDisagreement } from './disagreement.ts';
 import { lessonsOf } from './lessons.ts';
 import type { OpenShard } from './open-shards.ts';
 import { createOutputs, NOTHING_MEASURED, type Measured } from './outputs.ts';
@@ -29,6 +30,7 @@ import {
   refusalByHash,
   refusalByLease,
   refusalBySignature,
+  refusalOfOffer,
   rememberingVerify,
   type Claim,
   type KnownLease,
@@ -40,6 +42,8 @@ const RECHECK_MS = 5_000;
 /** A vote whose output was read, if a comparator has to. */
 interface Weighed extends IncomingVote {
   readonly value?: Comparable | null;
+  /** Why its output is not a valid set of declared files. */
+  readonly problem?: string | null | undefined;
   /** Of one that came in a whole batch: where it stands there, and whether the signature of all is good. Others bring their own path. */
   readonly place?: BatchPlace;
   readonly proven?: boolean;
@@ -92,7 +96,8 @@ export const quorumActor = defineActor({
     const maxError = maxErrorOf(job.spec);
     const rule: Rule = maxError === null ? { type: 'quorum', votes: quorumOf(job.spec) } : { type: 'belief', maxError };
     const comparator = comparatorOf(job.spec);
-    const outputs = createOutputs(services, job.tenant, comparator, () => context.clock.wall());
+    const hasFileSets = job.spec.outputs !== undefined;
+    const outputs = createOutputs(services, job.tenant, comparator, () => context.clock.wall(), hasFileSets);
     const values = await outputs.valuesOf(args.votes);
     const ballots = new Ballots(args, trust, quorumOf(job.spec), comparator && values ? { comparator, values } : null);
     const { leases, cast, open } = ballots;
@@ -103,6 +108,7 @@ export const quorumActor = defineActor({
     /** Leases whose attempt a refusal has ended. */
     const ended = new Set<string>();
     const refusals = new RefusalQuota();
+    const noteDisagreement = watchDisagreement({ spec: job.spec, rule, fleet: trust, owner });
     /** What the owner has not heard yet. */
     let news: News = { counted: [], provisional: [] };
     context.every(RECHECK_MS, recheck);
@@ -224,7 +230,7 @@ export const quorumActor = defineActor({
     function counting(vote: Weighed, lease: KnownLease, at: number): Counting {
       const { message, device } = vote;
       const index = message.shard;
-      trust.meet(device, vote.principal, vote.trusted);
+      trust.meet(device, vote.principal, vote.trusted, vote.hasProcessTree);
       const ballot = ballots.of(index);
       const row = rowOf(vote, lease.shardId, { refusal: null, at });
       ballots.add(ballot, row, outputs.valueOf(vote));
@@ -251,6 +257,7 @@ export const quorumActor = defineActor({
           return false;
         }
         leaves.voted(row, vote.publicKey);
+        noteDisagreement(index, ballot, decision === 'accept');
         news.counted.push({ index, fence: message.fence });
         if (decision === 'another' || decision === 'core') {
           ballot.planned += 1;
@@ -340,6 +347,7 @@ export const quorumActor = defineActor({
         refusalByCredit(vote.device) ??
         (vote.trusted && rule.type === 'belief' ? null : ballots.refusalByClass(message.shard, lease)) ??
         refusalByHash(message, stored) ??
+        (vote.problem ? `the outputs are invalid: ${vote.problem}` : null) ??
         (vote.proven === undefined
           ? signatureRefusal(message, vote.publicKey, claimOf(message.shard), verifyBatch)
           : vote.proven
@@ -354,14 +362,14 @@ export const quorumActor = defineActor({
       return { module: args.moduleOf(job.spec, index), inputDigest: args.inputDigest(index) ?? '' };
     }
 
-    function judgeBatch({ message, ...sender }: IncomingVotes, { stored, values: said }: Measured): void {
+    function judgeBatch({ message, ...sender }: IncomingVotes, { stored, values: said, problems }: Measured): void {
       const { job: id, signature, votes } = message;
       const { proven, leaves } = openBatch(message, sender.publicKey, claimOf);
       const arrivals: Arrival[] = [];
       for (const [n, one] of votes.entries()) {
         const single = { type: 'vote', job: id, signature, ...one } as const;
         const value = said?.get(one.output.sha256) ?? null;
-        const vote = { ...sender, message: single, place: { leaves, index: n }, proven, value };
+        const vote = { ...sender, message: single, place: { leaves, index: n }, proven, value, problem: problems?.get(one.output.sha256) };
         const output = stored.get(one.output.sha256) ?? null;
         if (vote.again) admit(vote, output);
         else arrivals.push({ vote, stored: output });
@@ -376,14 +384,7 @@ export const quorumActor = defineActor({
     }
 
     function offered({ fence, index, output, device, from }: OutputOffer): void {
-      const lease = leases.get(fenceText(fence));
-      const limit = job.spec.limits.outputMiB * MIB;
-      const reason =
-        lease === undefined || lease.device !== device || lease.index !== index
-          ? 'no such lease'
-          : output.size > limit
-            ? `the output has ${output.size} bytes, the job allows ${limit}`
-            : null;
+      const reason = refusalOfOffer({ index, output, device }, leases.get(fenceText(fence)), job.spec.limits.outputMiB * MIB);
       if (reason !== null) return void from.voteSettled({ fence, outcome: 'refused', reason });
       context.pipe(outputs.leaveToUpload(output), (result) => {
         if (!result.ok) throw result.error;
@@ -416,31 +417,38 @@ export const quorumActor = defineActor({
         // PostgreSQL may be away; the next look comes soon.
         if (!result.ok) return services.log.warn({ error: result.error }, 'devices and their credit not read');
         for (const remedy of stalled.remedies(context.clock.now(), (index) => turns.isHeld(index))) help(remedy);
+        for (const [index, ballot] of ballots.entries())
+          if (open.has(index) && !turns.isHeld(index)) noteDisagreement(index, ballot, false);
       });
     }
 
     function help({ type, shard, ballot, verdict }: Remedy): void {
       const calm = (): void => {};
       if (type === 'accept') acceptAsIs(shard, ballot, verdict);
-      else if (type === 'give up') owner.shardFailed({ index: shard.index, reason: reasonOf(ballot, trust, maxError ?? 0) });
+      else if (type === 'give up') owner.abort({ index: shard.index, reason: reasonOf(ballot, trust, maxError ?? 0) });
       else takeBack(shard, ballot, type === 'ask another' ? null : 'dispute', calm);
     }
 
     return {
       offer: offered,
+      failed(index) {
+        ballots.close(index);
+        ballots.forget(index);
+      },
       leased(attempts) {
         for (const attempt of attempts) ballots.leased(attempt);
       },
       vote(vote) {
-        if (vote.message.bytes !== undefined) return admit(vote, null);
+        if (vote.message.bytes !== undefined && !hasFileSets) return admit(vote, null);
         context.pipe(outputs.measured([vote.message]), (result) => {
           if (!result.ok) throw result.error;
           const { sha256 } = vote.message.output;
-          admit({ ...vote, value: result.value.values?.get(sha256) ?? null }, result.value.stored.get(sha256) ?? null);
+          const { values: said, problems, stored } = result.value;
+          admit({ ...vote, value: said?.get(sha256) ?? null, problem: problems?.get(sha256) }, stored.get(sha256) ?? null);
         });
       },
       votes(votes) {
-        if (votes.message.votes.every(({ bytes }) => bytes !== undefined)) return judgeBatch(votes, NOTHING_MEASURED);
+        if (!hasFileSets && votes.message.votes.every(({ bytes }) => bytes !== undefined)) return judgeBatch(votes, NOTHING_MEASURED);
         context.pipe(outputs.measured(votes.message.votes), (result) => {
           if (!result.ok) throw result.error;
           judgeBatch(votes, result.value);

@@ -45,6 +45,8 @@ export const QuorumProtocol = protocol('quorum', {
   leased: tell<Pick<AttemptRow, 'fence' | 'shardId' | 'index' | 'device' | 'machineClass'>[]>(),
   vote: tell<IncomingVote>(),
   votes: tell<IncomingVotes>(),
+  /** The shard has failed while its job continues. It takes no more votes. */
+  failed: tell<number>(),
   /** Leave to upload is given to the holder of the lease, for one hash, within the job's output limit. */
   offer: tell<OutputOffer>(),
   /** Before anything is built on accepted results: judges them again with today's credit of their voters. */

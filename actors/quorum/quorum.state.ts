@@ -28,9 +28,13 @@ export interface BallotVote {
   readonly output: ObjectRef;
   /** Class of its machine, where only votes of one are compared. */
   readonly machineClass?: string;
+  /** The sandbox in which a program ran. A program can behave differently in the two, so their votes never count against each other. */
+  readonly sandbox?: SandboxVersion | undefined;
   /** What a comparator needs; absent where bytes decide. */
   readonly compared?: ComparedVote;
 }
+
+export type SandboxVersion = 'single-process' | 'process-tree';
 
 export interface ShardBallot {
   readonly votes: BallotVote[];
@@ -111,6 +115,16 @@ function judgeByCount(ballot: ShardBallot, votes: number): Verdict {
 }
 
 function judgeByBelief(ballot: ShardBallot, maxError: number, fleet: Fleet): Verdict {
+  const whole = weigh(ballot, maxError, fleet);
+  if (whole.decision === 'accept' || ballot.votes.every(({ sandbox }) => sandbox === ballot.votes[0]?.sandbox)) return whole;
+  for (const version of ['process-tree', 'single-process'] as const) {
+    const part = weigh({ ...ballot, votes: ballot.votes.filter(({ sandbox }) => sandbox === version) }, maxError, fleet);
+    if (part.decision === 'accept') return part;
+  }
+  return whole;
+}
+
+function weigh(ballot: ShardBallot, maxError: number, fleet: Fleet): Verdict {
   const opinions: Opinion[] = [];
   const live: BallotVote[] = [];
   for (const vote of ballot.votes) {

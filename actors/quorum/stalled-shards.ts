@@ -1,4 +1,5 @@
 import type { Ballots } from './ballots.ts';
+import { differingResults } from './disagreement.ts';
 import type { OpenShard } from './open-shards.ts';
 import { judge, type Rule, type ShardBallot, type Verdict } from './quorum.state.ts';
 import type { AppTrust } from './trust-book.ts';
@@ -32,7 +33,7 @@ export class StalledShards {
   /** False while votes are only counted: there a trusted device decides without others, and only once nobody else is enrolled. */
   mayNeedHelp(): boolean {
     if (this.#rule.type === 'belief') return true;
-    for (const [, { votes }] of this.#ballots.entries()) if (votes.some(({ core }) => core)) return true;
+    for (const [, { votes }] of this.#ballots.entries()) if (votes.some(({ core }) => core) || differingResults({ votes }) > 0) return true;
     return false;
   }
 

@@ -1,5 +1,6 @@
 import { takesShards } from '#contract/agent/agent-link.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { DeviceRow, StandingRow } from '#store/rows.ts';
@@ -7,7 +8,7 @@ import { PRIOR_A, PRIOR_B } from '#store/standing-rules.ts';
 import type { Store } from '#store/store.ts';
 
 import type { Machines } from './lessons.ts';
-import type { Fleet } from './quorum.state.ts';
+import type { Fleet, SandboxVersion } from './quorum.state.ts';
 
 /** How old the list of devices may be when somebody asks for it anew. */
 const ROSTER_MS = 5_000;
@@ -23,7 +24,7 @@ type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabi
  */
 export interface TrustBook {
   /** The page of an app, which is of this kind, with devices and credit as the store has them now or had them a moment ago. */
-  page(app: string, kind: JobKind): Promise<AppTrust>;
+  page(app: string, kind: JobKind, needsProcessTree?: boolean): Promise<AppTrust>;
   /** Reads devices anew, unless that was done a moment ago. */
   refresh(): Promise<void>;
 }
@@ -39,8 +40,12 @@ export interface AppTrust extends Fleet, Machines {
   refresh(): Promise<void>;
   /** Null when the device is unknown. */
   memberOf(device: string): { readonly principal: string; readonly trusted: boolean } | null;
-  /** A device that is met before the list of devices has it. */
-  meet(device: string, principal: string, trusted: boolean): void;
+  /** A device has voted. The list of devices may not have it yet, or may predate an upgrade of its agent. */
+  meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean): void;
+  /** Undefined unless the app is a program and the device's sandbox is known. */
+  sandboxOf(device: string): SandboxVersion | undefined;
+  /** As `hasDeviceBesides`, of devices that are connected. */
+  hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean;
   quarantineOf(device: string): string | null;
   /** Shut out by people: what it said is worth nothing any more. */
   isRevoked(device: string): boolean;
@@ -78,19 +83,24 @@ function shared(clock: Clock, ttlMs: number, read: () => Promise<void>): () => P
 
 export function createTrustBook(store: Pick<Store, 'listDevices' | 'standings'>, clock: Clock): TrustBook {
   const roster = new Map<string, Member>();
+  /** Whether a device's agent has the process-tree sandbox, where that is known. */
+  const processTrees = new Map<string, boolean>();
   /** Rises whenever devices or standings change: what was counted before is stale. */
   let version = 0;
   const pages = new Map<string, Promise<AppTrust>>();
 
   const refresh = shared(clock, ROSTER_MS, async () => {
     const rows = await store.listDevices();
-    for (const row of rows) roster.set(row.id, row);
+    for (const row of rows) {
+      roster.set(row.id, row);
+      if (row.capabilities !== null) processTrees.set(row.id, row.capabilities.features?.includes(PROCESS_TREE) === true);
+    }
     version += 1;
   });
 
-  async function open(app: string, kind: JobKind): Promise<AppTrust> {
+  async function open(app: string, kind: JobKind, needsProcessTree: boolean): Promise<AppTrust> {
     await refresh();
-    const page = new Page(app, kind);
+    const page = new Page(app, kind, needsProcessTree);
     await page.reload();
     return page;
   }
@@ -105,8 +115,10 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'standings'>,
     /** Principals that may vote, by class of machines (empty: of any), counted anew when something changed. */
     readonly #voices = new Map<string, ReadonlySet<string>>();
     #countedAt = -1;
+    readonly #needsProcessTree: boolean;
 
-    constructor(app: string, kind: JobKind) {
+    constructor(app: string, kind: JobKind, needsProcessTree: boolean) {
+      this.#needsProcessTree = needsProcessTree;
       this.app = app;
       this.kind = kind;
     }
@@ -126,9 +138,18 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'standings'>,
     }
 
     hasDeviceBesides(devices: ReadonlySet<string>): boolean {
-      for (const member of roster.values())
-        if (member.state !== 'revoked' && takesShards(member.capabilities, this.kind) && !devices.has(member.id)) return true;
+      for (const member of roster.values()) if (this.#takesShards(member) && !devices.has(member.id)) return true;
       return false;
+    }
+
+    hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean {
+      for (const member of roster.values()) if (isHere(member) && this.#takesShards(member) && !devices.has(member.id)) return true;
+      return false;
+    }
+
+    sandboxOf(device: string): SandboxVersion | undefined {
+      const hasTree = this.kind === 'process' ? processTrees.get(device) : undefined;
+      return hasTree === undefined ? undefined : hasTree ? 'process-tree' : 'single-process';
     }
 
     hasCoreBesides(devices: ReadonlySet<string>, machineClass = ''): boolean {
@@ -183,7 +204,8 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'standings'>,
       return roster.get(device) ?? null;
     }
 
-    meet(device: string, principal: string, trusted: boolean): void {
+    meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean): void {
+      if (hasProcessTree !== undefined) processTrees.set(device, hasProcessTree);
       if (roster.has(device)) return;
       roster.set(device, { id: device, principal, trusted, state: 'present', capabilities: null });
       version += 1;
@@ -204,7 +226,11 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'standings'>,
     }
 
     #mayVote(member: Member): boolean {
-      return member.state !== 'revoked' && takesShards(member.capabilities, this.kind) && this.quarantineOf(member.id) === null;
+      return this.#takesShards(member) && this.quarantineOf(member.id) === null;
+    }
+
+    #takesShards({ id, state, capabilities }: Member): boolean {
+      return state !== 'revoked' && takesShards(capabilities, this.kind) && !(this.#needsProcessTree && processTrees.get(id) === false);
     }
 
     /** While a trusted device is there to decide, nobody waits for a machine that is switched off. */
@@ -225,17 +251,19 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'standings'>,
 
   return {
     refresh,
-    async page(app, kind) {
-      const known = await pages.get(app);
+    async page(app, kind, needsProcessTree = false) {
+      // The same module can be run by jobs that older agents can take, and by jobs that they cannot.
+      const key = needsProcessTree ? `${app} ${PROCESS_TREE}` : app;
+      const known = await pages.get(key);
       if (known !== undefined) {
         // Machines may have joined since the last job of this app.
         await Promise.all([refresh(), known.refresh()]);
         return known;
       }
-      const page = pages.get(app) ?? open(app, kind);
-      pages.set(app, page);
+      const page = pages.get(key) ?? open(app, kind, needsProcessTree);
+      pages.set(key, page);
       // A read that failed must not be the last word.
-      page.catch(() => pages.delete(app));
+      page.catch(() => pages.delete(key));
       return page;
     },
   };

@@ -109,3 +109,13 @@ export function refusalBySignature(message: VoteMessage, publicKey: string, clai
   const check = message.batch === undefined ? verify : verifyBatch;
   return check(message.signature, bytes, publicKey) ? null : 'the signature is not valid for this vote';
 }
+
+/** Why a device may not upload this output under the lease that it names, or null. */
+export function refusalOfOffer(
+  { index, output, device }: { readonly index: number; readonly output: ObjectRef; readonly device: string },
+  lease: KnownLease | undefined,
+  maxBytes: number,
+): string | null {
+  if (lease === undefined || lease.device !== device || lease.index !== index) return 'no such lease';
+  return output.size > maxBytes ? `the output has ${output.size} bytes, the job allows ${maxBytes}` : null;
+}

@@ -1,13 +1,12 @@
 import type { CheckpointEvent } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
-import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import type { JobRow } from '#store/rows.ts';
 
 /** Addresses for checkpoints live as long as their attempts usefully wait for them. */
 const UPLOAD_TTL_SECONDS = 900;
-/** What a checkpoint holds beside memory and output, with room to spare. */
-const OVERHEAD_BYTES = MIB;
 /** Checkpoints beyond those that the job's interval allows: the last one of a machine that drains, and clocks that differ. */
 const SPARE = 3;
 /** Messages of one attempt that wait; an honest agent has one offer or one upload on its way. */
@@ -51,7 +50,7 @@ interface Placed extends ObjectRef {
 export function createCheckpointBook({ services, job, epoch, at: begunAt }: CheckpointScope): CheckpointBook {
   const { store, objects, log } = services;
   const { limits, checkpoint: rule } = job.spec;
-  const most = 2 * limits.memoryMiB * MIB + limits.outputMiB * MIB + OVERHEAD_BYTES;
+  const most = maxCheckpointBytes(limits);
   /** Undefined: nobody knows, the attempt is older than this book. */
   let from: string | null | undefined;
   let open: Placed | null = null;

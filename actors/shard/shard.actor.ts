@@ -3,6 +3,7 @@ import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { resultPatienceMs, type RunCommand } from '#contract/agent/agent-link.ts';
+import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import { type Fence, fenceText } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Lease } from '#store/claims.ts';
@@ -33,6 +34,7 @@ export const shardActor = defineActor({
     const { services, job, epoch, owner } = args;
     const { retry } = job.spec;
     const pause = retry === undefined ? {} : { pause: { firstMs: retry.pauseSeconds * 1_000, mostMs: retry.maxPauseSeconds * 1_000 } };
+    const limit = continuesOnFailure(job.spec) ? { failShardAt: job.spec.maxFailures } : {};
     /**
      * What attempts said of their checkpoints, by shard and fence. One that expired keeps its book until its shard is settled: its agent may
      * come back with it.
@@ -61,7 +63,17 @@ export const shardActor = defineActor({
       if (state === 'expired') attempts.forget(fence);
       else if (state !== 'suspect') forget(fence);
       else if (attempt !== undefined) attempt.state = 'suspect';
-      const change = { type: 'end', partition: job.partition, epoch, fence, state, reason, at: context.clock.wall(), ...pause } as const;
+      const change = {
+        type: 'end',
+        partition: job.partition,
+        epoch,
+        fence,
+        state,
+        reason,
+        at: context.clock.wall(),
+        ...pause,
+        ...limit,
+      } as const;
       // Whoever fails again and again may do so in company. Work that was lost or given back has stood still for long enough.
       const lost = state !== 'failed';
       context.pipe(services.ledger.submitOwed([change], { soon: lost }), (result) => {
@@ -70,9 +82,11 @@ export const shardActor = defineActor({
           throw result.error;
         }
         const [{ applied, shardState, failures } = { applied: false, shardState: null, failures: 0 }] = result.value;
+        const hasFailed = state === 'failed' && failures >= job.spec.maxFailures;
         // A settled shard wants no other attempt.
-        if (!applied || shardState === null || !OPEN_SHARD_STATES.includes(shardState)) return;
-        if (failures >= job.spec.maxFailures && state === 'failed') {
+        if (!applied || shardState === null || !(OPEN_SHARD_STATES.includes(shardState) || (hasFailed && shardState === 'failed'))) return;
+        if (hasFailed) {
+          if (shardState === 'failed') closeShard(index);
           owner.shardFailed({
             index,
             reason: failures === 1 ? `its attempt failed: ${reason}` : `${failures} attempts failed, the last one: ${reason}`,
@@ -131,6 +145,11 @@ export const shardActor = defineActor({
       else end(attempt, 'released', NOT_NEEDED);
     }
 
+    function closeShard(index: number): void {
+      for (const attempt of attempts.of(index)) stop(attempt, 'superseded');
+      books.delete(index);
+    }
+
     return {
       leased(placed) {
         const byDevice = Map.groupBy(placed, ({ device }: PlacedLease) => device);
@@ -171,10 +190,7 @@ export const shardActor = defineActor({
       },
       decided({ voted, settled }) {
         for (const fence of voted) forget(fence);
-        for (const index of settled) {
-          for (const attempt of attempts.of(index)) stop(attempt, 'superseded');
-          books.delete(index);
-        }
+        for (const index of settled) closeShard(index);
       },
       ended(reason) {
         for (const attempt of attempts.all()) stop(attempt, reason);

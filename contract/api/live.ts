@@ -48,6 +48,14 @@ export const JobSummary = z.strictObject({
   module: Sha256,
   view: View.nullable(),
   hasMerge: z.boolean(),
+  /** Present if each shard's result is a set of declared files instead of its standard output. */
+  hasOutputs: z.literal(true).optional(),
+  /** The job that this one retries, and the number of shards whose results it kept. Their votes are not in `votes`. */
+  inherited: z.strictObject({ job: JobId, shards: z.number().int() }).optional(),
+  /** While it runs: the share of its work that is done, including what programs report. `secondsLeft` is null until a rate is known. */
+  progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable() }).optional(),
+  /** Something that its submitter should know, such as results that differ between machines. */
+  warning: z.string().optional(),
   /** Why it failed, or what it waits for as a whole; why single shards wait is asked with `why`. */
   reasons: z.array(z.strictObject({ reason: z.string(), shards: z.number().int() })),
 });
@@ -70,8 +78,9 @@ export function restsOnTrusted({
   byTrusted = 0,
   quorum,
   maxError,
-}: Pick<JobSummary, 'counts' | 'votes' | 'byTrusted' | 'quorum' | 'maxError'>): boolean {
-  return maxError === undefined && (byTrusted > 0 || votes < quorum * (counts.provisional + counts.sealed));
+  inherited,
+}: Pick<JobSummary, 'counts' | 'votes' | 'byTrusted' | 'quorum' | 'maxError' | 'inherited'>): boolean {
+  return maxError === undefined && (byTrusted > 0 || votes < quorum * (counts.provisional + counts.sealed - (inherited?.shards ?? 0)));
 }
 
 /**

@@ -92,6 +92,11 @@ export const CheckpointRule = z.strictObject({
 });
 export type CheckpointRule = z.infer<typeof CheckpointRule>;
 
+/** The largest checkpoint that the coordinator accepts from a job with these limits. */
+export function maxCheckpointBytes({ memoryMiB, outputMiB }: Pick<Limits, 'memoryMiB' | 'outputMiB'>): number {
+  return (2 * memoryMiB + outputMiB + 1) * MIB;
+}
+
 /** Jobs that one job may wait for. */
 export const MAX_NEEDS = 64;
 /** Longest time to a deadline: two weeks. */
@@ -236,8 +241,6 @@ const Fields = z.strictObject({
   onFailure: OnFailure.optional(),
   /** Attempts of this job that may run at the same time. */
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
-  /** Set by the coordinator: the job whose accepted shards this one inherited. */
-  retryOf: JobId.optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),
   /** Higher first, among the jobs of one tenant. */
@@ -281,7 +284,11 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
   }
 });
 export const JobSpec = z.preprocess(withRunDefaults, CheckedFields);
-export type JobSpec = z.infer<typeof Fields>;
+export type JobSpec = z.infer<typeof Fields> & {
+  /** Only the coordinator sets these: the job from which this one inherited accepted shards, and their number. */
+  readonly retryOf?: string | undefined;
+  readonly inheritedShards?: number | undefined;
+};
 
 function writesInputFiles({ shards }: Pick<JobSpec, 'shards'>): boolean {
   return ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);

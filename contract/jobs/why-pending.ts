@@ -10,6 +10,7 @@ export const DEVICE_REASONS = [
   'paused',
   'suspended',
   'kind',
+  'agentVersion',
   'os',
   'arch',
   'site',
@@ -49,6 +50,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   paused: 'were paused by their owner',
   suspended: 'lost their connection a moment ago',
   kind: 'cannot run this kind of job',
+  agentVersion: 'run an agent that is too old for this job',
   os: 'have another operating system',
   arch: 'have another processor architecture',
   site: 'stand at another site',
@@ -79,7 +81,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
 };
 
 /** What holds a job's shards back that no device can help. */
-export const JobHold = z.enum(['none', 'queued', 'paused', 'ended', 'needs', 'quota', 'share', 'merge', 'retry', 'disk']);
+export const JobHold = z.enum(['none', 'queued', 'paused', 'ended', 'needs', 'quota', 'share', 'merge', 'retry', 'disk', 'parallel']);
 export type JobHold = z.infer<typeof JobHold>;
 
 export const WhyPending = z.strictObject({

@@ -94,6 +94,8 @@ export const ReceiptLeaf = z.strictObject({
   by: z.enum(['quorum', 'belief', 'core']).optional(),
   /** How far the result was believed when the job was sealed; null when votes were only counted. */
   belief: z.number().min(0).max(1).nullable().optional(),
+  /** A retry kept this result. The votes were cast in the job with this id, on the same shard, module and input. */
+  inheritedFrom: z.uuid().optional(),
 });
 export type ReceiptLeaf = z.infer<typeof ReceiptLeaf>;
 
@@ -172,11 +174,17 @@ export function leafOf(
 }
 
 /** A leaf as the tree of its manifest holds it: the hash of its canonical JSON. */
-export function leafHashOf({ shard, output, votes, by, belief }: ReceiptLeaf, sha256: Sha256Function): Uint8Array {
+export function leafHashOf({ shard, output, votes, by, belief, inheritedFrom }: ReceiptLeaf, sha256: Sha256Function): Uint8Array {
   // Written out because every sealed shard passes here; a test holds it equal to canonicalJson.
   const decided = `${belief === undefined ? '' : `"belief":${JSON.stringify(belief)},`}${by === undefined ? '' : `"by":"${by}",`}`;
-  const text = `{${decided}"output":${outputText(output)},"shard":${shard},"votes":[${votes.map(voteText).join(',')}]}`;
+  const inherited = inheritedFrom === undefined ? '' : `"inheritedFrom":${JSON.stringify(inheritedFrom)},`;
+  const text = `{${decided}${inherited}"output":${outputText(output)},"shard":${shard},"votes":[${votes.map(voteText).join(',')}]}`;
   return leafHash(encoder.encode(text), sha256);
+}
+
+/** What the tree of a failed job holds for a shard without a result. No receipt can be made from it. */
+export function emptyLeafHashOf(shard: number, sha256: Sha256Function): Uint8Array {
+  return leafHash(encoder.encode(`{"output":null,"shard":${shard}}`), sha256);
 }
 
 function outputText({ sha256, size }: ObjectRef): string {
@@ -341,7 +349,7 @@ function checkGridKey({ manifest }: Receipt, pinned: string): ReceiptCheck {
 function checkVoteSignatures({ manifest, leaf }: Receipt, { verify, sha256 }: ReceiptChecks): ReceiptCheck {
   const module = moduleOf(manifest, leaf.shard);
   const wrong = leaf.votes.filter(({ fence, inputDigest, signature, publicKey, batch, output = leaf.output }) => {
-    const statement = { job: manifest.job, shard: leaf.shard, fence, module, inputDigest, output };
+    const statement = { job: leaf.inheritedFrom ?? manifest.job, shard: leaf.shard, fence, module, inputDigest, output };
     const bytes = signedBytes(voteBytes(statement), batch, sha256);
     return bytes === null || !verify(signature, bytes, publicKey);
   });

@@ -3,6 +3,8 @@ import { Readable } from 'node:stream';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { z } from 'zod';
 
+import { LogStream } from '#contract/agent/attempt-report.ts';
+import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -13,7 +15,7 @@ import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts'
 const ById = z.object({ id: JobId });
 const ByShard = z.object({ id: JobId, index: z.coerce.number().int().min(0).max(MAX_SHARDS) });
 /** Its own id for the new job makes asking twice harmless. */
-const Again = z.strictObject({ id: JobId.optional() });
+const Again = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional() });
 const Listing = z.object({ limit: z.coerce.number().int().min(1).max(1_000).default(100) });
 
 const History = z.object({
@@ -22,15 +24,32 @@ const History = z.object({
   trouble: z.stringbool().default(false),
 });
 
-/** The text of one array, portion by portion: nobody has to hold the whole of a large one. */
+const ShardPage = z.object({
+  from: z.coerce
+    .number()
+    .int()
+    .min(0)
+    .max(MAX_SHARDS + 1)
+    .default(0),
+  limit: z.coerce.number().int().min(1).max(MAX_SHARD_REPORTS).default(MAX_SHARD_REPORTS),
+});
+
+const Logs = z.object({
+  shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),
+  stream: LogStream.optional(),
+  order: z.enum(['shard', 'arrival']).default('shard'),
+  after: z.string().max(100).default(''),
+});
+
+/** The text of one array, with one element per line, so that neither side has to hold the whole of a large one. */
 async function* jsonArray(portions: AsyncIterable<readonly unknown[]>): AsyncGenerator<string> {
-  let before = '[';
+  let before = '[\n';
   for await (const portion of portions) {
     if (portion.length === 0) continue;
-    yield before + JSON.stringify(portion).slice(1, -1);
-    before = ',';
+    yield before + portion.map((element) => JSON.stringify(element)).join(',\n');
+    before = ',\n';
   }
-  yield before === '[' ? '[]' : ']';
+  yield before === '[\n' ? '[]' : '\n]\n';
 }
 
 /** Jobs, their outputs and receipts. */
@@ -70,8 +89,8 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, rando
 
   app.post('/api/jobs/:id/retry', async (request, reply) => {
     const { tenant, name, role } = await authenticate(tenants, bearerOf(request));
-    const { id = randomId() } = parse(Again, request.body ?? {});
-    return reply.code(201).send(await jobs.retry(parse(ById, request.params).id, id, { tenant, name, role }));
+    const { id = randomId(), failed } = parse(Again, request.body ?? {});
+    return reply.code(201).send(await jobs.retry(parse(ById, request.params).id, id, { tenant, name, role }, failed));
   });
 
   app.get('/api/jobs/:id/outputs', async (request) => {
@@ -95,6 +114,19 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, rando
       });
     }
     return sendOutput(reply, await jobs.output(id, summary.shards - 1, tenantScope(by)));
+  });
+
+  app.get('/api/jobs/:id/shards', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const { from, limit } = parse(ShardPage, request.query);
+    return jobs.shardReports(parse(ById, request.params).id, { from, to: from + limit }, tenantScope(by));
+  });
+
+  app.get('/api/jobs/:id/logs', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const { shard = null, stream, ...page } = parse(Logs, request.query);
+    const streams = stream === undefined ? LogStream.options : [stream];
+    return jobs.logs(parse(ById, request.params).id, { index: shard, streams, ...page }, tenantScope(by));
   });
 
   app.get('/api/jobs/:id/shards/:index', async (request) => {

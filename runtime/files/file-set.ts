@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 
 import { z } from 'zod';
 
-import { comparePaths, linkProblem, parentsOf, pathProblem } from './relative-path.ts';
+import { comparePaths, linkProblem, outputPathProblem, parentsOf, pathProblem } from './relative-path.ts';
 
 /**
  * A file set is a tree of files as one byte stream. Bundles, declared outputs and the checkpoints of commands use it.
@@ -167,4 +167,13 @@ function parseListing(listing: Buffer): Entry[] {
   }
   if (!encodeListing(entries).subarray(MAGIC.length).equals(listing)) throw new FileSetError('the list of files is not in canonical form');
   return entries;
+}
+
+/** Why a file set of this size cannot be the outputs of a shard, or null. Outputs are regular files with names that are safe to download. */
+export function outputsProblem({ entries, totalBytes }: Pick<FileSetReader, 'entries' | 'totalBytes'>, size: number): string | null {
+  for (const { type, path } of entries) {
+    const problem = type === 'file' ? outputPathProblem(path) : 'it is not a regular file';
+    if (problem !== null) return `${JSON.stringify(path.slice(0, 200))}: ${problem}`;
+  }
+  return totalBytes === size ? null : `its files add up to ${totalBytes} bytes, but it has ${size}`;
 }

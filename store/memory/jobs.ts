@@ -187,10 +187,10 @@ export function jobVerbs(connection: Connection, tables: Tables): Jobs {
       connection.read('votesOf', () =>
         (tables.jobs.get(id)?.votes ?? []).filter((vote) => inRange(vote.index, range)).sort(byShardAndTime),
       ),
-    attemptsOf: (id, index) =>
+    attemptsOf: (id, range) =>
       connection.read('attemptsOf', () =>
         (tables.jobs.get(id)?.shards ?? [])
-          .filter((shard) => index === null || shard.index === index)
+          .filter((shard) => inRange(shard.index, range))
           .flatMap((shard) => attemptsOfShard(tables, shard))
           .map((attempt) => ({ ...attempt })),
       ),

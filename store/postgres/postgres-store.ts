@@ -103,7 +103,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     commit: (changes) => commit(db, changes),
 
     votesOf: (job, range) => votesOf(db, job, range),
-    attemptsOf: (job, index) => attemptsOf(db, job, index),
+    attemptsOf: (job, range) => attemptsOf(db, job, range),
     historyOf: (job, query) => historyOf(db, job, query),
     shardsOf: (job, range) => shardsOf(db, job, range),
     shardStates: (job) => shardStates(db, job),

@@ -37,13 +37,13 @@ function stateIn(job: string) {
 }
 
 /** By shard, then in the order in which they were leased. */
-export async function attemptsOf(db: Queryable, job: string, index: number | null): Promise<readonly AttemptRow[]> {
+export async function attemptsOf(db: Queryable, job: string, range: ShardRange): Promise<readonly AttemptRow[]> {
   if (!isJobId(job)) return [];
   const { rows } = await sql<AttemptRecord>`
     select ${ATTEMPT_COLUMNS} from job_shards s join shard_attempts a on a.shard_id = s.id
-    where s.job_id = ${job} ${inRange(sql.ref('s.shard_index'), index)}
+    where s.job_id = ${job} ${inRange(sql.ref('s.shard_index'), range)}
     union all
-    select ${ATTEMPT_COLUMNS} from (${chunkedAttempts(chunkedIn(job, index))}) a
+    select ${ATTEMPT_COLUMNS} from (${chunkedAttempts(chunkedIn(job, range))}) a
     order by shard_index, seq
   `.execute(db);
   return rows.map(attemptRow);

@@ -32,7 +32,7 @@ it('a merge of thousands of outputs fits into a message, and its agent reads the
   const now = (): number => 0;
   const command = await runCommand(job, lease, outputs, {
     objects,
-    modules: rememberSigned(now),
+    shared: rememberSigned(now),
     mergedInputs: rememberSigned(now),
     // Every other one was uploaded.
     smallOutputs: async ({ from, to }) =>

@@ -1,0 +1,53 @@
+import type { RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
+import type { Fence } from '#contract/primitives.ts';
+import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
+
+import { inRunBatches } from './run-batches.ts';
+
+/** The feature of an agent that takes many commands, and the acknowledgements of many votes, in one message. */
+const BATCHES = 'batches';
+
+/** An acknowledgement waits at most this long for the agent's next commands: a message costs more than its contents. */
+const ACCEPTED_WITHIN_MS = 50;
+
+export interface CommandBatcherOptions {
+  readonly features: ReadonlySet<string>;
+  readonly send: (message: ToAgent) => void;
+  readonly after: (ms: number, run: () => void) => unknown;
+}
+
+/** Collects the run commands and vote acknowledgements for one agent into few messages. */
+export interface CommandBatcher {
+  /** The command waits for `sendRuns`. */
+  run(command: RunCommand): void;
+  /** These votes are durable. */
+  accept(fences: readonly Fence[]): void;
+  sendRuns(): void;
+  sendAccepted(): void;
+}
+
+export function createCommandBatcher({ features, send, after }: CommandBatcherOptions): CommandBatcher {
+  const takesBatches = features.has(BATCHES);
+  const runs: RunCommand[] = [];
+  const accepted: Fence[] = [];
+
+  function sendAccepted(): void {
+    if (accepted.length > 0) send({ type: 'votesAccepted', fences: accepted.splice(0) });
+  }
+
+  return {
+    run: (command) => void runs.push(command),
+    accept(fences) {
+      if (!takesBatches) return fences.forEach((fence) => send({ type: 'voteSettled', fence, outcome: 'accepted' }));
+      if (accepted.length + fences.length > MAX_VOTE_BATCH) sendAccepted();
+      if (accepted.length === 0) after(ACCEPTED_WITHIN_MS, sendAccepted);
+      accepted.push(...fences);
+    },
+    sendRuns() {
+      if (runs.length === 0) return;
+      sendAccepted();
+      for (const message of inRunBatches(runs.splice(0), takesBatches)) send(message);
+    },
+    sendAccepted,
+  };
+}

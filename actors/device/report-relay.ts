@@ -1,0 +1,56 @@
+import type { JobsRef } from '#actors/job/jobs.protocol.ts';
+import type { AttemptReportMessage, LogStream } from '#contract/agent/attempt-report.ts';
+import { fenceText } from '#contract/primitives.ts';
+
+import type { HeldAttempt } from './held-attempts.ts';
+
+/** An attempt that was stopped sends its last report after the session has released it. No machine has more slots than this. */
+const MAX_RELEASED = 4_096;
+
+interface Reporting extends HeldAttempt {
+  /** The end of what has arrived of each stream. */
+  readonly ends: Record<LogStream, number>;
+}
+
+/** Passes a device's attempt reports to their jobs. A device can report only on its own attempts, and only append to their logs. */
+export class ReportRelay {
+  readonly #device: string;
+  readonly #jobs: () => JobsRef;
+  readonly #reporting = new Map<string, Reporting>();
+  readonly #released = new Set<string>();
+
+  constructor(device: string, jobs: () => JobsRef) {
+    this.#device = device;
+    this.#jobs = jobs;
+  }
+
+  /** The attempt may report from now on. */
+  held(attempt: HeldAttempt): void {
+    this.#reporting.set(fenceText(attempt.fence), { ...attempt, ends: { stdout: 0, stderr: 0 } });
+  }
+
+  released({ fence }: HeldAttempt): void {
+    const key = fenceText(fence);
+    if (this.#reporting.has(key)) this.#released.add(key);
+    const [oldest] = this.#released;
+    if (this.#released.size > MAX_RELEASED && oldest !== undefined) this.#forget(oldest);
+  }
+
+  received({ fence, logs: chunks, progress, usage }: AttemptReportMessage): void {
+    const attempt = this.#reporting.get(fenceText(fence));
+    if (attempt === undefined) return;
+    const { job, index, ends } = attempt;
+    const logs = chunks.filter(({ stream, offset, bytes }) => {
+      if (offset < ends[stream]) return false;
+      ends[stream] = offset + bytes.length;
+      return true;
+    });
+    if (usage !== undefined) this.#forget(fenceText(fence));
+    this.#jobs().attemptReport({ job, index, attempt: fence.seq, device: this.#device, logs, progress, usage });
+  }
+
+  #forget(key: string): void {
+    this.#reporting.delete(key);
+    this.#released.delete(key);
+  }
+}

@@ -1,0 +1,43 @@
+import type { ProcessOrder } from '#contract/agent/agent-link.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { shardCommandOf } from '#contract/jobs/shard-command.ts';
+import type { TableRow } from '#contract/jobs/shard-table.ts';
+import type { Body, ObjectRef } from '#contract/primitives.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+
+/** Gives an object a signed address. */
+export type Address = (object: ObjectRef) => Promise<Body>;
+
+export function inlineBody(bytes: Uint8Array): Body {
+  return { sha256: sha256Hex(bytes), size: bytes.length, bytes };
+}
+
+/** The input bytes of a table row. Agents send the headers of a signed request as they are, so older ones can fetch a part of a pack too. */
+export async function rowBody(spec: JobSpec, { data }: TableRow, address: Address): Promise<Body | null> {
+  const pack = data && 'table' in spec.shards ? spec.shards.table.packs[data.pack] : undefined;
+  if (data === undefined || pack === undefined) return null;
+  const { sha256, size, offset } = data;
+  const { get } = await address(pack);
+  const range = size === pack.size ? {} : { range: `bytes=${offset}-${offset + size - 1}` };
+  return { sha256, size, ...(get && { get: { ...get, headers: { ...get.headers, ...range } } }) };
+}
+
+/** How one map shard of a process job runs. `row` is its row if the job has a table. */
+export async function processOrderOf(spec: JobSpec, index: number, row: TableRow | null, address: Address): Promise<ProcessOrder> {
+  const { shards, bundles = [], okExitCodes = [0], resources = {} } = spec;
+  const { argv, env, outputs } = shardCommandOf(spec, index, row);
+  const order: ProcessOrder = {
+    ...(spec.run !== undefined && { argv }),
+    env,
+    bundles: await Promise.all(bundles.map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),
+    ...(outputs && { outputs }),
+    okExitCodes,
+    cores: resources.cores ?? 1,
+    gpus: resources.gpu?.count ?? 0,
+  };
+  const fileSet = 'inputs' in shards && shards.extract === true ? shards.inputs[index] : undefined;
+  if (fileSet !== undefined) return { ...order, fileSet: await address(fileSet) };
+  if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return order;
+  const body = (await rowBody(spec, row, address)) ?? inlineBody(new Uint8Array());
+  return { ...order, file: { path: row.path, executable: row.executable === true, body } };
+}

@@ -1,0 +1,25 @@
+import type { JobRow, ShardRange, VoteRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+export type VoteSource = Pick<Store, 'votesOf' | 'shardsOf' | 'findJob'>;
+
+/** The votes on these shards. For a shard that a retry inherited they are the counted votes of the job that computed it. */
+export async function provingVotes(store: VoteSource, job: Pick<JobRow, 'id' | 'spec'>, range: ShardRange): Promise<readonly VoteRow[]> {
+  const { retryOf } = job.spec;
+  if (retryOf === undefined) return store.votesOf(job.id, range);
+  // Shards first: one that this job accepts between the two reads must not look inherited.
+  const shards = await store.shardsOf(job.id, range);
+  const own = await store.votesOf(job.id, range);
+  const inherited = new Set(shards.flatMap(({ index, output }) => (output === null ? [] : index)));
+  for (const { index, refusal } of own) if (refusal === null) inherited.delete(index);
+  if (inherited.size === 0) return own;
+  const predecessor = await store.findJob(retryOf);
+  if (predecessor === null) throw new Error(`job ${retryOf}, from which job ${job.id} inherited shards, is gone`);
+  const earlier = await provingVotes(store, predecessor, range);
+  return [...own, ...earlier.filter(({ index, refusal }) => refusal === null && inherited.has(index))];
+}
+
+/** The shards whose proving votes were cast in an earlier job. */
+export function inheritedIndexes(job: Pick<JobRow, 'id'>, votes: readonly VoteRow[]): ReadonlySet<number> {
+  return new Set(votes.flatMap((vote) => (vote.job === job.id ? [] : vote.index)));
+}

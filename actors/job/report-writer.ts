@@ -1,0 +1,78 @@
+import type { Services } from '#actors/services.ts';
+import type { Settled, Timer } from '#runtime/actor/actor.ts';
+import type { NewAttemptReport } from '#store/attempt-reports.ts';
+
+/** Reports wait this long for others, so that short attempts share a transaction. */
+const GATHER_MS = 100;
+const RETRY_MS = 1_000;
+/** While the database is slow or away, log chunks beyond this are dropped. Readers see the gap. */
+const MAX_WAITING_BYTES = 64 * 1024 * 1024;
+const BATCH_BYTES = 8 * 1024 * 1024;
+/** What a report costs besides its logs. */
+const REPORT_BYTES = 512;
+
+export interface ReportWriterOptions {
+  readonly services: Pick<Services, 'store' | 'log'>;
+  readonly after: (ms: number, run: () => void) => Timer;
+  readonly pipe: <T>(work: Promise<T>, then: (result: Settled<T>) => void) => void;
+}
+
+/** Writes the attempt reports of all jobs of one coordinator in batches, one batch at a time. */
+export interface ReportWriter {
+  add(report: NewAttemptReport): void;
+  /** Resolves when the reports that were added before are stored, or the store has failed. Never rejects. */
+  flush(): Promise<void>;
+}
+
+function bytesOf({ logs }: NewAttemptReport): number {
+  return logs.reduce((sum, { bytes }) => sum + bytes.length, REPORT_BYTES);
+}
+
+export function createReportWriter({ services, after, pipe }: ReportWriterOptions): ReportWriter {
+  const waiting: NewAttemptReport[] = [];
+  let waitingBytes = 0;
+  let isPlanned = false;
+  let last = Promise.resolve(true);
+
+  /** Returns false if the store failed. */
+  async function write(): Promise<boolean> {
+    for (let left = waiting.length; left > 0;) {
+      let bytes = 0;
+      const end = waiting.findIndex((report) => (bytes += bytesOf(report)) >= BATCH_BYTES) + 1 || waiting.length;
+      try {
+        await services.store.recordAttemptReports(waiting.slice(0, end));
+      } catch (error) {
+        services.log.warn({ error, waiting: waiting.length }, 'attempt logs are not stored yet');
+        return false;
+      }
+      waiting.splice(0, end);
+      waitingBytes -= bytes;
+      left -= end;
+    }
+    return true;
+  }
+
+  function plan(ms: number): void {
+    if (isPlanned || waiting.length === 0) return;
+    isPlanned = true;
+    after(ms, () =>
+      pipe((last = last.then(write)), (result) => {
+        isPlanned = false;
+        plan(result.ok && result.value ? GATHER_MS : RETRY_MS);
+      }),
+    );
+  }
+
+  return {
+    add(report) {
+      const fitting = [report, { ...report, logs: [] }].find((each) => waitingBytes + bytesOf(each) <= MAX_WAITING_BYTES);
+      if (fitting === undefined) return;
+      waiting.push(fitting);
+      waitingBytes += bytesOf(fitting);
+      plan(GATHER_MS);
+    },
+    async flush() {
+      if (waiting.length > 0) await (last = last.then(write));
+    },
+  };
+}

@@ -1,0 +1,86 @@
+import type { Services } from '#actors/services.ts';
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { objectOfOtherBytes } from '#contract/agent/grid-fault.ts';
+import type { ShardInput } from '#contract/api/shard-reports.ts';
+import type { TableRow } from '#contract/jobs/shard-table.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import type { Lease } from '#store/claims.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import { withCheckpoint } from './checkpoints.ts';
+import { deleteDamaged } from './damaged-object.ts';
+import type { MergeInput } from './merge-input.ts';
+import { type CommandTools, inputDigest, isMergeShard, rememberSigned, runCommand } from './run-command.ts';
+import { shardInputOf } from './shard-reports.ts';
+import { smallOutputs } from './small-outputs.ts';
+import { TableRows } from './table-rows.ts';
+
+export interface ShardCommandsArgs {
+  readonly services: Services;
+  readonly clock: Clock;
+  /** The job as it is now: its spec changes once if it works on the outputs of another job. */
+  readonly job: () => JobRow;
+  readonly mergeInput: MergeInput;
+  readonly isTrusted: (device: string) => boolean;
+}
+
+/** Makes the commands of one job's attempts, and knows what each of its shards works on. */
+export interface ShardCommands {
+  /** @throws GridError OBJECT_MISSING if the shard table is lost */
+  commandOf(lease: Lease): Promise<RunCommand>;
+  /** What a vote on the shard signs as its input; undefined for a merge shard whose inputs are incomplete. */
+  inputDigest(index: number): string | undefined;
+  /** The shard needs no further command. */
+  closed(index: number): void;
+  /** Never rejects: an input that cannot be read is empty. */
+  inputOf(index: number): Promise<ShardInput>;
+  /** If an attempt failed on an object that is damaged in the store, deletes that object and returns true. Never rejects. */
+  removeDamagedInput(index: number, reason: string): Promise<boolean>;
+}
+
+export function createShardCommands({ services, clock, job, mergeInput, isTrusted }: ShardCommandsArgs): ShardCommands {
+  const { store, objects, log } = services;
+  const { shards } = job().spec;
+  const rows = 'table' in shards ? new TableRows(objects, shards.table) : null;
+  const rowOf = async (index: number): Promise<TableRow | null> =>
+    rows === null || isMergeShard(job().spec, index) ? null : rows.row(index);
+  const tools: CommandTools = {
+    objects,
+    rowOf,
+    shared: rememberSigned(() => clock.now()),
+    mergedInputs: rememberSigned(() => clock.now()),
+    smallOutputs: (range) => smallOutputs(store, job(), range),
+    record: (object) => store.recordObjects([object], clock.wall()),
+  };
+  /** Of the map shards that are being worked on. */
+  const digests = new Map<number, string>();
+
+  /** A device's word alone deletes nothing. A file of a table is part of a pack, which is the stored object. */
+  async function removeDamaged(index: number, sha256: string): Promise<boolean> {
+    const data = (await rowOf(index))?.data;
+    const pack = data?.sha256 === sha256 && 'table' in shards ? shards.table.packs[data.pack] : undefined;
+    return deleteDamaged(objects, pack?.sha256 ?? sha256);
+  }
+
+  return {
+    async commandOf(lease) {
+      const isMerge = isMergeShard(job().spec, lease.index);
+      const command = await runCommand(job(), lease, isMerge ? mergeInput.outputs : [], tools);
+      // The input of the merge shard may still be corrected.
+      if (!isMerge) digests.set(lease.index, command.inputDigest);
+      return withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command);
+    },
+    inputDigest: (index) =>
+      digests.get(index) ?? (isMergeShard(job().spec, index) ? mergeInput.digest : inputDigest(job().spec, index, [])),
+    closed: (index) => void digests.delete(index),
+    inputOf: async (index) => shardInputOf(job().spec, index, await rowOf(index).catch(() => null)),
+    async removeDamagedInput(index, reason) {
+      const sha256 = objectOfOtherBytes(reason);
+      if (sha256 === undefined) return false;
+      return removeDamaged(index, sha256).catch((error: unknown) => {
+        log.warn({ job: job().id, sha256, error }, 'an object that may be damaged could not be checked');
+        return false;
+      });
+    },
+  };
+}

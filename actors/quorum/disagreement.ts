@@ -1,0 +1,57 @@
+import type { JobRef } from '#actors/job/job.protocol.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+
+import type { BallotVote, Rule, ShardBallot } from './quorum.state.ts';
+import type { AppTrust } from './trust-book.ts';
+
+/** So many different results are not the work of faulty devices. */
+const SUSPICIOUS_RESULTS = 3;
+/** A `run` job fails at so many, instead of trying every device of the grid. */
+const HOPELESS_RESULTS = 5;
+
+/** The size of the largest set of comparable votes in which no two agree; 0 if some do. */
+export function differingResults({ votes }: Pick<ShardBallot, 'votes'>): number {
+  if (votes.length < 2 || new Set(votes.map(({ group }) => group)).size < votes.length) return 0;
+  const bySandbox = Map.groupBy(votes, ({ sandbox }: BallotVote) => sandbox);
+  const count = Math.max(...Array.from(bySandbox.values(), ({ length }) => length));
+  return count < 2 ? 0 : count;
+}
+
+function explanation(count: number): string {
+  return (
+    `its results differ between machines: ${count} devices gave ${count} different results. The program is probably not deterministic ` +
+    '(random numbers, clocks, threads). Make it deterministic, run it unverified with `quorum: 1` (--quorum 1), or set `trust.comparator`'
+  );
+}
+
+export interface DisagreementScope {
+  readonly spec: JobSpec;
+  readonly rule: Rule;
+  readonly fleet: Pick<AppTrust, 'hasDeviceBesides' | 'hasPresentDeviceBesides'>;
+  readonly owner: Pick<JobRef, 'warn' | 'abort'>;
+}
+
+/**
+ * Returns a function that looks at a shard's votes and reports replicas that keep disagreeing: once as a warning, and for a `run` job as
+ * its failure when no further vote can help. Other jobs wait for further devices, as they always have.
+ */
+export function watchDisagreement({
+  spec,
+  rule,
+  fleet,
+  owner,
+}: DisagreementScope): (index: number, ballot: ShardBallot, isAccepted: boolean) => void {
+  let hasWarned = false;
+  return (index, ballot, isAccepted) => {
+    const count = differingResults(ballot);
+    if (count === 0) return;
+    const voters = new Set(ballot.votes.map(({ device }) => device));
+    const isHopeless = count >= HOPELESS_RESULTS || !fleet.hasDeviceBesides(voters);
+    if (spec.run !== undefined && !isAccepted && isHopeless) return void owner.abort({ index, reason: explanation(count) });
+    // Under `maxError`, two different results are an audit that found a wrong one.
+    const isStuck = rule.type === 'quorum' && !fleet.hasPresentDeviceBesides(voters);
+    if (hasWarned || (count < SUSPICIOUS_RESULTS && !isStuck)) return;
+    hasWarned = true;
+    owner.warn(`shard ${index}: ${explanation(count)}`);
+  };
+}

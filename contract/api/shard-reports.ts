@@ -1,0 +1,70 @@
+import type { LogStream } from '../agent/attempt-report.ts';
+import type { ShardState } from '../jobs/job-states.ts';
+import type { ObjectRef } from '../primitives.ts';
+
+/** What `GET /api/jobs/ID/shards` and `GET /api/jobs/ID/logs` return. */
+
+export const MAX_SHARD_REPORTS = 1_000;
+
+/** What a shard worked on. A field is left out if the shard has no such input. */
+export interface ShardInput {
+  /** The relative path of its file. */
+  readonly file?: string;
+  /** Its line in the CSV or JSONL file. */
+  readonly line?: number;
+  /** Its CSV columns, grid parameters or array index. */
+  readonly values?: Readonly<Record<string, string>>;
+}
+
+/** One shard. The device and the usage are those of the accepted attempt, or else of the latest one. They are reported, not signed. */
+export interface ShardReport {
+  readonly shard: number;
+  readonly state: ShardState;
+  readonly input: ShardInput;
+  readonly device: string | null;
+  readonly deviceName: string | null;
+  readonly exitCode: number | null;
+  readonly seconds: number | null;
+  readonly peakMemoryBytes: number | null;
+  readonly progress: number | null;
+  /** Why the latest attempt failed, if the shard has no result. */
+  readonly reason: string | null;
+  readonly output: ObjectRef | null;
+  /** The output itself in base64, if it is small. */
+  readonly outputBase64?: string;
+  /** The shard's declared outputs as globs. Its output is then a file set. */
+  readonly outputPatterns?: readonly string[];
+  /** The job that computed this result, if a retry inherited it. */
+  readonly inheritedFrom?: string;
+}
+
+/** A short name for the input in messages, such as `clips/a.mov` or `line 7: rate=0.1`. Empty if there is none. */
+export function inputLabel({ file, line, values = {} }: ShardInput): string {
+  const pairs = Object.entries(values).map(([name, value]) => `${name}=${value}`);
+  const parts = [file ?? '', line === undefined ? '' : `line ${line}`, pairs.join(' ')];
+  const label = Array.from(
+    parts
+      .filter((part) => part !== '')
+      .join(': ')
+      .replaceAll(/\p{Cc}/gu, ' '),
+  );
+  return label.length > 100 ? `${label.slice(0, 99).join('')}…` : label.join('');
+}
+
+export interface LogEntry {
+  readonly shard: number;
+  /** Identifies the attempt. Later attempts have higher numbers. */
+  readonly attempt: number;
+  readonly device: string;
+  readonly stream: LogStream;
+  /** The position in the stream. Bytes between the end of one entry and the offset of the next were not kept. */
+  readonly offset: number;
+  readonly base64: string;
+}
+
+export interface LogPage {
+  /** Empty if there is nothing further yet. */
+  readonly entries: readonly LogEntry[];
+  /** The `after` of the next request. */
+  readonly next: string;
+}
