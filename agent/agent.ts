@@ -4,6 +4,7 @@ import { hostname, loadavg } from 'node:os';
 import path from 'node:path';
 
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
+import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
 import { createDrivers, selectDrivers } from '#agent/drivers/registry.ts';
@@ -81,6 +82,8 @@ export interface AgentOptions {
   readonly upstreamKey?: string | undefined;
   /** Disk that model files from the grid may take; 0 takes none. */
   readonly modelsDiskBytes: number;
+  /** Disk space for cached bundles of jobs. */
+  readonly bundlesDiskBytes?: number | undefined;
   readonly contextSize: number;
   readonly sequences: number;
   /** Of the processor, for each model; undefined: the usual. */
@@ -110,6 +113,7 @@ export interface Agent {
   stop(): Promise<void>;
 }
 
+const DEFAULT_BUNDLES_DISK_BYTES = 10 * 1024 ** 3;
 const MAX_PAYLOAD = largestFrame();
 
 /** The composition root of one machine's side. */
@@ -218,6 +222,11 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         journal,
         runner: logActivity(runner, { clock: host.clock, log }),
         cacheFolder: folder.cache,
+        bundles: new BundleCache({
+          folder: path.join(folder.root, 'bundles'),
+          maxBytes: options.bundlesDiskBytes ?? DEFAULT_BUNDLES_DISK_BYTES,
+          now: () => host.clock.wall(),
+        }),
         workFolder: folder.work,
         upload: (file, put, signal) =>
           uploadFile(file, put, {

@@ -1,23 +1,28 @@
 import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 
+import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { inputRoom } from '#agent/bundle/disk-room.ts';
 import { appendObject, hashFile } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import type { DriverResult, JobRunner, RunningProcess } from '#agent/drivers/driver.ts';
-import { mostCheckpointBytes } from '#agent/drivers/wasm/checkpoint-file.ts';
+import type { DriverResult, JobRunner, ProcessRequest, RunningProcess } from '#agent/drivers/driver.ts';
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
-import { INLINE_LIMIT, fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
+import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
+import { INLINE_LIMIT, fenceText, type Body } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { defineActor, type Timer } from '#runtime/actor/actor.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
+import { DriverFailure, failureOf } from './attempt-failure.ts';
+import { createAttemptReporter } from './attempt-reporter.ts';
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt } from './attempt.protocol.ts';
 import { createCheckpointKeeper } from './checkpoint-keeper.ts';
+import { withProcessRequest } from './process-request.ts';
 import type { VoteSigner } from './vote-signer.ts';
 
 /** Reasons cross the wire and are shown to people. */
@@ -26,6 +31,9 @@ const REASON_LIMIT = 2_000;
 /** Whoever wants the machine back has it within a second, and most modules make a checkpoint in less. */
 const LAST_STEPS_MS = 500;
 
+/** Of a successful attempt whose stdout is its result, so much of the end of that stream is kept as a log too. Modules write binary data. */
+const RESULT_LOG_BYTES = { process: 64 * 1024, wasm: 4 * 1024, kernel: 0 } as const;
+
 export interface AttemptArgs {
   readonly command: RunCommand;
   readonly owner: AttemptOwner;
@@ -33,9 +41,13 @@ export interface AttemptArgs {
   readonly signer: VoteSigner;
   readonly gridUrl: () => string;
   readonly cacheFolder: string;
+  readonly bundles: BundleCache;
   readonly workFolder: string;
   readonly log: Log;
 }
+
+/** `bytes`: the output itself, if it is small enough to travel in the vote. */
+type Executed = Pick<VoteMessage, 'output' | 'seconds' | 'bytes'>;
 
 /**
  * fetching ──▶ running ──▶ voted | failed
@@ -63,6 +75,12 @@ export const attemptActor = defineActor({
       pipe: (work, then) => context.pipe(work, then),
       warn: (error) => args.log.warn({ job, shard, error }, 'a checkpoint was not kept'),
     });
+    const reporter = createAttemptReporter({
+      fence,
+      after: (ms, run) => context.after(ms, run),
+      send: (message, taken) => (command.reports === true ? owner.report(message, taken) : taken?.()),
+      resultLogBytes: command.process?.outputs === undefined ? RESULT_LOG_BYTES[command.kind] : undefined,
+    });
     let makeCheckpoint = (): void => undefined;
     let running: RunningProcess | null = null;
     /** Set while it shall stand still. */
@@ -74,30 +92,49 @@ export const attemptActor = defineActor({
       await rm(folder, { recursive: true, force: true });
     });
 
-    async function execute(): Promise<{ output: ObjectRef; seconds: number }> {
+    async function execute(): Promise<Executed> {
       await mkdir(folder, { mode: 0o700 });
       const inputPath = path.join(folder, 'input');
       await writeInput(inputPath);
-      // Last: the cache holds it for a while only, and an input may be long in coming.
-      const modulePath = await cachedObject(command.module, { folder: args.cacheFolder, now: () => context.clock.wall() }, transfer);
-      const result = await run(modulePath, inputPath);
-      if (!result.ok) throw new Error(result.reason);
+      const { process: order, limits } = command;
+      const place = { folder, outputPath, limits, bundles: args.bundles, transfer };
+      const result = await (order === undefined ? run(inputPath) : withProcessRequest(order, place, (request) => run(inputPath, request)));
+      reporter.end(result);
+      if (!result.ok) throw new DriverFailure(result);
       const { size } = await stat(outputPath);
-      return { output: { sha256: await hashFile(outputPath), size }, seconds: result.seconds };
+      if (size > INLINE_LIMIT) return { output: { sha256: await hashFile(outputPath), size }, seconds: result.seconds };
+      const bytes = new Uint8Array(await readFile(outputPath));
+      return { output: { sha256: sha256Hex(bytes), size }, seconds: result.seconds, bytes };
     }
 
-    async function run(modulePath: string, inputPath: string): Promise<DriverResult> {
+    async function run(inputPath: string, process?: ProcessRequest): Promise<DriverResult> {
       const { kind, limits, kernel, checkpoint } = command;
-      const started = (process: RunningProcess): void => {
-        running = process;
-        if (standing !== null) process.pause();
+      // The module comes last: the cache holds it for a while only, and the inputs may take long.
+      const cache = { folder: args.cacheFolder, now: () => context.clock.wall() };
+      const modulePath = process?.argv === undefined ? await cachedObject(command.module, cache, transfer) : '';
+      const request: Parameters<JobRunner['run']>[0] = {
+        job,
+        kind,
+        modulePath,
+        args: command.args,
+        inputPath,
+        outputPath,
+        limits,
+        kernel,
+        process,
+        log: (stream, bytes) => reporter.log(stream, bytes),
+        signal: abort.signal,
+        started(handle) {
+          running = handle;
+          if (standing !== null) handle.pause();
+        },
       };
-      const request = { kind, modulePath, args: command.args, inputPath, outputPath, limits, kernel, signal: abort.signal, started };
       if (checkpoint === undefined) return args.runner.run(request);
       const kept = path.join(folder, 'checkpoints');
       await mkdir(kept, { mode: 0o700 });
       const checkpoints = {
         everyMs: checkpoint.everySeconds * 1_000,
+        signal: checkpoint.signal,
         folder: kept,
         module: command.module.sha256,
         inputDigest: command.inputDigest,
@@ -108,7 +145,7 @@ export const attemptActor = defineActor({
       if (checkpoint.from === undefined || from === null) return args.runner.run({ ...request, checkpoints });
       const result = await args.runner.run({ ...request, checkpoints: { ...checkpoints, from } });
       if (result.ok || result.machineFailed === true || abort.signal.aborted) return result;
-      // Whatever else went wrong, nobody shall meet it again; what failed of itself fails, and its shard begins anew elsewhere.
+      // The checkpoint may be the cause of the failure, so no other attempt shall start from it.
       refuse(checkpoint.from, result.reason);
       return result.checkpointRefused === true ? args.runner.run({ ...request, checkpoints }) : result;
     }
@@ -118,7 +155,7 @@ export const attemptActor = defineActor({
       const file = path.join(folder, 'from');
       const handle = await open(file, 'wx', 0o600);
       try {
-        if (from.size > mostCheckpointBytes(command.limits)) throw new TransferError('it is larger than the limits of the job');
+        if (from.size > maxCheckpointBytes(command.limits)) throw new TransferError('it is larger than the limits of the job');
         await appendObject(from, handle, transfer);
         return file;
       } catch (error) {
@@ -158,23 +195,24 @@ export const attemptActor = defineActor({
     }
 
     function fail(error: unknown): void {
-      const reason = (error instanceof Error ? error.message : String(error)).slice(0, REASON_LIMIT);
-      args.log.warn({ job, shard, fence: fenceText(fence), reason }, 'attempt failed');
-      owner.failed({ fence, job, shard, reason });
+      const failure = failureOf(error);
+      args.log.warn({ job, shard, fence: fenceText(fence), reason: failure.reason }, 'attempt failed');
+      reporter.end(null);
+      owner.failed({ fence, job, shard, ...failure });
       context.stop();
     }
 
-    async function vote(output: ObjectRef, seconds: number): Promise<VoteMessage> {
+    async function vote(executed: Executed): Promise<VoteMessage> {
+      const { output } = executed;
       const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output };
       const signed = await args.signer.sign(voteBytes(claim));
-      const bytes = output.size <= INLINE_LIMIT ? { bytes: new Uint8Array(await readFile(outputPath)) } : {};
-      return { type: 'vote', fence, job, shard, output, ...bytes, seconds, ...signed };
+      return { type: 'vote', fence, job, shard, ...executed, ...signed };
     }
 
     async function finish(): Promise<FinishedAttempt> {
-      const { output, seconds } = await execute();
+      const executed = await execute();
       finished = true;
-      const made = await vote(output, seconds);
+      const made = await vote(executed);
       return made.bytes === undefined ? { vote: made, output: outputPath } : { vote: made };
     }
 
@@ -205,7 +243,10 @@ export const attemptActor = defineActor({
       uploadCheckpoint({ sha256, put }) {
         keeper.upload(sha256, put);
       },
-      offerAgain: () => keeper.offerAgain(),
+      offerAgain() {
+        keeper.offerAgain();
+        reporter.resume();
+      },
     };
   },
 });

@@ -1,7 +1,10 @@
 import type { CheckpointMessage, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import type { Fence, SignedRequest } from '#contract/primitives.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
+
+import type { AttemptFailure } from './attempt-failure.ts';
 
 /** One execution of one shard on this machine. */
 export const AttemptProtocol = protocol('attempt', {
@@ -14,7 +17,7 @@ export const AttemptProtocol = protocol('attempt', {
   goOn: tell(),
   /** The grid's answer to the offer of a checkpoint. */
   uploadCheckpoint: tell<{ sha256: string; put: SignedRequest | null }>(),
-  /** A new session of the grid knows nothing of a checkpoint that was offered to the old one. */
+  /** A new session of the grid knows nothing of a checkpoint that was offered to the old one, or of a report that waited for it. */
   offerAgain: tell(),
 });
 export type AttemptRef = Ref<typeof AttemptProtocol>;
@@ -25,9 +28,17 @@ export interface FinishedAttempt {
   readonly output?: string;
 }
 
+export interface FailedAttempt extends AttemptFailure {
+  readonly fence: Fence;
+  readonly job: string;
+  readonly shard: number;
+}
+
 /** What an attempt tells the session that it belongs to. */
 export interface AttemptOwner {
   checkpoint(message: CheckpointMessage): void;
   finished(result: FinishedAttempt): void;
-  failed(failure: { fence: Fence; job: string; shard: number; reason: string }): void;
+  failed(failure: FailedAttempt): void;
+  /** May be called after the attempt was stopped. `taken` is called when the link has room for the report. */
+  report(message: AttemptReportMessage, taken?: () => void): void;
 }

@@ -22,10 +22,21 @@ export function inputRoom({ input }: Pick<RunCommand, 'input'>, look: () => Prom
     unseen += size;
     if (unseen < LOOK_BYTES) return;
     unseen = 0;
-    const { free, total } = await look();
-    if (free - needed >= Math.min(RESERVE_BYTES, total / 50)) return;
-    throw new Error(`its machine has no room for the input: ${gib(needed)} GiB are to come, and ${gib(free)} GiB of its disk are free`);
+    await checkRoom(needed, look);
   };
+}
+
+/** Rejects if so many more bytes would leave too little of the disk to the machine's user. Small amounts always pass. */
+export async function requireRoom(bytes: number, look: () => Promise<Disk>): Promise<void> {
+  if (bytes >= LOOK_BYTES) await checkRoom(bytes, look);
+}
+
+export class NoRoomError extends Error {}
+
+async function checkRoom(needed: number, look: () => Promise<Disk>): Promise<void> {
+  const { free, total } = await look();
+  if (free - needed >= Math.min(RESERVE_BYTES, total / 50)) return;
+  throw new NoRoomError(`its machine has no room for the input: ${gib(needed)} GiB are to come, and ${gib(free)} GiB of its disk are free`);
 }
 
 function gib(bytes: number): string {

@@ -44,9 +44,12 @@ interface Sink {
 
 /** A line that broke in the middle is taken up again where it broke. */
 async function download({ method, url, headers }: SignedRequest, what: string, { transfer, received, take }: Sink): Promise<void> {
+  // The body may itself be a range of a larger object.
+  const [, first = '0', last = ''] = /^bytes=(\d+)-(\d+)$/.exec(headers['range'] ?? '') ?? [];
   await persist(transfer, async ({ signal, moved }) => {
     const from = received();
-    const range: Record<string, string> = from === 0 ? {} : { range: `bytes=${from}-` };
+    if (last !== '' && Number(first) + from > Number(last)) return;
+    const range: Record<string, string> = from === 0 ? {} : { range: `bytes=${Number(first) + from}-${last}` };
     const response = await fetch(new URL(url, transfer.gridUrl), { method, headers: { ...headers, ...range }, signal });
     // It broke after the last byte: there is nothing left to ask for.
     if (from > 0 && response.status === 416) {

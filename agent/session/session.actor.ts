@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
+import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import type { JobRunner } from '#agent/drivers/driver.ts';
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
@@ -17,6 +18,7 @@ import {
   type RunCommand,
   type ToAgent,
 } from '#contract/agent/agent-link.ts';
+import type { Fault } from '#contract/agent/attempt-report.ts';
 import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
 import { isDiskFull, isTooHot, isWantedBack, type Disturbance, type Vitals } from '#contract/agent/vitals.ts';
 import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
@@ -33,6 +35,7 @@ import { tellModels } from './model-commands.ts';
 import { createOutbox } from './outbox.ts';
 import { createResultWriter } from './result-writer.ts';
 import { SessionProtocol } from './session.protocol.ts';
+import { availabilityOf } from './vitals-log.ts';
 import { Way } from './way.ts';
 
 /** What the session wants to hear of its link. */
@@ -57,6 +60,7 @@ export interface SessionArgs {
   readonly journal: Journal;
   readonly runner: JobRunner;
   readonly cacheFolder: string;
+  readonly bundles: BundleCache;
   readonly workFolder: string;
   /** Carries out an upload that the grid signed. */
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;
@@ -104,6 +108,8 @@ export const sessionActor = defineActor({
     /** Attempts that were stopped and are not here: ended already, or not begun. */
     const stoppedEarly = new Set<string>();
     let connected = false;
+    /** The coordinator of this session understands `fault`. */
+    let takesFaults = false;
     let vitals = args.vitals;
     let tooHot = isTooHot(vitals, false);
     /** What the grid was told of them last, on this connection. */
@@ -131,7 +137,7 @@ export const sessionActor = defineActor({
       pipe: (work, then) => context.pipe(work, then),
       dropped(vote) {
         outbox.forget(vote.fence);
-        tellFailed(vote, 'its machine had no room left for results that wait');
+        tellFailed(vote, 'its machine had no room left for results that wait', 'machine');
       },
     });
     context.onStop(() => writer.idle());
@@ -152,7 +158,7 @@ export const sessionActor = defineActor({
 
     const logs = new GenerationLogs({
       after: (ms, run) => context.after(ms, run),
-      send: sendModelReport,
+      send: sendReport,
     });
     const models: ModelsRef = context.spawn({
       id: 'models',
@@ -160,7 +166,7 @@ export const sessionActor = defineActor({
       restart: 'permanent',
       args: {
         ...args.modelArgs,
-        send: sendModelReport,
+        send: sendReport,
         logs,
         // Who cannot be seen counts as present.
         isInUse: () => vitals.owner === 'present' || vitals.owner === 'unknown',
@@ -207,8 +213,8 @@ export const sessionActor = defineActor({
       return backlog.send(message) === 'accepted';
     }
 
-    /** Nothing repeats a lost part of a completion. Token credit and the size limit of the logs bound these reports. */
-    function sendModelReport(message: FromAgent, taken?: () => void): void {
+    /** Nothing repeats a lost part of a completion or of an attempt's log. Their senders bound these reports. */
+    function sendReport(message: FromAgent, taken?: () => void): void {
       backlog.sendUnbounded(message, taken);
     }
 
@@ -250,18 +256,19 @@ export const sessionActor = defineActor({
       });
     }
 
-    function tellFailed({ fence, job, shard }: Pick<HeldAttempt, 'fence' | 'job' | 'shard'>, reason: string): void {
-      send({ type: 'attemptFailed', fence, job, shard, reason });
+    function tellFailed({ fence, job, shard }: Pick<HeldAttempt, 'fence' | 'job' | 'shard'>, reason: string, fault?: Fault): void {
+      send({ type: 'attemptFailed', fence, job, shard, reason, ...(takesFaults && fault && { fault }) });
     }
 
     async function run(command: RunCommand): Promise<void> {
       const key = fenceText(command.fence);
+      takesFaults = command.reports === true;
       if (attempts.has(key) || stoppedEarly.delete(key)) return;
       if (drain.on) return giveBack(command, 'the machine drains and takes nothing new');
       if (vitals.paused !== undefined && command.through !== undefined) return giveBack(command, PAUSED);
       if (isDiskFull(vitals) && command.through !== undefined) return giveBack(command, 'disk full: its machine takes no jobs');
       const admitted = await admits(command.partition, command.fence.epoch);
-      if (admitted === null) return tellFailed(command, CANNOT_WRITE);
+      if (admitted === null) return tellFailed(command, CANNOT_WRITE, 'machine');
       if (!admitted) {
         log.warn({ fence: key, partition: command.partition }, 'command of a lower epoch refused');
         return tellFailed(command, LOWER_EPOCH);
@@ -276,11 +283,13 @@ export const sessionActor = defineActor({
             checkpoint: (message) => void context.self.checkpoint(message),
             finished: (result) => void context.self.finished(result),
             failed: (failure) => void context.self.failed(failure),
+            report: sendReport,
           },
           runner: args.runner,
           signer,
           gridUrl: args.gridUrl,
           cacheFolder: args.cacheFolder,
+          bundles: args.bundles,
           workFolder: args.workFolder,
           log,
         },
@@ -448,13 +457,13 @@ export const sessionActor = defineActor({
           // It held the folder until its output was moved.
           if (output !== undefined) context.pipe(context.stopChild(`attempt-${key}`), rethrow);
           if (written === 'kept') return outbox.added(vote);
-          if (written === 'failed') tellFailed(vote, CANNOT_WRITE);
+          if (written === 'failed') tellFailed(vote, CANNOT_WRITE, 'machine');
           drain.check();
         });
       },
-      failed({ fence, job, shard, reason }) {
+      failed({ fence, job, shard, reason, fault }) {
         if (!attempts.delete(fenceText(fence))) return;
-        tellFailed({ fence, job, shard }, reason);
+        tellFailed({ fence, job, shard }, reason, fault);
         drain.check();
       },
       send(message) {
@@ -468,7 +477,7 @@ export const sessionActor = defineActor({
         const diskChanged = isDiskFull(reading) !== isDiskFull(vitals);
         const decides = (tooHot && !wasTooHot) || diskChanged || cameOrLeft || pausedOrResumed || reading.power !== vitals.power;
         vitals = reading;
-        if (cameOrLeft || pausedOrResumed) log.info({}, whoseItIs(reading));
+        if (cameOrLeft || pausedOrResumed) log.info({}, availabilityOf(reading));
         if (cameOrLeft) models.inUse();
         for (const held of attempts.values()) giveWay(held);
         // The grid hears at once of what decides about work.
@@ -481,10 +490,3 @@ export const sessionActor = defineActor({
     };
   },
 });
-
-/** For whoever sits at the machine, and wonders what it does. */
-function whoseItIs({ owner, paused }: Vitals): string {
-  if (paused !== undefined) return 'paused by its owner: this machine does nothing for the grid';
-  if (owner === 'present') return 'somebody uses this machine: the work of the grid makes way';
-  return `${owner === 'away' ? 'nobody uses this machine: it' : 'this machine'} works for the grid`;
-}

@@ -1,7 +1,6 @@
-import type { FinishedAttempt } from '#agent/attempt/attempt.protocol.ts';
+import type { FailedAttempt, FinishedAttempt } from '#agent/attempt/attempt.protocol.ts';
 import type { CheckpointMessage, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
-import type { Fence } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
@@ -21,7 +20,7 @@ export const SessionProtocol = protocol('session', {
   /** From attempts and models. */
   checkpoint: tell<CheckpointMessage>(),
   finished: tell<FinishedAttempt>(),
-  failed: tell<{ fence: Fence; job: string; shard: number; reason: string }>(),
+  failed: tell<FailedAttempt>(),
   send: tell<FromAgent>(),
   /** How the machine is now. */
   vitals: tell<Vitals>(),

@@ -2,7 +2,9 @@ import { availableParallelism, hostname } from 'node:os';
 
 import { identityOf, needOf, type OfferedModel, type OfferedUpstream } from '#agent/models/offered-model.ts';
 import { Capabilities } from '#contract/agent/agent-link.ts';
+import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -68,6 +70,8 @@ export function readCapabilities(options: {
       'added-biases',
       'tenant-caches',
       INPUT_LISTS,
+      ATTEMPT_REPORTS,
+      PROCESS_TREE,
     ],
     site: options.site,
     sandbox: options.sandbox,

@@ -26,6 +26,7 @@ export function agentCommand(program: Command): void {
     .option('--llama-server <path>', 'compute models with this llama-server instead of the engine that the agent brings')
     .option('--upstream <url...>', 'OpenAI-compatible servers (up to and with /v1) whose models to offer; key in CORPGRID_UPSTREAM_KEY', [])
     .option('--models-disk <gib>', 'disk that model files from the grid may take; 0 takes none', '20')
+    .option('--bundles-disk <gib>', 'disk space for cached working directories and shared inputs of jobs', '10')
     .option('--context-size <n>', 'tokens of context per generation', '2048')
     .option('--sequences <n>', 'generations at once per model', '4')
     .option(

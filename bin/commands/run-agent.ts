@@ -28,6 +28,7 @@ export interface AgentOptions {
   readonly llamaServer?: string;
   readonly upstream: string[];
   readonly modelsDisk: string;
+  readonly bundlesDisk: string;
   readonly contextSize: string;
   readonly sequences: string;
   readonly threads?: string;
@@ -92,6 +93,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     llamaServer: options.llamaServer === undefined ? undefined : path.resolve(options.llamaServer),
     upstreams: options.upstream.map(checkUpstream),
     upstreamKey: process.env['CORPGRID_UPSTREAM_KEY'],
+    bundlesDiskBytes: parseWhole(options.bundlesDisk, '--bundles-disk', 0, 1_048_576) * 1024 ** 3,
     modelsDiskBytes: parseWhole(options.modelsDisk, '--models-disk', 0, 1_048_576) * 1024 ** 3,
     contextSize: parseWhole(options.contextSize, '--context-size', 64, 1_048_576),
     sequences: parseWhole(options.sequences, '--sequences', 1, 64),

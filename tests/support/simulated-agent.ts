@@ -1,3 +1,4 @@
+import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
@@ -135,6 +136,7 @@ export class SimulatedAgent {
         journal: this.#openJournal(process, files),
         runner: { run: () => Promise.reject(new Error('the simulated attempt runs nothing')) },
         cacheFolder: '',
+        bundles: new BundleCache({ folder: '', maxBytes: 0, now: () => 0 }),
         workFolder: '',
         upload: async (file, put) => this.#world.attempt.upload(this.disk.outputs.get(file) ?? new Uint8Array(), put),
         log: silent,

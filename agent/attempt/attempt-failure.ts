@@ -1,0 +1,39 @@
+import { NoRoomError } from '#agent/bundle/disk-room.ts';
+import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
+import type { DriverResult } from '#agent/drivers/driver.ts';
+import type { Fault } from '#contract/agent/attempt-report.ts';
+import { isGridFault } from '#contract/agent/grid-fault.ts';
+
+const MAX_REASON = 2_000;
+/** Other system errors, such as a name that is too long, can be the job's doing, and would recur on every machine. */
+const MACHINE_ERRORS: ReadonlySet<unknown> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);
+
+export interface AttemptFailure {
+  readonly reason: string;
+  /** Undefined if the cause could be either. */
+  readonly fault?: Fault | undefined;
+}
+
+/** The driver ran and reported a failure. */
+export class DriverFailure extends Error {
+  readonly fault: Fault;
+
+  constructor({ reason, machineFailed }: Extract<DriverResult, { ok: false }>) {
+    super(reason);
+    this.fault = machineFailed === true ? 'machine' : 'program';
+  }
+}
+
+function isMachineFault(error: Error): boolean {
+  if (error instanceof NoRoomError || error instanceof AddressError) return true;
+  if ([error, error.cause].some((each) => each instanceof Error && 'code' in each && MACHINE_ERRORS.has(each.code))) return true;
+  // A transfer that the store refused would be refused on any machine.
+  return !(error instanceof TransferError) && isGridFault(error.message);
+}
+
+/** What the coordinator is told about an error that ended an attempt. */
+export function failureOf(error: unknown): AttemptFailure {
+  if (!(error instanceof Error)) return { reason: String(error).slice(0, MAX_REASON) };
+  const fault = error instanceof DriverFailure ? error.fault : isMachineFault(error) ? 'machine' : undefined;
+  return { reason: error.message.slice(0, MAX_REASON), ...(fault && { fault }) };
+}

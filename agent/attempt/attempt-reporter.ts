@@ -1,0 +1,98 @@
+import type { DriverResult } from '#agent/drivers/driver.ts';
+import type { AttemptReportMessage, LogChunk, LogStream } from '#contract/agent/attempt-report.ts';
+import type { Fence } from '#contract/primitives.ts';
+
+import { LogBuffer } from './log-buffer.ts';
+
+const REPORT_EVERY_MS = 200;
+/** After a report with this many bytes the next one waits longer, which bounds what a log flood costs the link and the database. */
+const FLOOD = { bytes: 64 * 1024, everyMs: 1_000 };
+
+/** A line of stderr such as `progress 3/40`, `progress: 45%` or `progress 0.45`. Text may follow the number. */
+const PROGRESS = /^progress:? *(\d+(?:\.\d+)?) *(?:(%)|(?:\/|of) *(\d+(?:\.\d+)?))?(?![\d./%])/gim;
+const MAX_PROGRESS_LINE = 200;
+
+/** The last share of work done that these complete lines report, from 0 to 1; undefined if they report none. */
+export function progressIn(lines: string): number | undefined {
+  const reported = Array.from(
+    lines.matchAll(PROGRESS),
+    ([, done, percent, total = percent === undefined ? '1' : '100']) => Number(done) / Number(total),
+  );
+  return reported.findLast((share) => share >= 0 && share <= 1);
+}
+
+export interface ReporterOptions {
+  readonly fence: Fence;
+  readonly after: (ms: number, run: () => void) => unknown;
+  /** `taken` is called when the link has room for the report. */
+  readonly send: (message: AttemptReportMessage, taken?: () => void) => void;
+  /** If stdout is the result, which is stored anyway: how much of its unsent end a successful attempt still sends. */
+  readonly resultLogBytes: number | undefined;
+}
+
+/** Sends the logs, the progress and finally the resource usage of one attempt. One report at a time waits for the link. */
+export interface AttemptReporter {
+  log(stream: LogStream, bytes: Uint8Array): void;
+  /** A new session has dropped the report that was waiting. */
+  resume(): void;
+  /** Sends the last report. `result` is null if nothing ran. */
+  end(result: DriverResult | null): void;
+}
+
+export function createAttemptReporter({ fence, after, send, resultLogBytes }: ReporterOptions): AttemptReporter {
+  const buffers = { stdout: new LogBuffer('stdout'), stderr: new LogBuffer('stderr') };
+  let state: 'idle' | 'planned' | 'sending' | 'ended' = 'idle';
+  let pauseMs = REPORT_EVERY_MS;
+  let unfinishedLine = '';
+
+  function progressOf(chunks: readonly LogChunk[]): { progress?: number } {
+    const text = unfinishedLine + Buffer.concat(chunks.map(({ bytes }) => bytes)).toString('latin1');
+    const end = Math.max(text.lastIndexOf('\n'), text.lastIndexOf('\r')) + 1;
+    unfinishedLine = text.slice(end, end + MAX_PROGRESS_LINE);
+    const progress = progressIn(text.slice(0, end));
+    return progress === undefined ? {} : { progress };
+  }
+
+  function report(stdoutBytes?: number): AttemptReportMessage {
+    const stderr = buffers.stderr.take();
+    return { type: 'attemptReport', fence, logs: [...buffers.stdout.take(stdoutBytes), ...stderr], ...progressOf(stderr) };
+  }
+
+  function plan(): void {
+    if (state !== 'idle' || (buffers.stdout.isEmpty && buffers.stderr.isEmpty)) return;
+    state = 'planned';
+    after(pauseMs, () => {
+      if (state !== 'planned') return;
+      state = 'sending';
+      const message = report();
+      pauseMs = message.logs.some(({ bytes }) => bytes.length >= FLOOD.bytes) ? FLOOD.everyMs : REPORT_EVERY_MS;
+      send(message, resume);
+    });
+  }
+
+  function resume(): void {
+    if (state === 'sending') state = 'idle';
+    plan();
+  }
+
+  return {
+    log(stream, bytes) {
+      if (state === 'ended') return;
+      buffers[stream].write(bytes);
+      plan();
+    },
+    resume,
+    end(result) {
+      if (state === 'ended') return;
+      state = 'ended';
+      const { exitCode = null, seconds = null, peakMemoryBytes = null } = result ?? {};
+      const usage = {
+        // The coordinator ends a session over a value outside its schema. A WASM module can exit with any 32-bit number.
+        exitCode: exitCode !== null && Number.isInteger(exitCode) && exitCode >= 0 && exitCode <= 255 ? exitCode : null,
+        seconds: seconds && Math.max(0, seconds),
+        peakMemoryBytes: peakMemoryBytes && Math.max(0, Math.round(peakMemoryBytes)),
+      };
+      send({ ...report(result?.ok === true ? resultLogBytes : undefined), usage });
+    },
+  };
+}

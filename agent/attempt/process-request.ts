@@ -1,0 +1,66 @@
+import { mkdir, open } from 'node:fs/promises';
+import path from 'node:path';
+
+import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cache.ts';
+import { requireRoom } from '#agent/bundle/disk-room.ts';
+import { appendObject } from '#agent/bundle/fetch-object.ts';
+import type { Transfer } from '#agent/bundle/transfer.ts';
+import type { Layer, ProcessRequest } from '#agent/drivers/driver.ts';
+import type { ProcessOrder } from '#contract/agent/agent-link.ts';
+import type { Limits } from '#contract/jobs/job-spec.ts';
+import { MIB } from '#contract/primitives.ts';
+import { pathProblem } from '#runtime/files/relative-path.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
+
+import { collectOutputs } from './collect-outputs.ts';
+
+export interface ProcessPlace {
+  /** The attempt's own folder. */
+  readonly folder: string;
+  readonly outputPath: string;
+  readonly limits: Limits;
+  readonly bundles: BundleCache;
+  readonly transfer: Transfer;
+}
+
+/** Fetches the files of a process order and calls `run` with the driver's request. The bundles stay cached until it has settled. */
+export async function withProcessRequest<T>(
+  order: ProcessOrder,
+  place: ProcessPlace,
+  run: (request: ProcessRequest) => Promise<T>,
+): Promise<T> {
+  const bodies = order.bundles.map(({ body }) => body);
+  return place.bundles.with(bodies, place.transfer, async (trees) => {
+    const own = await ownTree(order, place);
+    const layers: Layer[] = [
+      ...trees.map((tree, n) => ({ ...tree, readOnly: order.bundles[n]?.readOnly === true, isOwn: false })),
+      ...(own === null ? [] : [{ ...own, readOnly: false, isOwn: true }]),
+    ];
+    return run(processRequestOf(order, layers, place));
+  });
+}
+
+export function processRequestOf(
+  { argv, env, outputs: patterns, okExitCodes, cores, gpus }: Omit<ProcessOrder, 'bundles'>,
+  layers: readonly Layer[],
+  { outputPath, limits }: Pick<ProcessPlace, 'outputPath' | 'limits'>,
+): ProcessRequest {
+  const maxBytes = limits.outputMiB * MIB;
+  const collect = patterns && ((workdir: string) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath }));
+  return { argv, env, layers, okExitCodes, cores, gpus, collect };
+}
+
+async function ownTree({ file, fileSet }: ProcessOrder, { folder, transfer }: ProcessPlace): Promise<Tree | null> {
+  const target = path.join(folder, 'files');
+  if (fileSet !== undefined) return fetchTree(fileSet, target, transfer);
+  if (file === undefined) return null;
+  const { path: name, executable, body } = file;
+  const problem = pathProblem(name);
+  if (problem !== null) throw new Error(`the input file ${JSON.stringify(name.slice(0, 300))} cannot be created: ${problem}`);
+  await requireRoom(body.size, () => diskOf(folder));
+  const location = path.join(target, name);
+  await mkdir(path.dirname(location), { recursive: true, mode: 0o755 });
+  const handle = await open(location, 'wx', executable ? 0o755 : 0o644);
+  await appendObject(body, handle, transfer).finally(() => handle.close());
+  return { folder: target, entries: [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable }] };
+}

@@ -1,0 +1,160 @@
+import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { mkdir, open, readdir, rename, rm, stat, utimes, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { Body } from '#contract/primitives.ts';
+import { encodeListing, type Entry, readFileSet } from '#runtime/files/file-set.ts';
+import { extractFileSet, fileSetBytes } from '#runtime/files/file-set-disk.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
+
+import { requireRoom } from './disk-room.ts';
+import { appendObject } from './fetch-object.ts';
+import type { Transfer } from './transfer.ts';
+
+/** An extracted file set. */
+export interface Tree {
+  readonly folder: string;
+  readonly entries: readonly Entry[];
+}
+
+export interface BundleCacheOptions {
+  readonly folder: string;
+  /** Bundles that no attempt uses are deleted, least recently used first, when all together would take more. */
+  readonly maxBytes: number;
+  /** Wall clock, ms. */
+  readonly now: () => number;
+}
+
+interface Cached {
+  readonly size: number;
+  usedAt: number;
+  users: number;
+  /** Null until this process has downloaded or verified it. */
+  tree: Promise<Tree> | null;
+}
+
+/** A cached bundle is the folder `SHA256-SIZE`, with its listing in `listing` and its tree in `files`. */
+const NAME = /^[0-9a-f]{64}-(\d+)$/;
+const TOUCH_EVERY_MS = 60_000;
+
+/** Downloads a file set, checks its SHA-256, and extracts it into the new folder `target`. */
+export async function fetchTree(body: Body, target: string, transfer: Transfer): Promise<Tree> {
+  await requireRoom(2 * body.size, () => diskOf(path.dirname(target)));
+  const packed = `${target}.download`;
+  const handle = await open(packed, 'wx', 0o600);
+  try {
+    await appendObject(body, handle, transfer).finally(() => handle.close());
+    await mkdir(target, { mode: 0o755 });
+    return { folder: target, entries: await extractFileSet(createReadStream(packed, { highWaterMark: 512 * 1024 }), target) };
+  } finally {
+    await rm(packed, { force: true });
+  }
+}
+
+/** The bundles of jobs, downloaded once per machine. A bundle from an earlier run of the agent is hashed again before its first use. */
+export class BundleCache {
+  readonly #options: BundleCacheOptions;
+  readonly #cached = new Map<string, Cached>();
+  #opened: Promise<void> | null = null;
+  #discarded = 0;
+
+  constructor(options: BundleCacheOptions) {
+    this.#options = options;
+  }
+
+  /** Calls `use` with the bundles' trees, which stay in the cache until it has settled. */
+  async with<T>(bodies: readonly Body[], transfer: Transfer, use: (trees: readonly Tree[]) => Promise<T>): Promise<T> {
+    if (bodies.length === 0) return use([]);
+    await (this.#opened ??= this.#open().catch((error: unknown) => {
+      this.#opened = null;
+      throw error;
+    }));
+    const held = bodies.map((body) => {
+      const name = `${body.sha256}-${body.size}`;
+      const cached = this.#cached.get(name) ?? { size: body.size, usedAt: 0, users: 0, tree: null };
+      this.#cached.set(name, cached);
+      cached.users += 1;
+      return { name, body, cached };
+    });
+    try {
+      const trees: Tree[] = [];
+      for (const { name, body, cached } of held) trees.push(await this.#treeOf(name, body, cached, transfer));
+      return await use(trees);
+    } finally {
+      for (const { cached } of held) cached.users -= 1;
+    }
+  }
+
+  async #open(): Promise<void> {
+    const { folder } = this.#options;
+    await mkdir(folder, { recursive: true, mode: 0o700 });
+    for (const name of await readdir(folder)) {
+      const [, size] = NAME.exec(name) ?? [];
+      if (size === undefined) await rm(path.join(folder, name), { recursive: true, force: true });
+      else this.#cached.set(name, { size: Number(size), usedAt: (await stat(path.join(folder, name))).mtimeMs, users: 0, tree: null });
+    }
+  }
+
+  async #treeOf(name: string, body: Body, cached: Cached, transfer: Transfer): Promise<Tree> {
+    // Another attempt's download ends when that attempt is stopped. This one then starts its own.
+    for (let shared = cached.tree; shared !== null; shared = cached.tree) {
+      const tree = await shared.catch(() => null);
+      if (tree !== null) return this.#touch(name, cached, tree);
+      if (cached.tree === shared) cached.tree = null;
+    }
+    cached.tree = this.#load(name, body, transfer);
+    return this.#touch(name, cached, await cached.tree);
+  }
+
+  async #touch(name: string, cached: Cached, tree: Tree): Promise<Tree> {
+    const now = this.#options.now();
+    if (Math.abs(now - cached.usedAt) < TOUCH_EVERY_MS) return tree;
+    cached.usedAt = now;
+    await utimes(path.join(this.#options.folder, name), new Date(now), new Date(now));
+    return tree;
+  }
+
+  async #load(name: string, body: Body, transfer: Transfer): Promise<Tree> {
+    const place = path.join(this.#options.folder, name);
+    const kept = await verifiedTree(place, body.sha256).catch(() => null);
+    if (kept !== null) return kept;
+    await this.#makeRoom();
+    await rm(place, { recursive: true, force: true });
+    await mkdir(place, { mode: 0o755 });
+    try {
+      const tree = await fetchTree(body, path.join(place, 'files'), transfer);
+      await writeFile(path.join(place, 'listing'), encodeListing(tree.entries));
+      return tree;
+    } catch (error) {
+      await rm(place, { recursive: true, force: true });
+      throw error;
+    }
+  }
+
+  async #makeRoom(): Promise<void> {
+    const { folder, maxBytes } = this.#options;
+    let total = [...this.#cached.values()].reduce((sum, { size }) => sum + size, 0);
+    for (const [name, cached] of [...this.#cached].sort(([, a], [, b]) => a.usedAt - b.usedAt)) {
+      if (total <= maxBytes) return;
+      if (cached.users > 0 || this.#cached.get(name) !== cached) continue;
+      total -= cached.size;
+      // It counts as being loaded until it is out of the way, so an attempt that wants it now waits, and then downloads it.
+      const discarded = path.join(folder, `discarded-${(this.#discarded += 1)}`);
+      const moved = rename(path.join(folder, name), discarded).catch(() => {});
+      cached.tree = moved.then(() => Promise.reject(new Error('the bundle was evicted')));
+      await cached.tree.catch(() => {});
+      if (cached.users === 0) this.#cached.delete(name);
+      await rm(discarded, { recursive: true, force: true });
+    }
+  }
+}
+
+/** The cached tree if it still gives the bundle's bytes, or null. */
+async function verifiedTree(place: string, sha256: string): Promise<Tree | null> {
+  const folder = path.join(place, 'files');
+  const entries = await readFileSet(createReadStream(path.join(place, 'listing')), (listing) => listing.entries);
+  const hash = createHash('sha256');
+  for await (const chunk of fileSetBytes(entries, (entry) => path.join(folder, entry.path))) hash.update(chunk);
+  return hash.digest('hex') === sha256 ? { folder, entries } : null;
+}
