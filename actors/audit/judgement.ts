@@ -4,7 +4,7 @@ import type { Lesson } from '#store/changes.ts';
 
 /**
  * What the gaps of an audit mean, and what follows for those who took part. Figures and how they were measured: docs/inference.md,
- * "Checked answers".
+ * "Audits".
  */
 
 /** Logits. One place further off than this is no matter of arithmetic. */

@@ -10,7 +10,7 @@ export interface TokenBatch {
   readonly logprobs?: TokenLogprob[];
 }
 
-/** A batch wakes five threads on its way to a client, and those on this machine take the processor from the model (docs/inference.md). */
+/** A batch wakes five threads on its way to a client, and those on this machine take the processor from the model. */
 export const BATCH_TOKENS = 16;
 export const BATCH_MS = 50;
 

@@ -2,12 +2,11 @@ import { availableParallelism } from 'node:os';
 
 /**
  * A coordinator makes much that is garbage a moment later: actors, messages and rows of each shard. With the usual 16 MiB of young
- * space too much of it lives to be copied; 64 MiB save a tenth of the coordinator's processor time (docs/dispatch.md). It has them from the
- * start: V8 lets the young space grow by what lives in it, which under many short requests is little, and collects all the time
- * (docs/openai-door.md).
+ * space too much of it lives to be copied; 64 MiB save a tenth of the coordinator's processor time. It has them from the
+ * start: V8 lets the young space grow by what lives in it, which under many short requests is little, and collects all the time.
  *
  * What lives for a second is in the old space when it dies. V8 would let that come to four times what lives before it looks there again;
- * now it comes to as much as lives (docs/scale.md).
+ * now it comes to as much as lives (docs/actor-runtime.md).
  */
 const COORDINATOR = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--heap-growing-percent=100'];
 
@@ -25,7 +24,7 @@ const NODE_POOL_SIZE = 4;
  * A play runs through most of the grid's code, and through little of it often. V8 would wait for hundreds of calls before it optimises a
  * function, and for as many again after each new kind of object that it met there; and it would take what a play builds for long-lived. These save
  * a tenth of the time. And as much of it is compiled, the compilers must not crowd the play off its core: they get one thread less than there
- * are cores, and the slower one gets only what runs very often. That saves another seventh on two cores (docs/simulation.md).
+ * are cores, and the slower one gets only what runs very often. That saves another seventh on two cores.
  */
 const SIMULATION = {
   major: 24,

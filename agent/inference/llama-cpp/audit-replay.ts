@@ -26,8 +26,8 @@ interface Rounding {
 }
 
 /**
- * By the type of the weights, to which sums are rounded before they meet them. Measured between honest machines: docs/inference.md,
- * "Checked answers".
+ * By the type of the weights, to which sums are rounded before they meet them. Measured between honest machines: docs/performance.md,
+ * "Audits".
  */
 const ROUNDING: ReadonlyMap<GgmlType | undefined, Rounding> = new Map([
   [GgmlType.F32, { place: 0, likelihoods: 0 }],

@@ -8,7 +8,7 @@ interface Configurable {
  * what it was in the version this was written for.
  *
  * Its API takes one seed for a whole run, and makes a sampler for each run: 12 bytes for each token of the vocabulary, fresh from the system
- * and kept until they are collected. A run for each token took a thirteenth of an answer's time (docs/inference.md).
+ * and kept until they are collected. A run for each token took a thirteenth of an answer's time.
  */
 export function reseed(sequence: object, seedNow: () => number): (() => void) | undefined {
   const configurable: Configurable = sequence;

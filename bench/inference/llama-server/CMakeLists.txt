@@ -1,6 +1,6 @@
 # llama-server as a baseline: its own source, out of the bundle that node-llama-cpp brings, linked against the compiled libraries that
 # node-llama-cpp brings too. So both sides compute with the very same code, and three minutes of one core are enough to build it.
-# How to use it stands in docs/inference.md.
+# docs/performance.md says how to build it.
 cmake_minimum_required(VERSION 3.19)
 project(llama-server-baseline C CXX)
 

@@ -1,0 +1,57 @@
+import { execFileSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { expect, it } from 'vitest';
+
+const ROOT = path.resolve(import.meta.dirname, '../..');
+const FENCED_CODE = /^ *```[^]*?^ *```/gm;
+
+/** The targets of a page's relative links, inline and by reference. */
+function relativeLinks(markdown: string): string[] {
+  const text = markdown.replaceAll(FENCED_CODE, '').replaceAll(/`[^`\n]*`/g, '');
+  const targets = Array.from(text.matchAll(/\]\(([^)\s]+)[^)]*\)|^\[[^\]]+\]: +(\S+)/gm), (match) => match[1] ?? match[2] ?? '');
+  return targets.filter((target) => !/^[a-z]+:/i.test(target));
+}
+
+/** The anchors that GitHub gives to a page's headings. */
+function anchors(markdown: string): string[] {
+  const slugs = Array.from(markdown.replaceAll(FENCED_CODE, '').matchAll(/^#+ (.+)$/gm), ([, heading = '']) =>
+    heading
+      .toLowerCase()
+      .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
+      .replaceAll(' ', '-'),
+  );
+  return slugs.map((slug, at) => {
+    const earlier = slugs.slice(0, at).filter((other) => other === slug).length;
+    return earlier === 0 ? slug : `${slug}-${earlier}`;
+  });
+}
+
+function resolves(page: string, target: string): boolean {
+  const [name = '', anchor] = target.split('#').map((part) => decodeURIComponent(part));
+  const file = name === '' ? page : path.resolve(path.dirname(page), name);
+  if (!existsSync(file)) return false;
+  return anchor === undefined || !file.endsWith('.md') || anchors(readFileSync(file, 'utf8')).includes(anchor);
+}
+
+it('every relative link in a Markdown file leads to an existing file and heading', () => {
+  const listed = execFileSync('git', ['ls-files', '-z', '--cached', '--others', '--exclude-standard', '*.md'], { cwd: ROOT });
+  const pages = listed
+    .toString()
+    .split('\0')
+    .filter((page) => page !== '' && existsSync(path.join(ROOT, page)));
+  const broken = pages.flatMap((page) =>
+    relativeLinks(readFileSync(path.join(ROOT, page), 'utf8'))
+      .filter((target) => !resolves(path.join(ROOT, page), target))
+      .map((target) => `${page}: ${target}`),
+  );
+  expect(pages).toContain('README.md');
+  expect(broken).toEqual([]);
+});
+
+it('the link check finds links outside code, and notices a missing file or heading', () => {
+  expect(relativeLinks('[a](a.md#b) `[c](c.md)` [d](https://example.com)\n```\n[e](e.md)\n```\n[f]: f.md')).toEqual(['a.md#b', 'f.md']);
+  const page = path.join(ROOT, 'GUARANTEES.md');
+  expect(['#guarantees', '#missing', 'missing.md'].map((target) => resolves(page, target))).toEqual([true, false, false]);
+});
