@@ -14,6 +14,11 @@ interface Variable {
 
 /** Every environment variable that configures the product, by the process that reads it. `checkVariables` compares it with the source. */
 const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = {
+  'All processes': {
+    HTTP_PROXY: { meaning: 'The [proxy](../operations.md#behind-an-http-proxy) for `http:` and `ws:`' },
+    HTTPS_PROXY: { meaning: 'The proxy for `https:` and `wss:`. Unset: that of `HTTP_PROXY`' },
+    NO_PROXY: { meaning: 'Hosts that are reached directly, separated by commas' },
+  },
   'Client commands': {
     CORPGRID_URL: {
       meaning: 'The address of the grid, or several separated by commas. Agents read it too',
@@ -32,8 +37,9 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     S3_ENDPOINT: { meaning: 'An S3 service for objects, instead of the data folder. Agents and clients must be able to reach it' },
     S3_BUCKET: { meaning: 'The bucket. It must be the same for all coordinators' },
     S3_REGION: { meaning: 'The region of the bucket', default: 'us-east-1' },
-    S3_ACCESS_KEY_ID: { meaning: 'The access key. Agents and clients receive signed URLs, never the secret' },
+    S3_ACCESS_KEY_ID: { meaning: "The access key. Unset: the AWS SDK's credential chain. Agents and clients receive only signed URLs" },
     S3_SECRET_ACCESS_KEY: { meaning: 'The secret of the access key' },
+    S3_SESSION_TOKEN: { meaning: 'The session token, if the access key is temporary' },
     CORPGRID_KEEP_DAYS: { meaning: 'Days after which finished work is [deleted](../retention.md). Unset: never', flag: '--keep-days' },
     CORPGRID_KEEP_ANSWERS: {
       meaning: 'Minutes for which the Responses API [stores responses](../openai-api.md#stored-responses). Unset: none are stored',
@@ -63,6 +69,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
 /** Variables of the operating system and of npm, which the product reads but which are no settings. */
 const NOT_SETTINGS = /^(PATH|HOME|USER|TERM|TMPDIR|INIT_CWD|PROCESSOR_\w+|XDG_\w+)$/;
 const READ = /\b(?:env|environment)(?:\['([A-Z][A-Z0-9_]+)'\]|\.([A-Z][A-Z0-9_]+)\b)(?! =[^=])|\bvariable: '([A-Z][A-Z0-9_]+)'/g;
+const DESTRUCTURED = /\{([A-Z0-9_, ]+)\} = (?:process\.)?env/g;
 
 /** @throws if the product reads a variable that the table lacks, or the table has one that the source does not mention */
 function checkVariables(): void {
@@ -73,7 +80,10 @@ function checkVariables(): void {
     .map((file) => readFileSync(path.join(ROOT, file), 'utf8'))
     .join('\n');
   const described = Object.values(VARIABLES).flatMap((group) => Object.keys(group));
-  const read = new Set(Array.from(source.matchAll(READ), (match) => match[1] ?? match[2] ?? match[3] ?? ''));
+  const read = new Set([
+    ...Array.from(source.matchAll(READ), (match) => match[1] ?? match[2] ?? match[3] ?? ''),
+    ...[...source.matchAll(DESTRUCTURED)].flatMap(([, names = '']) => names.split(',').map((name) => name.trim())),
+  ]);
   const problems = [
     ...[...read].filter((name) => !described.includes(name) && !NOT_SETTINGS.test(name)).map((name) => `add ${name}`),
     ...described.filter((name) => !source.includes(name)).map((name) => `remove ${name}`),
