@@ -1,14 +1,17 @@
 import { lstat, rm, writeFile } from 'node:fs/promises';
 
+import { MIB } from '#contract/primitives.ts';
+
 import type { DriverRequest, DriverResult } from './driver.ts';
+import { outputReason } from './limit-reasons.ts';
 import { oneLine } from './one-line.ts';
 
-/** A driver's result without the size of the output. */
+/** A driver's result before the size of the output is checked. */
 export type Outcome = Extract<DriverResult, { ok: false }> | Omit<Extract<DriverResult, { ok: true }>, 'size'>;
 
 /**
- * Runs an attempt that writes the output's file, which is there and empty. Afterwards it is complete, or there is none: also when `run` throws, which it does for
- * the machine's own trouble, as when no process can be started or a folder was taken away.
+ * Creates the empty output file and runs an attempt that writes it. Afterwards the file is either complete or absent. `run` throws for a
+ * fault of the machine, such as a full disk or a process that cannot be started.
  */
 export async function completeOutput(
   { outputPath, limits, signal }: Pick<DriverRequest, 'outputPath' | 'limits' | 'signal'>,
@@ -16,7 +19,7 @@ export async function completeOutput(
 ): Promise<DriverResult> {
   try {
     if (signal.aborted) return { ok: false, reason: 'stopped' };
-    // A sandbox takes in what is there.
+    // A sandbox can be given only files that exist.
     await writeFile(outputPath, '', { flag: 'wx', mode: 0o600 });
     const result = await run();
     if (!result.ok) {
@@ -24,9 +27,9 @@ export async function completeOutput(
       return result;
     }
     const { size } = await lstat(outputPath);
-    if (size <= limits.outputMiB * 1024 * 1024) return { ...result, size };
+    if (size <= limits.outputMiB * MIB) return { ...result, size };
     await rm(outputPath, { force: true });
-    return { ok: false, reason: 'the output is larger than limits.outputMiB' };
+    return { ...result, ok: false, reason: outputReason(limits) };
   } catch (error) {
     await rm(outputPath, { force: true }).catch(() => undefined);
     return { ok: false, reason: oneLine(`the attempt cannot run here: ${String(error)}`), machineFailed: true };

@@ -42,7 +42,7 @@ export interface Place {
 export interface DriverContext extends Place {
   /** Null if jobs may not use the GPUs. */
   readonly gpus: GpuAccess | null;
-  /** An existing folder for the files of a trial run. */
+  /** An existing private folder for trial runs and sandboxes, on the same file system as the files of attempts. */
   readonly trialFolder: string;
 }
 
@@ -96,7 +96,10 @@ export interface ProcessRequest {
   readonly collect?: ((workdir: string) => Promise<string | null>) | undefined;
 }
 
-/** A folder on the agent's disk that the attempt must not change. Its symbolic links stay inside it. */
+/**
+ * A folder on the agent's disk that the attempt must not change. Its symbolic links stay inside it, and every user may read it and its
+ * contents. The driver sets the modification time of the files that it does not copy.
+ */
 export interface Layer {
   readonly folder: string;
   /** What the folder contains, sorted by path. */

@@ -6,33 +6,37 @@ import { sessionGivesWay } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
 import type { DriverRequest, Place } from './driver.ts';
+import { memoryReason, timeReason } from './limit-reasons.ts';
 import { pausing } from './pausing.ts';
 
 const STDERR_BYTES = 16 * 1024;
-/** How others end a process: a person, a service manager, a system without memory. What a process does wrong itself has other signals. */
+/** The signals with which a person, a service manager or the OOM killer ends a process. A crash has other signals. */
 const FROM_OUTSIDE: ReadonlySet<NodeJS.Signals | null> = new Set<NodeJS.Signals>(['SIGHUP', 'SIGINT', 'SIGKILL', 'SIGTERM']);
+/** For Node and its compilers. It is above the allowance that these processes enforce themselves, so the cgroup is only the backstop. */
+export const RUNTIME_ALLOWANCE_MIB = 1024;
 
 /** The end of a process, after which nothing of it is left. */
 export interface Ended {
-  /** Why we ended it; undefined: it ended by itself. */
+  /** Why the agent or the sandbox ended it; undefined if it ended by itself. */
   readonly because: string | undefined;
-  /** Null when a signal has ended it. */
+  /** Null if a signal ended it. */
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
-  /** The same for people, or why it never began. */
+  /** The same as text, or why it never started. */
   readonly how: string;
-  /** The machine's own trouble: it says nothing against what ran. */
+  /** A fault of the machine, not of the job. */
   readonly machineFailed: boolean;
-  /** The last of its words. */
+  /** The end of its standard error. */
   readonly stderr: string;
   /** Wall time in which it ran. */
   readonly seconds: number;
 }
 
 /**
- * Runs a program for one attempt: no longer than the attempt may take, and not after it was stopped. Whoever keeps `request.started`'s argument may hold it.
+ * Runs one of the agent's own programs in the sandbox, until it exits, exceeds the time limit or is stopped. `request.started` receives a
+ * handle that suspends it.
  *
- * @param began is handed the process as soon as it is there, to talk to it
+ * @param began receives the process as soon as it exists
  */
 export function runConfined(
   { host, sandbox }: Place,
@@ -40,18 +44,18 @@ export function runConfined(
   { limits, signal, started }: Pick<DriverRequest, 'limits' | 'signal' | 'started'>,
   began: (child: ChildProcess) => void = () => undefined,
 ): Promise<Ended> {
-  const child = sandbox.spawn(program);
+  const child = sandbox.spawn({ memoryMiB: limits.memoryMiB + RUNTIME_ALLOWANCE_MIB, ...program });
   let because: string | undefined;
   const end = (why: string): void => {
     because ??= why;
-    // All of its group: a sandbox that ends while it is being made leaves a half behind, which waits for the other for ever.
+    // The whole group: if only the outer bubblewrap dies during its start, the inner one waits for it for ever.
     signalGroup(child, 'SIGKILL');
   };
   const stop = (): void => end('stopped');
   const yielding = child.pid === undefined ? undefined : sessionGivesWay(host.scheduler, child.pid);
-  const seconds = limits.timeoutSeconds;
-  const running = pausing(host, child, seconds * 1000, () => end(`it ran longer than ${seconds} s (limits.timeoutSeconds)`));
+  const running = pausing(host, child, limits.timeoutSeconds * 1000, () => end(timeReason(limits)));
   signal.addEventListener('abort', stop);
+  if (signal.aborted) stop();
   const stderr = keepLast(child.stderr, STDERR_BYTES);
   // A child that dies early breaks this pipe; its end is reported below.
   child.stdin?.on('error', () => undefined);
@@ -63,6 +67,7 @@ export function runConfined(
       yielding?.cancel();
       signal.removeEventListener('abort', stop);
       child.stdin?.destroy();
+      if (sandbox.exceededMemory(child)) because ??= memoryReason(limits);
       const words = stderr();
       resolve({ because, ...by, machineFailed: fromOutside || sandbox.refused(words), stderr: words, seconds: running.seconds() });
     };
@@ -77,13 +82,13 @@ export function runConfined(
   });
 }
 
-/** A program that started another one says so of a signal that has ended it. */
+/** Bubblewrap reports the signal that ended its program as the exit code 128 + N. */
 function signalIn(code: number | null): NodeJS.Signals | null {
   const number = (code ?? 0) - 128;
   return (Object.entries(constants.signals).find(([, each]) => each === number)?.[0] ?? null) as NodeJS.Signals | null;
 }
 
-/** Keeps the last `limit` bytes of a stream: why something ended, it says at its end. */
+/** Keeps the last `limit` bytes of a stream. */
 function keepLast(stream: ChildProcess['stdout'], limit: number): () => string {
   let kept = Buffer.alloc(0);
   stream?.on('data', (chunk: Buffer) => {

@@ -1,17 +1,10 @@
-import { once } from 'node:events';
 import { access, constants } from 'node:fs/promises';
-import { type AddressInfo, createServer } from 'node:net';
 import path from 'node:path';
-import type { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
-import { fileURLToPath } from 'node:url';
-
-import { z } from 'zod';
-
-import { signalGroup } from '#runtime/os/process-group.ts';
 
 import { createBubblewrap } from './bubblewrap/bubblewrap.ts';
-import { bareProcess, type ConfinedProgram, type Sandbox } from './sandbox.ts';
+import { type Cgroups, claimCgroups, hasDelegationMark } from './cgroup.ts';
+import { bareProcess, type Sandbox } from './sandbox.ts';
+import { holesOf, treeHolesOf } from './self-test.ts';
 
 interface Problem {
   readonly reason: string;
@@ -20,57 +13,74 @@ interface Problem {
 
 export interface FoundSandbox {
   readonly sandbox: Sandbox;
-  /** Why it is no better one, and what would help. */
+  /** What does not work on this machine, and what would help. */
   readonly problem?: Problem;
 }
 
-/** All but `bring` is that of this process unless given. */
+/** Everything but `bring` defaults to the values of this process. */
 export interface Machine {
   readonly platform?: NodeJS.Platform;
   readonly arch?: string;
-  /** Where programs are looked for, as in PATH. */
+  /** Where bubblewrap is looked for, as in PATH. */
   readonly path?: string | undefined;
-  /** Answers a bubblewrap from elsewhere, for a machine that has none. */
+  /** Installs bubblewrap on a machine that has none, and returns its executable. */
   readonly bring?: (() => string | undefined) | undefined;
 }
 
-const INSTALL = 'install bubblewrap: `apt-get install bubblewrap`, or what your system calls it';
-/** On Ubuntu 24.04 and others only programs with a profile may make user namespaces. */
-const ALLOW = 'let bubblewrap make user namespaces; where AppArmor forbids it, load its profile bwrap-userns-restrict';
-const INSTALL_PRLIMIT = 'install util-linux: native programs need its prlimit';
-const TEST_MS = 30_000;
-/** Node alone reserves 600 MiB for each of its two threads. */
-const TEST_BOUNDS = { memoryMiB: 2048, fileMiB: 1 };
+const INSTALL = 'install bubblewrap: `apt-get install bubblewrap`, or the equivalent of your distribution';
+/** Ubuntu 24.04 and others allow user namespaces only to programs with an AppArmor profile. */
+const ALLOW = 'allow bubblewrap to create user namespaces; where AppArmor forbids it, load its profile bwrap-userns-restrict';
+const INSTALL_PERL = 'install Perl: `apt-get install perl-base`, or the equivalent of your distribution';
+const DELEGATE = 'run the agent as a service of its own with Delegate=yes, as docs/sandbox.md describes';
 
 /**
- * The best sandbox of this machine that has proved itself: a program tries to get out of it, and only when nothing gets through is it used. Never
- * rejects: without one what runs for others is bound by WebAssembly and Node alone, which the grid is told.
+ * Returns the best sandbox of this machine that passes its self-test, and takes over the process's cgroup if that was delegated. Never
+ * rejects: the last resort is the grade `weak`.
  */
 export async function findSandbox(machine: Machine = {}): Promise<FoundSandbox> {
   const { platform = process.platform, arch = process.arch, path: folders = process.env['PATH'], bring } = machine;
   const bare = (problem: Problem): FoundSandbox => ({ sandbox: bareProcess, problem });
-  if (platform !== 'linux' || (arch !== 'x64' && arch !== 'arm64'))
-    return bare({ reason: `CorpGrid knows no sandbox of ${platform} on ${arch} yet` });
+  if (platform !== 'linux' || (arch !== 'x64' && arch !== 'arm64')) {
+    return bare({ reason: `CorpGrid has no sandbox for ${platform} on ${arch} yet` });
+  }
   const bubblewrap = (await findProgram('bwrap', folders)) ?? bring?.();
   if (bubblewrap === undefined) return bare({ reason: 'bubblewrap is not installed', fix: INSTALL });
-  const sandbox = createBubblewrap(bubblewrap, arch);
-  // Programs see and may do all that WebAssembly's process does, and more.
-  const forPrograms = sandbox.takesPrograms
-    ? await problemOf(sandbox, TEST_BOUNDS)
-    : { reason: 'prlimit is not installed', fix: INSTALL_PRLIMIT };
-  if (forPrograms === null) return { sandbox };
-  const problem = await problemOf(sandbox);
-  return problem === null ? { sandbox: { ...sandbox, takesPrograms: false }, problem: forPrograms } : bare(problem);
+  // Only the system's own Perl is visible inside the sandbox.
+  const perl = await findProgram('perl', '/usr/bin');
+
+  const test = async (cgroups?: Cgroups): Promise<FoundSandbox> => {
+    const sandbox = createBubblewrap(bubblewrap, arch, { perl, cgroups });
+    const problem = await problemOf(holesOf(sandbox), ALLOW);
+    if (problem !== null) return bare(problem);
+    const forTrees =
+      perl === undefined ? { reason: 'Perl is not installed', fix: INSTALL_PERL } : await problemOf(treeHolesOf(sandbox, perl));
+    return forTrees === null ? { sandbox } : { sandbox: { ...sandbox, takesPrograms: false }, problem: forTrees };
+  };
+
+  let cgroupFailure: string;
+  try {
+    const cgroups = claimCgroups({ isMarked: (folder) => perl !== undefined && hasDelegationMark(folder, perl, arch) });
+    const found = await test(cgroups ?? undefined);
+    if (cgroups === null || found.problem === undefined || perl === undefined) return found;
+    cgroupFailure = found.problem.reason;
+  } catch (error) {
+    cgroupFailure = messageOf(error);
+  }
+  const found = await test();
+  return { problem: { reason: `the delegated cgroup cannot be used: ${cgroupFailure}`, fix: DELEGATE }, ...found };
 }
 
-/** Null: it does what it should. */
-async function problemOf(sandbox: Sandbox, bounds?: ConfinedProgram['bounds']): Promise<Problem | null> {
+async function problemOf(selfTest: Promise<readonly string[]>, fix?: string): Promise<Problem | null> {
   try {
-    const holes = await holesOf(sandbox, bounds);
-    return holes.length === 0 ? null : { reason: `what runs in bubblewrap here ${holes.join(', ')}` };
+    const holes = await selfTest;
+    return holes.length === 0 ? null : { reason: `a program in bubblewrap here ${holes.join(', ')}` };
   } catch (error) {
-    return { reason: error instanceof Error ? error.message : String(error), fix: ALLOW };
+    return { reason: messageOf(error), ...(fix !== undefined && { fix }) };
   }
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }
 
 async function findProgram(name: string, folders = '/usr/bin:/bin'): Promise<string | undefined> {
@@ -84,54 +94,4 @@ async function findProgram(name: string, folders = '/usr/bin:/bin'): Promise<str
     if (isThere) return file;
   }
   return undefined;
-}
-
-const fromHere = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
-const LOOK_AROUND = fromHere('look-around.main.ts');
-
-/**
- * What a program in that sandbox could do and must not, in words.
- *
- * @param bounds those of a native program, when the sandbox is for such
- * @throws Error when it does not run there at all
- */
-export async function holesOf(sandbox: Sandbox, bounds?: ConfinedProgram['bounds']): Promise<readonly string[]> {
-  const outside = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
-  await once(outside, 'listening');
-  let limit: NodeJS.Timeout | undefined;
-  try {
-    const { port } = outside.address() as AddressInfo;
-    const child = sandbox.spawn({
-      file: process.execPath,
-      args: ['--no-warnings', LOOK_AROUND, fromHere('find-sandbox.ts'), String(port), String(bounds?.memoryMiB ?? '')],
-      cwd: '/',
-      reads: [LOOK_AROUND, fromHere('../../package.json')],
-      writes: [],
-      ...(bounds && { bounds }),
-    });
-    limit = setTimeout(() => signalGroup(child, 'SIGKILL'), TEST_MS);
-    child.stdin?.on('error', () => undefined);
-    // Rejects when it could not be started.
-    const ended = once(child, 'close');
-    const [stdout, stderr] = await Promise.all([wordsOf(child.stdout), wordsOf(child.stderr), ended]);
-    const answer = z.array(z.string()).safeParse(parsed(stdout));
-    if (!answer.success)
-      throw new Error(`nothing runs in bubblewrap here: ${stderr.trim().split('\n').slice(0, 3).join(' ') || 'it says nothing'}`);
-    return answer.data;
-  } finally {
-    clearTimeout(limit);
-    outside.close();
-  }
-}
-
-async function wordsOf(stream: Readable | null): Promise<string> {
-  return stream === null ? '' : text(stream);
-}
-
-function parsed(line: string): unknown {
-  try {
-    return JSON.parse(line);
-  } catch {
-    return null;
-  }
 }

@@ -3,48 +3,47 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
 import { giveWay } from '#runtime/os/priority.ts';
 
-/** A program that runs code which nobody trusts. All paths are absolute. */
+import type { GpuAccess, ProcessTree, TreeOptions } from './process-tree.ts';
+
+export type { GpuAccess };
+
+/** A single process of ours that runs untrusted code. All paths are absolute. */
 export interface ConfinedProgram {
   readonly file: string;
   readonly args: readonly string[];
   readonly cwd: string;
-  /** Files that it may read, beyond its own program and what that is linked with. */
+  /** Files that it may read, besides its executable and its libraries. */
   readonly reads: readonly string[];
-  /** Files and folders that it may write; all of them exist. */
+  /** Existing files and folders that it may write. */
   readonly writes: readonly string[];
-  /** Open files in the place of the pipes to its standard input and from its standard output. */
-  readonly files?: { readonly input: number; readonly output: number };
-  /** Of a native program, which nothing else binds. It also sees the programs and libraries that came with this machine's system. */
-  readonly bounds?: { readonly memoryMiB: number; readonly fileMiB: number };
-  /** For a program that computes on GPUs, which needs the system's libraries, too. */
+  /** The memory of the whole process, which a sandbox of the grade `strong` enforces. Default: 2048. */
+  readonly memoryMiB?: number;
+  /** For a program that computes on GPUs. It also sees the system's libraries. */
   readonly gpus?: GpuAccess;
 }
 
-/** What a driver's library needs beyond itself. */
-export interface GpuAccess {
-  /** Files in /dev. */
-  readonly devices: readonly string[];
-  readonly environment: Readonly<Record<string, string>>;
-}
-
 /**
- * How well this machine shuts in what runs for others:
+ * Isolates jobs from the machine. The grades:
  *
- * - `weak`: a process of its own with an empty environment. What binds it is inside it: WebAssembly, and Node's permission model.
- * - `limited`: the operating system binds it too. It sees the files that it is given and no others, no network, and no other process.
- * - `strong`: and it takes no more memory than it may, whatever it does. Nothing here does that yet.
+ * - `weak`: a separate process with an empty environment, confined only by WebAssembly and Node's permission model.
+ * - `limited`: the operating system confines it too. It sees only the files that it is given, no network and no other process.
+ * - `strong`: in addition, a cgroup enforces its memory limit.
  */
 export interface Sandbox {
   readonly grade: SandboxGrade;
-  /** Whether it is good enough for native programs: those with `bounds`. */
+  /** Whether `openTree` works, and has passed its self-test. */
   readonly takesPrograms: boolean;
-  /** Starts the program in a process group of its own, with pipes for its three standard streams, and below the priority of others. */
+  /** Starts the program at low priority in a process group of its own, with pipes for its three standard streams. */
   spawn(program: ConfinedProgram): ChildProcess;
-  /** Whether it is the sandbox that says this on the standard error: the program never began. */
+  /** Whether this text on the stderr of a spawned program comes from the sandbox, which then never started the program. */
   refused(stderr: string): boolean;
+  /** Whether the sandbox killed this spawned program for exceeding `memoryMiB`. Valid once the program has exited. */
+  exceededMemory(child: ChildProcess): boolean;
+  /** Starts a sandbox for native commands. @throws if the machine cannot start one */
+  openTree(options: TreeOptions): Promise<ProcessTree>;
 }
 
-/** Shuts nothing in by itself. */
+/** No isolation by the operating system. */
 export const bareProcess: Sandbox = {
   grade: 'weak',
   takesPrograms: false,
@@ -56,4 +55,6 @@ export const bareProcess: Sandbox = {
     return child;
   },
   refused: () => false,
+  exceededMemory: () => false,
+  openTree: () => Promise.reject(new Error('this machine has no sandbox for native programs')),
 };

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { GridError } from '#runtime/errors.ts';
 import { claimFolder, folderOwner } from '#runtime/os/folder-owner.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
 
 /** Where one agent keeps what must outlive it. */
 export interface StateFolder {
@@ -33,7 +34,7 @@ export async function openStateFolder(root: string): Promise<StateFolder> {
     return new GridError('BAD_CONFIGURATION', `${root} is in use by ${who}`, { path: '--state', fix });
   });
   const work = path.join(root, 'work');
-  await rm(work, { recursive: true, force: true });
+  await removeTree(path.resolve(work));
   const folders = { keys: path.join(root, 'keys'), cache: path.join(root, 'cache'), work };
   for (const folder of [folders.cache, folders.work]) await mkdir(folder, { recursive: true, mode: 0o700 });
   return {

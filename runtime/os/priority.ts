@@ -4,10 +4,10 @@ import { constants, setPriority } from 'node:os';
 import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';
 
 const PRIORITY = constants.priority.PRIORITY_BELOW_NORMAL;
-const ASK_AGAIN_MS = 150;
+const RETRY_MS = 150;
 
 /**
- * Whoever else computes on this machine goes first. To be called right after the start: threads keep the priority that they began with.
+ * Lowers the priority of a process and of its session. Call it right after the start: threads keep the priority that they started with.
  *
  * @param pid of a process that leads a session of its own
  */
@@ -18,30 +18,32 @@ export function giveWay(pid: number | undefined): void {
   } catch {
     // It has ended already.
   }
-  lowerSession(pid);
+  lowerSession(`/proc/${pid}`);
 }
 
-/** The session alone, and until it is so: Linux takes one such wish in a tenth of a second, of all users together. */
+/** Lowers the priority of the session alone, with retries: Linux accepts one such change per 100 ms from all unprivileged users together. */
 export function sessionGivesWay(scheduler: Pick<Scheduler, 'after'>, pid: number): Cancellable {
   let timer: Cancellable | undefined;
   function ask(): void {
-    if (!lowerSession(pid)) timer = scheduler.after(ASK_AGAIN_MS, ask);
+    if (!lowerSession(`/proc/${pid}`)) timer = scheduler.after(RETRY_MS, ask);
   }
   ask();
   return { cancel: () => timer?.cancel() };
 }
 
 /**
- * Desktops share the processors among sessions first, and heed priorities only within each (`man 7 sched`, autogroup). False: it has to be asked for
- * again.
+ * Desktops divide CPU time among sessions first, and apply priorities only within each (`man 7 sched`, autogroup). Returns false if the
+ * change must be retried.
+ *
+ * @param procFolder the folder in /proc of any process of the session
  */
-function lowerSession(pid: number): boolean {
-  const file = `/proc/${pid}/autogroup`;
+export function lowerSession(procFolder: string): boolean {
+  const file = `${procFolder}/autogroup`;
   try {
     if (!readFileSync(file, 'utf8').endsWith(` nice ${PRIORITY}\n`)) writeFileSync(file, String(PRIORITY));
     return true;
   } catch (error) {
-    // Else it has ended, or this system does no such thing.
+    // Any other error means that the process has ended or the system has no autogroups.
     return !(error instanceof Error && 'code' in error && error.code === 'EAGAIN');
   }
 }

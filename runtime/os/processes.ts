@@ -12,13 +12,17 @@ export function isAlive(pid: number): boolean {
   return process.platform !== 'linux' || statFields(readStat(pid))[0] !== 'Z';
 }
 
-/** The text of `/proc/<pid>/stat`, which the kernel makes up on the spot: reading it waits for no disk. Empty when it is gone. */
-function readStat(pid: number): string {
+/** The text of a file in /proc or /sys, which the kernel generates without waiting for a disk. Empty if it cannot be read. */
+export function readKernelFile(file: string): string {
   try {
-    return readFileSync(`/proc/${pid}/stat`, 'utf8');
+    return readFileSync(file, 'utf8');
   } catch {
     return '';
   }
+}
+
+function readStat(pid: number): string {
+  return readKernelFile(`/proc/${pid}/stat`);
 }
 
 /** The fields from the third on: the second is the name in brackets and may hold anything. */

@@ -1,66 +1,60 @@
-import { chmod, open } from 'node:fs/promises';
-
-import { MIB } from '#contract/primitives.ts';
-import type { Cancellable } from '#runtime/actor/host.ts';
-import { signalGroup } from '#runtime/os/process-group.ts';
+import { FileSetError } from '#runtime/files/file-set.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { completeOutput, type Outcome } from '../complete-output.ts';
-import type { Driver, DriverRequest, Fingerprint, Place } from '../driver.ts';
+import type { Driver, DriverContext, DriverRequest, Fingerprint } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
-import { type Ended, runConfined } from '../run-confined.ts';
-import { watchProgram } from './watch-program.ts';
-
-const LAST_WORDS = 1_000;
-const NEEDED = 'the interpreter that its first line names, or the loader that it was linked for, has to be in /usr';
+import { type CheckpointStore, liveFolder, openCheckpointStore } from './checkpoint-set.ts';
+import { programLimits } from './program-limits.ts';
+import { argvOf, runProgram } from './run-program.ts';
+import { createSandboxPool } from './sandbox-pool.ts';
 
 /**
- * Runs native programs, each attempt as one process in the operating system's sandbox: it reads the input as its standard input, and what it writes to its
- * standard output is the output. Both are files, so it may go back in them. It may have threads, and start no other program. A result needs exit code 0.
+ * Runs commands and native programs, each attempt as a tree of processes in the operating system's sandbox (docs/sandbox.md). The sandboxes
+ * keep their files in `context.trialFolder`, which must be on the same file system as the attempts' outputs.
  */
-export function createProcessDriver(place: Place): Driver {
-  const fingerprint: Fingerprint = place.sandbox.takesPrograms
+export function createProcessDriver(context: DriverContext): Required<Driver> {
+  const pool = createSandboxPool(context);
+  const fingerprint: Fingerprint = context.sandbox.takesPrograms
     ? { state: 'healthy' }
     : { state: 'undetected', reason: 'this machine has no sandbox for native programs' };
+
+  async function runInSandbox(request: DriverRequest, store?: CheckpointStore): Promise<Outcome> {
+    const gpus = (request.process?.gpus ?? 0) > 0 ? context.gpus : undefined;
+    if (gpus === null) return { ok: false, reason: 'this machine does not let jobs use its GPUs', machineFailed: true };
+    const needs = { request, limits: programLimits(request.limits), gpus, checkpointFolder: store?.directory };
+    for (let mayBeWarm = true; ; mayBeWarm = false) {
+      const lease = await pool.acquire(needs, mayBeWarm);
+      let outcome: Outcome | null = null;
+      try {
+        outcome = await runProgram(context.host, lease, needs, store);
+      } finally {
+        await lease.release(outcome === null || (!outcome.ok && outcome.machineFailed === true) ? 'close' : 'keep');
+      }
+      if (outcome !== null) return outcome;
+    }
+  }
+
+  async function run(request: DriverRequest): Promise<Outcome> {
+    const { checkpoints, limits, process } = request;
+    if ([...argvOf(request), ...Object.entries(process?.env ?? {}).flat()].some((text) => text.includes('\0'))) {
+      return { ok: false, reason: 'an argument or an environment variable contains a NUL character, which no program can be given' };
+    }
+    if (checkpoints === undefined) return runInSandbox(request);
+    try {
+      return await runInSandbox(request, await openCheckpointStore(checkpoints, limits));
+    } catch (error) {
+      if (!(error instanceof FileSetError)) throw error;
+      return { ok: false, reason: oneLine(`the checkpoint is invalid: ${error.message}`), checkpointRefused: true };
+    } finally {
+      await removeTree(liveFolder(checkpoints));
+    }
+  }
+
   return {
     kind: 'process',
     fingerprint: () => Promise.resolve(fingerprint),
-    run: (request) => completeOutput(request, () => runProgram(place, request)),
+    run: (request) => completeOutput(request, () => run(request)),
+    close: () => pool.close(),
   };
-}
-
-async function runProgram({ host, sandbox }: Place, request: DriverRequest): Promise<Outcome> {
-  const { modulePath, args, inputPath, outputPath, limits } = request;
-  // It came as a mere file.
-  await chmod(modulePath, 0o500);
-  const [input, output] = [await open(inputPath, 'r'), await open(outputPath, 'r+')];
-  try {
-    const files = { input: input.fd, output: output.fd };
-    const bounds = { memoryMiB: limits.memoryMiB, fileMiB: limits.outputMiB };
-    const program = { file: modulePath, args, cwd: '/', reads: [], writes: [], files, bounds };
-    let hasTooMuch = false;
-    let watch: Cancellable | undefined;
-    const ended = await runConfined({ host, sandbox }, program, request, (child) => {
-      if (child.pid === undefined) return;
-      watch = watchProgram(host.scheduler, child.pid, limits.memoryMiB * MIB, () => {
-        hasTooMuch = true;
-        signalGroup(child, 'SIGKILL');
-      });
-    });
-    watch?.cancel();
-    if (hasTooMuch) return { ok: false, reason: 'the program took more memory than limits.memoryMiB allows' };
-    if (ended.because !== undefined) return { ok: false, reason: ended.because };
-    if (ended.code === 0) return { ok: true, seconds: ended.seconds };
-    return { ok: false, reason: reasonOf(ended, (await output.stat()).size > limits.outputMiB * MIB), machineFailed: ended.machineFailed };
-  } finally {
-    await input.close();
-    await output.close();
-  }
-}
-
-function reasonOf({ how, stderr }: Ended, isTooLarge: boolean): string {
-  if (isTooLarge) return 'the output is larger than limits.outputMiB';
-  const [, why] = /^prlimit: failed to execute .*: (.+)$/m.exec(stderr) ?? [];
-  if (why !== undefined) return `its machine cannot start the program (${oneLine(why, LAST_WORDS)}): ${NEEDED}`;
-  const words = oneLine(stderr.slice(-LAST_WORDS), LAST_WORDS);
-  return oneLine(`the program ended with ${how}${words === '' ? '' : `; its stderr ends: ${words}`}`);
 }

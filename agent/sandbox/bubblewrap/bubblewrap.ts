@@ -1,133 +1,98 @@
-import { spawn } from 'node:child_process';
-import { existsSync, openSync, readdirSync, readFileSync } from 'node:fs';
-import { constants } from 'node:os';
+import type { ChildProcess } from 'node:child_process';
 import path from 'node:path';
 
-import type { ConfinedProgram, GpuAccess, Sandbox } from '../sandbox.ts';
-import { isOfSystem, limitsOf, MOST_THREADS, PRLIMIT, systemForPrograms } from './native-bounds.ts';
-import { type FilteredArch, systemCallFilter } from './system-calls.ts';
+import { MIB } from '#contract/primitives.ts';
 
-/** Where bubblewrap finds the filter. */
-const FILTER = 3;
-/** Open as long as the agent lives and the program runs. */
-const LIFE = 4;
+import type { Cgroups } from '../cgroup.ts';
+import type { ConfinedProgram, Sandbox } from '../sandbox.ts';
+import { JOB_USER } from './job-user.ts';
+import { createLauncher } from './launch.ts';
+import { type FilteredArch, singleProcessFilter } from './system-calls.ts';
+import { gpuMounts, isOfSystem, systemLibraries } from './system-view.ts';
+import { openTree } from './tree.ts';
 
-/**
- * Bubblewrap ends with its agent, but not yet in its first milliseconds: what it had begun then would run for ever. So a shell in its process group waits for
- * the agent's end and kills the group.
- */
-const WITH_AGENT = `(read -r _ <&${LIFE}; kill -s KILL 0) </dev/null >/dev/null 2>&1 ${FILTER}<&- & exec "$@" ${LIFE}<&-`;
+const DEFAULT_MEMORY_MIB = 2048;
+const MAX_THREADS = 4096;
 
-/** Namespaces of its own for everything, no capability, and the end with its agent. */
-const SHUT_IN = ['--unshare-user', '--unshare-all', '--cap-drop', 'ALL', '--die-with-parent'];
-const NOBODY = ['--uid', '65534', '--gid', '65534', '--hostname', 'job'];
-
-/** The first process inside. Through this folder, what runs for an agent that is root could get at bubblewrap's own file, and on Linux 6.11 write to it. */
+/** Bubblewrap's own process. Through it a program of a root agent could open bubblewrap's executable, and on Linux 6.11 write to it. */
 const BUBBLEWRAP_ITSELF = '/proc/1';
-/** What Node needs of a system besides its libraries. */
+/** What Node needs besides its libraries. */
 const SYSTEM = ['--proc', '/proc', '--tmpfs', BUBBLEWRAP_ITSELF, '--dev', '/dev'];
-/** An agent that is root could change the kernel's settings. What may be written was mounted for itself, and stays as it is. */
+/** Otherwise a program of a root agent could change kernel settings. Writable files are separate mounts and stay writable. */
 const READ_ONLY = ['/dev', BUBBLEWRAP_ITSELF, '/proc', '/'].flatMap((folder) => ['--remount-ro', folder]);
 
 const bind = (how: '--bind' | '--ro-bind', files: readonly string[]): string[] => files.flatMap((file) => [how, file, file]);
 
-/** Drivers look in /sys for what their devices are. */
-function gpuMounts({ devices, environment }: GpuAccess): readonly string[] {
-  const settings = Object.entries(environment).flatMap(([name, value]) => ['--setenv', name, value]);
-  return [...devices.flatMap((device) => ['--dev-bind', device, device]), '--ro-bind', '/sys', '/sys', ...settings];
-}
-
-/** All that bubblewrap is told of a program. `libraries`: the files that Node is linked with. */
-function bubblewrapArguments(program: ConfinedProgram, libraries: readonly string[]): readonly string[] {
-  const { file, args, cwd, reads, writes, bounds, gpus } = program;
-  const system = bounds === undefined && gpus === undefined ? null : systemForPrograms();
+/** `libraries`: the files that Node is linked with. */
+function argumentsOf({ file, args, cwd, reads, writes, gpus }: ConfinedProgram, libraries: readonly string[]): readonly string[] {
+  const system = gpus === undefined ? null : systemLibraries();
   const given = [file, ...libraries, ...reads].filter((each) => system === null || !isOfSystem(each));
-  const mounts = [
+  const environment: Record<string, string> =
+    gpus === undefined ? {} : { PATH: '/usr/bin:/bin', LANG: 'C.UTF-8', HOME: '/', ...gpus.environment };
+  return [
+    ...['--uid', '--gid'].flatMap((option) => [option, String(JOB_USER)]),
     ...SYSTEM,
     ...(system?.first ?? []),
     ...(gpus === undefined ? [] : gpuMounts(gpus)),
     ...bind('--ro-bind', given),
     ...bind('--bind', writes),
     ...(system?.last ?? []),
+    ...READ_ONLY,
+    ...Object.entries(environment).flatMap(([name, value]) => ['--setenv', name, value]),
+    '--chdir',
+    cwd,
+    '--',
+    file,
+    ...args,
   ];
-  const command = bounds === undefined ? [file, ...args] : [PRLIMIT, `--nproc=${MOST_THREADS}`, '--', file, ...args];
-  return [...SHUT_IN, ...NOBODY, ...mounts, ...READ_ONLY, '--seccomp', String(FILTER), '--chdir', cwd, '--', ...command];
+}
+
+export interface BubblewrapOptions {
+  /** Perl's executable, below /usr. Without it there are no process trees. */
+  readonly perl?: string | undefined;
+  readonly cgroups?: Cgroups | undefined;
 }
 
 /**
- * Shuts programs in with bubblewrap (https://github.com/containers/bubblewrap), which needs no rights of its own: a file system of only the files that
- * are named, no network, no other process in sight, and a filter for system calls.
+ * Isolates programs with bubblewrap (https://github.com/containers/bubblewrap), which needs no privileges: a file system of only the named
+ * files, no network, no other process in sight, and a seccomp filter.
  *
  * @param bubblewrap its executable
  */
-export function createBubblewrap(bubblewrap: string, arch: FilteredArch): Sandbox {
-  const filter = systemCallFilter(arch);
+export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl, cgroups }: BubblewrapOptions = {}): Sandbox {
+  const launch = createLauncher(bubblewrap);
+  const filter = singleProcessFilter(arch);
   const libraries = librariesOfNode();
-  const inherited = inheritedDescriptors();
-  // It stays open as long as this process: each program gets it in the place of what it must not have.
-  const nothing = inherited.length === 0 ? 'ignore' : openSync('/dev/null', 'r');
-  const covered = Array.from({ length: Math.max(LIFE, ...inherited) - LIFE }, (_, n) =>
-    inherited.includes(LIFE + 1 + n) ? nothing : 'ignore',
-  );
+  const outOfMemory = new WeakSet<ChildProcess>();
   return {
-    grade: 'limited',
-    takesPrograms: existsSync(PRLIMIT),
+    grade: cgroups === undefined ? 'limited' : 'strong',
+    takesPrograms: perl !== undefined,
     spawn(program) {
-      const { files, bounds } = program;
-      // Priority is inherited, and bubblewrap may have begun the program before anybody could lower its own.
-      const command = [
-        'nice',
-        '-n',
-        String(constants.priority.PRIORITY_BELOW_NORMAL),
-        ...(bounds === undefined ? [] : [PRLIMIT, ...limitsOf(bounds), '--']),
-        bubblewrap,
-        ...bubblewrapArguments(program, libraries),
-      ];
-      const child = spawn('/bin/sh', ['-c', WITH_AGENT, 'sh', ...command], {
-        // What bubblewrap has in its environment, the program could read in /proc.
-        env: {},
-        cwd: '/',
-        stdio: [files?.input ?? 'pipe', files?.output ?? 'pipe', 'pipe', 'pipe', 'pipe', ...covered],
-        detached: true,
+      const args = argumentsOf(program, libraries);
+      const cgroup = cgroups?.create({ memoryBytes: Math.ceil(program.memoryMiB ?? DEFAULT_MEMORY_MIB) * MIB, tasks: MAX_THREADS });
+      const child = launch({ args, filter, cgroup });
+      child.once(child.pid === undefined ? 'error' : 'exit', () => {
+        if (cgroup?.exceededMemory() === true) outOfMemory.add(child);
+        void cgroup?.remove();
       });
-      const pipe = child.stdio[FILTER];
-      // It ended before it read it: its exit tells.
-      pipe?.on('error', () => undefined);
-      if (pipe !== null && pipe !== undefined && 'end' in pipe) pipe.end(filter);
-      const life = child.stdio[LIFE];
-      life?.on('error', () => undefined);
-      child.once('exit', () => life?.destroy());
       return child;
     },
-    refused: (stderr) => /^(bwrap|nice|prlimit): /m.test(stderr),
+    refused: (stderr) => /^(bwrap|nice|sh): /m.test(stderr),
+    exceededMemory: (child) => outOfMemory.has(child),
+    async openTree(options) {
+      if (perl === undefined) throw new Error('Perl is not installed');
+      return openTree({ launch, arch, perl, cgroups }, options);
+    },
   };
 }
 
-/** Where each of them is, as the loader found it. */
+/** The paths at which the loader found them. */
 function librariesOfNode(): readonly string[] {
   const report = process.report as NodeJS.ProcessReport & { excludeNetwork: boolean };
   const { excludeNetwork } = report;
-  // It would ask the name server for the names of this machine's addresses.
+  // The report would otherwise look up the names of this machine's addresses.
   report.excludeNetwork = true;
   const { sharedObjects } = report.getReport() as unknown as { readonly sharedObjects: readonly string[] };
   report.excludeNetwork = excludeNetwork;
   return sharedObjects.filter((file) => path.isAbsolute(file)).map((file) => path.resolve(file));
-}
-
-const CLOSED_ON_EXEC = 0o2000000;
-
-/** What whoever started the agent left open for its children, too. Node keeps only the lowest of them to itself. */
-function inheritedDescriptors(): readonly number[] {
-  return readdirSync('/proc/self/fd')
-    .map(Number)
-    .filter((descriptor) => {
-      if (descriptor <= LIFE) return false;
-      try {
-        const [, flags = '0'] = /^flags:\s*(\d+)/m.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'utf8')) ?? [];
-        return (Number.parseInt(flags, 8) & CLOSED_ON_EXEC) === 0;
-      } catch {
-        // The one with which the folder was read.
-        return false;
-      }
-    });
 }

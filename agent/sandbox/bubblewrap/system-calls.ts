@@ -1,54 +1,57 @@
-/** Of `struct seccomp_data` in linux/seccomp.h; arguments have 64 bits, and their low half comes first on both machines. */
-const AT = { number: 0, architecture: 4, firstArgument: 16, secondArgument: 24, fourthArgument: 40 } as const;
-/** Classic BPF: load a word, compare it with a constant, answer. */
+/** Seccomp filters, assembled here so that an agent needs neither a library nor a compiler. */
+
+/** Offsets in `struct seccomp_data` (linux/seccomp.h). Arguments have 64 bits, with the low half first on both architectures. */
+const AT = { number: 0, architecture: 4, arguments: 16 } as const;
+/** Classic BPF: load a word, compare it with a constant, return. */
 const OP = { load: 0x20, equal: 0x15, atLeast: 0x35, anyBit: 0x45, answer: 0x06 } as const;
 
 const ALLOW = 0x7fff0000;
 const KILL = 0x80000000;
 const refuse = (errno: number): number => 0x00050000 | errno;
 const EPERM = refuse(1);
-/** "There is no such call": libraries go another way then. */
-const ENOSYS = refuse(38);
 const ENOMEM = refuse(12);
+/** Libraries fall back to another method after these two. */
+const ENOSYS = refuse(38);
+const EOPNOTSUPP = refuse(95);
 const EAFNOSUPPORT = refuse(97);
 
-const AF_UNIX = 1;
+const FAMILY = { unix: 1, inet: 2, inet6: 10, netlink: 16 } as const;
+const NETLINK_ROUTE = 0;
 const CLONE_THREAD = 0x10000;
-/** Of fcntl's commands. A signal of the program's choice would wake it while it is held; a lease keeps others waiting who open the file. */
-const SET = { signal: 10, lease: 1024, pipeSize: 1031 } as const;
-/** Of mmap's flags. */
+const CLONE_NAMESPACES = 0x7e020000;
+/** F_SETSIG could wake a suspended process, F_SETLEASE blocks others who open the file, and F_SETPIPE_SZ draws on a quota of the whole user. */
+const REFUSED_FCNTLS = [10, 1024, 1031];
+/** TIOCSTI and TIOCLINUX type into a terminal. */
+const REFUSED_IOCTLS = [0x5412, 0x541c];
 const MAP = { shared: 0x01, anonymous: 0x20, growsDown: 0x100 } as const;
-/** Calls of 32-bit programs on x64 have this bit. */
+/** Calls of the x32 ABI have this bit. */
 const X32 = 0x40000000;
 
 export type FilteredArch = 'x64' | 'arm64';
 /** AUDIT_ARCH_X86_64 and AUDIT_ARCH_AARCH64. */
 const ARCHITECTURE: Readonly<Record<FilteredArch, number>> = { x64: 0xc000003e, arm64: 0xc00000b7 };
 
-/** Whatever came to the kernel after it answers ENOSYS until somebody has looked at it here. */
+/** Newer calls return ENOSYS until they have been reviewed. */
 const NEWEST = 462;
 
+/** From the kernel's tables: arch/x86/entry/syscalls/syscall_64.tbl and include/uapi/asm-generic/unistd.h. */
 type Numbers = readonly [x64: number | null, arm64: number | null];
+type Calls = Readonly<Record<string, Numbers>>;
 
-/** Numbers as in the kernel's tables: arch/x86/entry/syscalls/syscall_64.tbl and include/uapi/asm-generic/unistd.h. */
-const DENIED: Readonly<Record<string, Numbers>> = {
-  // Into and over other processes.
+/** Refused in every sandbox. */
+const DENIED: Calls = {
+  // Access to other processes.
   ptrace: [101, 117],
   process_vm_readv: [310, 270],
   process_vm_writev: [311, 271],
   process_madvise: [440, 440],
   kcmp: [312, 272],
   pidfd_getfd: [438, 438],
-  fork: [57, null],
-  vfork: [58, null],
-  // Out of the process group, in which it is held while its machine is paused.
-  setsid: [112, 157],
-  setpgid: [109, 154],
-  // The keyring of the kernel belongs to no namespace.
+  // The kernel's keyring belongs to no namespace.
   keyctl: [250, 219],
   add_key: [248, 217],
   request_key: [249, 218],
-  // Large doors into the kernel.
+  // Large parts of the kernel's attack surface.
   bpf: [321, 280],
   perf_event_open: [298, 241],
   vmsplice: [278, 75],
@@ -70,21 +73,7 @@ const DENIED: Readonly<Record<string, Numbers>> = {
   setns: [308, 268],
   open_by_handle_at: [304, 265],
   name_to_handle_at: [303, 264],
-  mknod: [133, null],
-  mknodat: [259, 33],
   mq_open: [240, 180],
-  // The rights of files: devices are those of this machine, and an agent that is root may change them.
-  chmod: [90, null],
-  fchmod: [91, 52],
-  fchmodat: [268, 53],
-  fchmodat2: [452, 452],
-  chown: [92, null],
-  fchown: [93, 55],
-  lchown: [94, null],
-  fchownat: [260, 54],
-  setxattr: [188, 5],
-  lsetxattr: [189, 6],
-  fsetxattr: [190, 7],
   // The machine itself.
   kexec_load: [246, 104],
   kexec_file_load: [320, 294],
@@ -110,25 +99,15 @@ const DENIED: Readonly<Record<string, Numbers>> = {
   lsm_set_self_attr: [460, 460],
   fanotify_init: [300, 262],
   fanotify_mark: [301, 263],
-  // Where memory and threads of others lie.
-  mbind: [237, 235],
-  set_mempolicy: [238, 237],
-  get_mempolicy: [239, 236],
+  // Memory placement and scheduling policy.
   migrate_pages: [256, 238],
   move_pages: [279, 239],
   set_mempolicy_home_node: [450, 450],
   sched_setattr: [314, 274],
   sched_setscheduler: [144, 119],
-  // Memory that counts for no limit of the process.
-  memfd_create: [319, 279],
+  // Memory that cannot be swapped or measured.
   memfd_secret: [447, 447],
-  shmget: [29, 194],
-  msgget: [68, 186],
-  semget: [64, 190],
-  // A few for all that its user runs.
-  inotify_init: [253, null],
-  inotify_init1: [294, 26],
-  // Of long ago.
+  // Obsolete calls.
   nfsservctl: [180, 42],
   lookup_dcookie: [212, 18],
   uselib: [134, null],
@@ -141,8 +120,8 @@ const DENIED: Readonly<Record<string, Numbers>> = {
   afs_syscall: [183, null],
 };
 
-/** Node and the C library do without these when they are told that there are none. */
-const MISSING: Readonly<Record<string, Numbers>> = {
+/** Reported as missing in every sandbox. Node and the C library work without them. */
+const MISSING: Calls = {
   clone3: [435, 435],
   io_uring_setup: [425, 425],
   io_uring_enter: [426, 426],
@@ -150,71 +129,136 @@ const MISSING: Readonly<Record<string, Numbers>> = {
   statmount: [457, 457],
   listmount: [458, 458],
   userfaultfd: [323, 282],
-  // A timer may send SIGCONT, which wakes a process that is held.
-  timer_create: [222, 107],
 };
+
+/** What a tree of processes needs and a single process does not. */
+const PROCESSES: Calls = {
+  fork: [57, null],
+  vfork: [58, null],
+  setsid: [112, 157],
+  setpgid: [109, 154],
+  mknod: [133, null],
+  mknodat: [259, 33],
+  chmod: [90, null],
+  fchmod: [91, 52],
+  fchmodat: [268, 53],
+  fchmodat2: [452, 452],
+  chown: [92, null],
+  fchown: [93, 55],
+  lchown: [94, null],
+  fchownat: [260, 54],
+  mbind: [237, 235],
+  set_mempolicy: [238, 237],
+  get_mempolicy: [239, 236],
+};
+
+/** They would outlive a command on the folders of a warm sandbox. */
+const EXTENDED_ATTRIBUTES: Calls = {
+  setxattr: [188, 5],
+  lsetxattr: [189, 6],
+  fsetxattr: [190, 7],
+};
+
+/** Memory that only a cgroup accounts for. */
+const MEMORY_FILES: Calls = {
+  memfd_create: [319, 279],
+};
+
+const SYSTEM_V: Calls = {
+  shmget: [29, 194],
+  msgget: [68, 186],
+  semget: [64, 190],
+};
+
+/** The kernel allows each user only a few instances, which the machine's user needs. */
+const INOTIFY: Calls = {
+  inotify_init: [253, null],
+  inotify_init1: [294, 26],
+};
+
+/** A timer can send SIGCONT, which wakes a process that SIGSTOP has suspended. */
+const TIMERS: Calls = { timer_create: [222, 107] };
+
+/** One call would take any amount of disk space before the next measurement. */
+const PREALLOCATION: Calls = { fallocate: [285, 47] };
 
 const CLONE: Numbers = [56, 220];
 const SOCKET: Numbers = [41, 198];
 const SOCKETPAIR: Numbers = [53, 199];
 const FCNTL: Numbers = [72, 25];
+const IOCTL: Numbers = [16, 29];
 const MMAP: Numbers = [9, 222];
+const PRLIMIT: Numbers = [302, 261];
 
 type Instruction = readonly [operation: number, whenTrue: number, whenFalse: number, constant: number];
+/** `body` runs for that call, and ends with an answer on every path. */
+type Rule = readonly [call: Numbers, body: readonly Instruction[]];
 
-/**
- * The filter for the system calls of one process that runs code nobody trusts: a program for seccomp's machine, assembled here, so that no library
- * and no compiler is needed where an agent runs.
- *
- * The process may compute, have threads, and use the files that it has. It may start no other process, open no socket, look into no other
- * process, change no mount or namespace, and use none of the large doors into the kernel that it does not need.
- */
-export function systemCallFilter(arch: FilteredArch): Buffer {
-  const numberOf = ([x64, arm64]: Numbers): number | null => (arch === 'x64' ? x64 : arm64);
-  const load = (offset: number): Instruction => [OP.load, 0, 0, offset];
-  const answer = (what: number): Instruction => [OP.answer, 0, 0, what];
-  /** Answers when the number is that one; the next instruction looks at the next. */
-  const deny = (numbers: Numbers, what: number): readonly Instruction[] => {
-    const number = numberOf(numbers);
-    return number === null ? [] : [[OP.equal, 0, 1, number], answer(what)];
-  };
-  /** Allowed only when the first argument passes `test`. */
-  const check = (numbers: Numbers, [test, constant]: readonly [number, number], what: number): readonly Instruction[] => [
-    [OP.equal, 0, 4, numberOf(numbers) ?? -1],
-    load(AT.firstArgument),
-    [test, 0, 1, constant],
-    answer(ALLOW),
-    answer(what),
-  ];
+const answer = (what: number): Instruction => [OP.answer, 0, 0, what];
+const load = (offset: number): Instruction => [OP.load, 0, 0, offset];
+const loadArgument = (index: number): Instruction => load(AT.arguments + 8 * index);
+const answerIf = (test: number, constant: number, what: number): Instruction[] => [[test, 0, 1, constant], answer(what)];
 
+function always(what: number, ...groups: Calls[]): Rule[] {
+  return groups.flatMap((calls) => Object.values(calls).map((call): Rule => [call, [answer(what)]]));
+}
+
+function byArgument(call: Numbers, index: number, values: readonly number[], matching: number, otherwise: number): Rule {
+  return [call, [loadArgument(index), ...values.flatMap((value) => answerIf(OP.equal, value, matching)), answer(otherwise)]];
+}
+
+const COMMON: readonly Rule[] = [
+  ...always(EPERM, DENIED),
+  ...always(ENOSYS, MISSING),
+  byArgument(SOCKETPAIR, 0, [FAMILY.unix], ALLOW, EAFNOSUPPORT),
+  byArgument(FCNTL, 1, REFUSED_FCNTLS, EPERM, ALLOW),
+  byArgument(IOCTL, 1, REFUSED_IOCTLS, EPERM, ALLOW),
+];
+
+/** For one process that may compute, have threads and use the files that it has. It can start no process and open no socket. */
+export function singleProcessFilter(arch: FilteredArch): Buffer {
+  const sharedAnonymous: Instruction[] = [[OP.anyBit, 0, 2, MAP.anonymous], ...answerIf(OP.anyBit, MAP.shared, ENOMEM)];
+  return assemble(arch, [
+    ...COMMON,
+    ...always(EPERM, PROCESSES, EXTENDED_ATTRIBUTES, MEMORY_FILES, SYSTEM_V, INOTIFY),
+    ...always(ENOSYS, TIMERS),
+    [SOCKET, [answer(EAFNOSUPPORT)]],
+    [CLONE, [loadArgument(0), ...answerIf(OP.anyBit, CLONE_THREAD, ALLOW), answer(EPERM)]],
+    [MMAP, [loadArgument(3), ...answerIf(OP.anyBit, MAP.growsDown, ENOMEM), ...sharedAnonymous, answer(ALLOW)]],
+  ]);
+}
+
+/** For a tree of ordinary programs. Their sockets end in the sandbox's own network namespace. */
+export function processTreeFilter(arch: FilteredArch, { hasCgroup, hasGpus }: { hasCgroup: boolean; hasGpus: boolean }): Buffer {
+  const families = [FAMILY.unix, FAMILY.inet, FAMILY.inet6].flatMap((family) => answerIf(OP.equal, family, ALLOW));
+  // getifaddrs needs a routing socket.
+  const routing: Instruction[] = [[OP.equal, 0, 3, FAMILY.netlink], loadArgument(2), ...answerIf(OP.equal, NETLINK_ROUTE, ALLOW)];
+  return assemble(arch, [
+    ...COMMON,
+    ...always(EOPNOTSUPP, EXTENDED_ATTRIBUTES, PREALLOCATION),
+    ...always(ENOSYS, INOTIFY),
+    ...(hasCgroup ? [] : always(ENOSYS, SYSTEM_V, TIMERS)),
+    // CUDA does not start without memfd_create.
+    ...(hasCgroup || hasGpus ? [] : always(ENOSYS, MEMORY_FILES)),
+    [SOCKET, [loadArgument(0), ...families, ...routing, answer(EAFNOSUPPORT)]],
+    [CLONE, [loadArgument(0), ...answerIf(OP.anyBit, CLONE_NAMESPACES, EPERM), answer(ALLOW)]],
+    // A resource limit could kill the supervisor, which would look like a fault of the machine.
+    byArgument(PRLIMIT, 0, [1], EPERM, ALLOW),
+  ]);
+}
+
+function assemble(arch: FilteredArch, rules: readonly Rule[]): Buffer {
   const program: readonly Instruction[] = [
     load(AT.architecture),
     [OP.equal, 1, 0, ARCHITECTURE[arch]],
     answer(KILL),
     load(AT.number),
-    ...(arch === 'x64' ? ([[OP.atLeast, 0, 1, X32], answer(ENOSYS)] as const) : []),
-    [OP.atLeast, 0, 1, NEWEST + 1],
-    answer(ENOSYS),
-    ...Object.values(DENIED).flatMap((numbers) => deny(numbers, EPERM)),
-    ...Object.values(MISSING).flatMap((numbers) => deny(numbers, ENOSYS)),
-    ...deny(SOCKET, EAFNOSUPPORT),
-    ...check(CLONE, [OP.anyBit, CLONE_THREAD], EPERM),
-    ...check(SOCKETPAIR, [OP.equal, AF_UNIX], EAFNOSUPPORT),
-    [OP.equal, 0, 6, numberOf(FCNTL) ?? -1],
-    load(AT.secondArgument),
-    [OP.equal, 2, 0, SET.signal],
-    [OP.equal, 1, 0, SET.lease],
-    [OP.equal, 0, 1, SET.pipeSize],
-    answer(EPERM),
-    answer(ALLOW),
-    // Neither memory that is shared though no file lies behind it, nor stacks of its own making: no limit counts them.
-    [OP.equal, 0, 6, numberOf(MMAP) ?? -1],
-    load(AT.fourthArgument),
-    [OP.anyBit, 2, 0, MAP.growsDown],
-    [OP.anyBit, 0, 2, MAP.anonymous],
-    [OP.anyBit, 0, 1, MAP.shared],
-    answer(ENOMEM),
-    answer(ALLOW),
+    ...(arch === 'x64' ? answerIf(OP.atLeast, X32, ENOSYS) : []),
+    ...answerIf(OP.atLeast, NEWEST + 1, ENOSYS),
+    ...rules.flatMap(([[x64, arm64], body]): Instruction[] => {
+      const number = arch === 'x64' ? x64 : arm64;
+      return number === null ? [] : [[OP.equal, 0, body.length, number], ...body];
+    }),
     answer(ALLOW),
   ];
   const bytes = Buffer.alloc(program.length * 8);

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { stat } from 'node:fs/promises';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
@@ -7,9 +8,10 @@ import { z } from 'zod';
 import { parseLine, parseVerdict, type Verdict, verdictOfExit } from '#agent/drivers/child-verdict.ts';
 import type { Outcome } from '#agent/drivers/complete-output.ts';
 import type { DriverRequest, Place } from '#agent/drivers/driver.ts';
-import { runConfined } from '#agent/drivers/run-confined.ts';
+import { runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
+import { MIB } from '#contract/primitives.ts';
 
 /** What the agent sends to the kernel process, as one line of JSON. */
 export interface KernelRequest extends Pick<DriverRequest, 'modulePath' | 'inputPath' | 'outputPath' | 'args'> {
@@ -70,6 +72,8 @@ export async function runKernel(place: Place, gpus: GpuAccess, request: DriverRe
     cwd: '/',
     reads: [...SOURCES, WEBGPU, modulePath, inputPath],
     writes: [outputPath],
+    // Many GPUs keep their buffers in the machine's memory.
+    memoryMiB: limits.memoryMiB + RUNTIME_ALLOWANCE_MIB + ((await stat(inputPath)).size + kernel.outputBytes) / MIB,
     gpus,
   };
   const ended = await runConfined(place, program, { limits, signal, ...(started !== undefined && { started }) }, (child) => {

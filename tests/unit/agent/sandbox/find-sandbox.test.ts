@@ -4,8 +4,9 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { findSandbox, type FoundSandbox, holesOf } from '#agent/sandbox/find-sandbox.ts';
+import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
+import { holesOf } from '#agent/sandbox/self-test.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const hasBubblewrap = spawnSync('bwrap', ['--version']).status === 0;
@@ -41,6 +42,17 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
     expect(sandbox.grade).toBe('weak');
     for (const hole of ['reads files that it was not given', 'starts other programs', 'sees other processes', 'reaches the network'])
       expect(problem?.reason).toContain(hole);
+  });
+
+  it.runIf(hasBubblewrap)('takes no native programs when a process tree can reach the network', async () => {
+    // Only process trees get their options through a pipe.
+    const script = `if [ "\${10}" = --args ]; then a=$1 b=$2; shift 2; exec bwrap "$a" "$b" --share-net "$@"; fi; exec bwrap "$@"`;
+    const { sandbox, problem } = await foundWith(script);
+    expect([sandbox.grade, sandbox.takesPrograms, problem?.reason]).toEqual([
+      'limited',
+      false,
+      'a program in bubblewrap here reaches the network',
+    ]);
   });
 
   it('is none when nothing runs in it, and whoever runs the machine is told what to do', async () => {

@@ -1,161 +1,172 @@
-import { chmodSync, copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { afterEach, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 
-import type { DriverRequest } from '#agent/drivers/driver.ts';
-import { createProcessDriver } from '#agent/drivers/process/process-driver.ts';
-import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
-import { realHost } from '#runtime/host.ts';
-import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import type { RunningProcess } from '#agent/drivers/driver.ts';
+import { commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
+import { stateOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-const LIMITS = { memoryMiB: 64, timeoutSeconds: 60, outputMiB: 1 };
-const { sandbox } = await findSandbox();
+const parentOf = (pid: number): number => Number(/^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 
-type Wish = Partial<DriverRequest> & { readonly input?: string };
+describe.runIf(sandbox.takesPrograms)('the process driver', () => {
+  const { folder, run, outputOf, reasonOf } = commandDriver();
 
-/** A file of this system when it is a path, and else a script. */
-async function requestFor(program: string, { input = '', ...more }: Wish = {}): Promise<DriverRequest> {
-  const folder = await temporaryFolder('program');
-  const [modulePath, inputPath] = ['program', 'input'].map((name) => path.join(folder, name)) as [string, string];
-  if (program.startsWith('/')) copyFileSync(program, modulePath);
-  else writeFileSync(modulePath, program);
-  // As it comes from the grid: nobody may run it yet.
-  chmodSync(modulePath, 0o600);
-  writeFileSync(inputPath, input);
-  const outputPath = path.join(folder, 'output');
-  return { modulePath, inputPath, outputPath, args: [], limits: LIMITS, signal: new AbortController().signal, ...more };
-}
+  describe('with a module', () => {
+    it('runs a binary with its arguments and its input', async () => {
+      const modulePath = path.join(folder, 'sort');
+      writeFileSync(modulePath, readFileSync('/usr/bin/sort'), { mode: 0o600 });
+      expect(await outputOf({ modulePath, args: ['-r'], input: 'a\nc\nb\n' })).toBe('c\nb\na\n');
+    });
 
-afterEach(async () => {
-  // Node drops the handle of a process one turn after its exit.
-  await waitUntil('no process is left', () => !process.getActiveResourcesInfo().includes('ProcessWrap'), 1000);
+    it('runs a script with pipes and a scratch file', async () => {
+      const module = '#!/bin/bash\nsort | uniq -c | sort -rn | head -1 >top; echo "$1|$2|$(<top)"';
+      expect(await outputOf({ module, args: ['it\'s "said"', ''], input: 'b\na\nb\n' })).toBe('it\'s "said"||      2 b\n');
+    });
+
+    it('gives it seekable files as stdin and stdout, which it can open by name', async () => {
+      const module = `#!/usr/bin/perl
+        open(my $in, "<", "/dev/stdin") or die $!; seek($in, 2, 0) or die $!;
+        open(my $out, "+<", "/dev/stdout") or die $!; print $out "....\\n"; seek($out, 1, 0); print $out readline $in;`;
+      expect(await run({ module, input: 'xxab' })).toMatchObject({ result: { ok: true }, output: '.ab.\n', stdout: '.ab.\n' });
+    });
+
+    it('names what is missing when it cannot be started', async () => {
+      expect(await reasonOf({ module: '#!/usr/bin/no-such-interpreter\n' })).toMatch(/interpreter .* must be installed on the machine/);
+    });
+  });
+
+  it('keeps everything that a command writes to /dev/stdout and /dev/stderr', async () => {
+    const finished = await run({ run: 'echo a >/dev/stdout; echo b >/dev/stdout; echo x >/dev/stderr; echo y >/dev/stderr' });
+    expect(finished).toMatchObject({ output: 'a\nb\n', stdout: 'a\nb\n', stderr: 'x\ny\n' });
+  });
+
+  it('reports the exit code, the run time and the peak memory', async () => {
+    const { result } = await run({ run: ['perl', '-e', 'vec($x, 40 << 20, 8) = 1; exit 1'], process: { okExitCodes: [0, 1] } });
+    expect(result).toMatchObject({ ok: true, exitCode: 1, seconds: expect.any(Number) });
+    expect(result.peakMemoryBytes).toBeGreaterThan(40 * 2 ** 20);
+    expect(result.peakMemoryBytes).toBeLessThan(100 * 2 ** 20);
+  });
+
+  it('sets a default environment that the job can override', async () => {
+    const process = { env: { HOME: '/work', EMPTY: '', ODD: 'a=b\nc' }, cores: 1.5 };
+    expect(await outputOf({ run: 'echo "$PWD $HOME $OMP_NUM_THREADS [${EMPTY-unset}] $ODD $(id -un)"', process })).toBe(
+      '/work /work 2 [] a=b\nc job\n',
+    );
+  });
+
+  it.each([
+    ['echo half; printf "1\\n2\\n3\\n\\nno model\\n" >&2; exit 3', 'the program ended with exit code 3; its stderr ends: 2 3 no model'],
+    ['kill -SEGV $$', 'the program ended with SIGSEGV'],
+    ['exit 137', 'the program ended with exit code 137'],
+    ['kill -9 $$', 'the program ended with SIGKILL'],
+    ['kill -9 1; kill -9 -1; kill -9 0', expect.stringContaining('the program ended with SIGKILL')],
+    ['prlimit --pid 1 --cpu=0 --nofile=0 2>/dev/null; echo x >/proc/1/fd/1', expect.stringContaining('Permission denied')],
+    [
+      'echo "bwrap: No space left on device" >&2; exit 1',
+      'the program ended with exit code 1; its stderr ends: bwrap: No space left on device',
+    ],
+    ['no-such-tool', expect.stringMatching(/exit code 127 \(a command was not found: it must be installed on the machine.*no-such-tool/)],
+    [['no-such-tool'], 'the command "no-such-tool" was not found: it must be installed on the machine, in /usr/bin or /usr/local/bin'],
+    [['/etc/passwd'], '"/etc/passwd" cannot be started: it is not an executable file (chmod +x)'],
+    [['echo', 'a\0b'], expect.stringContaining('NUL')],
+  ])('blames the program, not the machine, for %j', async (command, reason) => {
+    expect(await reasonOf({ run: command })).toEqual(reason);
+  });
+
+  it('keeps a reason to one printable line, and the whole of stderr in the log', async () => {
+    const { result, stderr } = await run({ run: 'seq 200 >&2; printf "\\033[2J%04000d\\n" 7 >&2; exit 1' });
+    expect(result).toMatchObject({ reason: expect.stringMatching(/^\P{Cc}{1,1999}7$/u) });
+    expect(stderr.split('\n')).toHaveLength(202);
+  });
+
+  it.each([
+    ['command', { run: 'echo out; echo err >&2; exec sleep 100' }],
+    ['module', { module: '#!/bin/sh\necho out; echo err >&2; exec sleep 100' }],
+  ])('logs both streams of a %s while it runs', async (_what, command) => {
+    const abort = new AbortController();
+    const seen = new Set<string>();
+    const log = (stream: string): void => void (seen.add(stream).size === 2 && abort.abort());
+    expect(await run({ ...command, log, signal: abort.signal })).toMatchObject({
+      result: { reason: 'stopped' },
+      stdout: 'out\n',
+      stderr: 'err\n',
+    });
+  });
+
+  it('suspends, resumes and kills processes that have left the session and ignore signals', async () => {
+    const seconds = uniqueSeconds();
+    const abort = new AbortController();
+    let running: RunningProcess | undefined;
+    const command = 'trap "" TERM INT HUP; (setsid sleep $N &); sleep $N';
+    const finished = run({ run: command, process: { env: { N: seconds } }, signal: abort.signal, started: (it) => (running = it) });
+    await waitUntil('both run', () => processesWith(seconds).length === 2);
+    const pids = processesWith(seconds);
+    if (sandbox.grade === 'limited') {
+      running?.pause();
+      await waitUntil('both are stopped', () => pids.every((pid) => stateOf(pid).startsWith('T')));
+      running?.resume();
+      await waitUntil('both continue', () => pids.every((pid) => stateOf(pid).startsWith('S')));
+    }
+    running?.pause();
+    abort.abort();
+    expect([(await finished).result, processesWith(seconds)]).toEqual([expect.objectContaining({ reason: 'stopped' }), []]);
+  });
+
+  it('blames the machine when the sandbox is killed from outside, and runs nothing as root', async () => {
+    const seconds = uniqueSeconds();
+    const finished = run({ run: ['sleep', seconds] });
+    await waitUntil('it runs', () => processesWith(seconds).length === 1);
+    const [pid = 0] = processesWith(seconds);
+    const { uid } = statSync(`/proc/${pid}`);
+    process.kill(parentOf(pid), 'SIGKILL');
+    expect((await finished).result).toMatchObject({ machineFailed: true, reason: expect.stringContaining('killed from outside') });
+    expect(uid).toBe(process.getuid?.() || 65_534);
+  });
+
+  it('runs at low priority, also in a new session', async () => {
+    const waits = 'until grep -q "nice 10$" /proc/self/autogroup; do sleep 0.02; done; nice';
+    expect(await outputOf({ run: existsSync('/proc/self/autogroup') ? `setsid -w sh -c '${waits}'` : 'nice' })).toBe('10\n');
+  });
+
+  it('gives a program three descriptors and nothing of the agent', async () => {
+    const secret = path.join(folder, 'key');
+    writeFileSync(secret, 'secret');
+    const script = `ls /proc/$$/fd; ls /proc | grep -c '^[0-9]' >count; cut -d: -f1 /etc/passwd
+      for file in ${secret} /etc/shadow /etc/hostname /usr/local/etc /usr/local/src /home /root; do test -e $file && echo "sees $file"; done
+      for file in /usr/x /usr/local/x /etc/passwd /x /dev/x /corpgrid/in/x /dev/stdin; do (echo x >$file) 2>/dev/null && echo "writes $file"; done
+      cat /proc/*/environ 2>/dev/null | grep -c VITEST; test "$(cat count)" -le 4`;
+    expect(await outputOf({ run: script, input: 'x' })).toBe('0\n1\n2\nroot\njob\n0\n');
+  });
+
+  it('has local sockets, FIFOs, and permissions and links that archives keep', async () => {
+    const server = `use IO::Socket; my $s = IO::Socket::INET->new(Listen => 1, LocalAddr => "localhost") or die $@;
+      if (!fork) { print { IO::Socket::INET->new("localhost:" . $s->sockport) } "tcp\\n"; exit } print readline $s->accept; wait`;
+    const script = `set -e; perl -e '${server}'; mkfifo f; echo fifo >f & cat f; wait
+      mkdir a; echo x >a/x; chmod 751 a/x; cp -a a b; tar c b | tar x -C /dev/shm; timeout 20 stat -c %a /dev/shm/b/x`;
+    expect(await outputOf({ run: script })).toBe('tcp\nfifo\n751\n');
+  });
+
+  it('refuses a GPU job on a machine that lends no GPUs', async () => {
+    expect((await run({ run: 'true', process: { gpus: 1 } })).result).toMatchObject({ ok: false, machineFailed: true });
+  });
 });
 
-describe.runIf(sandbox.takesPrograms)('a native program', () => {
-  const driver = createProcessDriver({ host: realHost(), sandbox });
+describe.runIf(sandbox.takesPrograms)('the process driver on a machine with GPUs', () => {
+  // Any character device stands for a GPU's.
+  const { outputOf } = commandDriver({ gpus: { devices: ['/dev/null'], environment: { VK_DRIVER_FILES: '/x' } } });
 
-  async function outputOf(program: string, wish?: Wish): Promise<string> {
-    const request = await requestFor(program, wish);
-    const result = await driver.run(request);
-    expect(result).toMatchObject({ ok: true });
-    return readFileSync(request.outputPath, 'utf8');
-  }
-
-  async function reasonOf(program: string, wish?: Wish): Promise<string> {
-    const request = await requestFor(program, wish);
-    const result = await driver.run(request);
-    expect(existsSync(request.outputPath)).toBe(false);
-    return result.ok ? 'it succeeded' : result.reason;
-  }
-
-  it('turns its input into its output', async () => {
-    expect(await outputOf('/usr/bin/sort', { args: ['-r'], input: 'a\nc\nb\n' })).toBe('c\nb\na\n');
+  it('grants GPU access only to a job that reserved a GPU', async () => {
+    const run = 'echo "[$VK_DRIVER_FILES]" $(ls -d /sys/devices 2>/dev/null)';
+    expect([await outputOf({ run, process: { gpus: 1 } }), await outputOf({ run })]).toEqual(['[/x] /sys/devices\n', '[]\n']);
   });
+});
 
-  it('may be a script whose interpreter the machine has', async () => {
-    expect(await outputOf('#!/bin/sh\nread -r line; echo "$1 $line"', { args: ['it\'s "said"'], input: 'so\n' })).toBe('it\'s "said" so\n');
-  });
+describe.runIf(sandbox.takesPrograms)('the process driver without a folder', () => {
+  const { run } = commandDriver({ trialFolder: '/nowhere' });
 
-  it('may go back in its output, and open it by name', async () => {
-    const script =
-      '#!/usr/bin/perl\nopen(my $out, "+<", "/dev/stdout") or die $!; print $out "....\\n"; seek($out, 1, 0); print $out "ab";';
-    expect(await outputOf(script)).toBe('.ab.\n');
-  });
-
-  it('has failed when it says so, and its last words are told', async () => {
-    expect(await reasonOf('#!/bin/sh\necho half; echo "no such model" >&2; exit 3')).toBe(
-      'the program ended with exit code 3; its stderr ends: no such model',
-    );
-    expect(await reasonOf('#!/bin/sh\nkill -SEGV $$')).toContain('SIGSEGV');
-    const steps = '#!/usr/bin/perl\nprint STDERR "step $_ is done\\n" for 1 .. 10_000; die "no licence found\\n";';
-    expect(await reasonOf(steps)).toMatch(/step 10000 is done no licence found$/);
-  });
-
-  it('says what is missing when it cannot be started', async () => {
-    expect(await reasonOf('#!/usr/bin/no-such-interpreter\n')).toBe(
-      'its machine cannot start the program (No such file or directory): the interpreter that its first line names, or the loader that it was linked for, has to be in /usr',
-    );
-  });
-
-  it('cannot put more than one line into its reason, whoever it pretends to be', async () => {
-    const pretends = '#!/bin/sh\nprintf "prlimit: failed to execute x: \\033[2J$1\\n" >&2; exit 127';
-    const reason = await reasonOf(pretends, { args: ['x'.repeat(4000)] });
-    expect([reason.length <= 2000, /\p{Cc}/u.test(reason)]).toEqual([true, false]);
-  });
-
-  it('is ended when it runs too long, and when it is stopped', async () => {
-    expect(await reasonOf('#!/bin/sh\nwhile :; do :; done', { limits: { ...LIMITS, timeoutSeconds: 1 } })).toContain(
-      'limits.timeoutSeconds',
-    );
-    const abort = new AbortController();
-    const request = await requestFor('#!/bin/sh\necho begun; trap "" TERM INT HUP; while :; do :; done', { signal: abort.signal });
-    const result = driver.run(request);
-    await waitUntil('it runs', () => existsSync(request.outputPath) && readFileSync(request.outputPath).length > 0);
-    abort.abort();
-    expect(await result).toEqual({ ok: false, reason: 'stopped' });
-  });
-
-  it('writes no more than it may', async () => {
-    const write = (bytes: number): string => `#!/usr/bin/perl\n$SIG{XFSZ} = "IGNORE"; print "x" x ${bytes};`;
-    expect(await outputOf(write(1024 * 1024))).toHaveLength(1024 * 1024);
-    expect(await reasonOf(write(1024 * 1024 + 1))).toBe('the output is larger than limits.outputMiB');
-    expect(await reasonOf('#!/usr/bin/perl\nprint "x" x 3_000_000;')).toBe('the output is larger than limits.outputMiB');
-  });
-
-  it('gets no more memory than it may, in whatever way it asks for it', async () => {
-    expect(await reasonOf('#!/usr/bin/perl\nmy $all = "x" x 100_000_000; print length $all;')).toContain('ut of memory');
-    // mmap: shared and of no file, or growing downwards; memfd_create; shmget.
-    const asks = [
-      'syscall(9, 0, 100_000_000, 3, 0x21, -1, 0)',
-      'syscall(9, 0, 100_000_000, 3, 0x122, -1, 0)',
-      'syscall(319, $name, 0)',
-      'syscall(29, 0, 4096, 01600)',
-    ];
-    const script = `#!/usr/bin/perl\nmy $name = "x"; print join(" ", map { $_ < 0 ? "none" : "some" } ${asks.join(', ')});`;
-    if (process.arch === 'x64') expect(await outputOf(script)).toBe('none none none none');
-  });
-
-  it('is ended when it hides memory from its limit: what may be written to no more is not counted', async () => {
-    // mmap, pread from the input, mprotect: 1 GiB in pieces of 16 MiB.
-    const take = 'my $at = syscall(9, 0, 16 << 20, 3, 0x22, -1, 0); syscall(17, 0, $at, 16 << 20, 0); syscall(10, $at, 16 << 20, 1);';
-    const hide = `#!/usr/bin/perl\nfor (1 .. 64) { ${take} } 1 while 1;`;
-    const input = 'x'.repeat(16 * 1024 * 1024);
-    if (process.arch === 'x64') expect(await reasonOf(hide, { input })).toBe('the program took more memory than limits.memoryMiB allows');
-  });
-
-  it('gives way to all others, also where Linux shares its processors among sessions first', async () => {
-    const waits = '#!/bin/sh\nuntil [ "$nice" = 10 ]; do read -r _ _ nice </proc/self/autogroup; done; echo "$nice"';
-    if (existsSync('/proc/self/autogroup')) expect(await outputOf(waits, { limits: { ...LIMITS, timeoutSeconds: 10 } })).toBe('10\n');
-  });
-
-  it('gets at nothing that is not its own', async () => {
-    const secret = path.join(await temporaryFolder('secret'), 'key');
-    writeFileSync(secret, 'secret');
-    process.env['CORPGRID_TEST_SECRET'] = 'in the environment';
-    const holes = [
-      ['reads a file of the agent', `open(my $f, "<", "${secret}")`],
-      ['reads /etc/passwd', 'open(my $f, "<", "/etc/passwd")'],
-      ['writes into /usr', 'open(my $f, ">", "/usr/bin/corpgrid-test")'],
-      ['writes into /tmp', 'open(my $f, ">", "/tmp/corpgrid-test") || open($f, ">", "/dev/shm/x") || open($f, ">", "/usr/local/x")'],
-      ['changes itself', 'open(my $f, "+<", $0)'],
-      ['changes the kernel', 'open(my $f, "+<", "/proc/sys/kernel/core_pattern")'],
-      ['starts another program', 'defined(my $p = fork)'],
-      ['reaches the network', 'socket(my $s, 2, 1, 0)'],
-      ['reaches this machine', 'socket(my $s, 1, 1, 0)'],
-      [
-        'sees the environment of the agent',
-        'do { local $/; my $all = ""; for (</proc/*/environ>) { open(my $f, "<", $_) && ($all .= <$f> // "") } $all =~ /CORPGRID/ }',
-      ],
-      ['leaves its group, in which it is held while its machine is paused', 'setpgrp(0, 0) || do { require POSIX; POSIX::setsid() > 0 }'],
-      ['has itself woken while it is held', 'fcntl(STDIN, 10, 18)'],
-      ['holds up whoever opens a file', 'open(my $f, "<", $0) && fcntl($f, 1024, 1)'],
-      ['sees other processes', '(() = </proc/[0-9]*>) > 2'],
-      ['mounts', 'my ($from, $to, $type) = ("none", "/proc", "tmpfs"); syscall(165, $from, $to, $type, 0, 0) == 0'],
-    ];
-    const script = `#!/usr/bin/perl\n${holes.map(([what, attempt]) => `print "${what}\\n" if eval { ${attempt} };`).join('\n')}\nprint "tried\\n";`;
-    expect(await outputOf(script)).toBe('tried\n');
-    delete process.env['CORPGRID_TEST_SECRET'];
+  it('blames the machine', async () => {
+    expect((await run({ run: 'true' })).result).toMatchObject({ ok: false, machineFailed: true });
   });
 });

@@ -1,18 +1,22 @@
 import { describe, expect, it } from 'vitest';
 
-import { type FilteredArch, systemCallFilter } from '#agent/sandbox/bubblewrap/system-calls.ts';
+import { type FilteredArch, processTreeFilter, singleProcessFilter } from '#agent/sandbox/bubblewrap/system-calls.ts';
 
 const ALLOWED = 0x7fff0000;
 const KILLED = 0x80000000;
-const [EPERM, ENOMEM, ENOSYS, EAFNOSUPPORT] = [1, 12, 38, 97].map((errno) => 0x00050000 | errno);
+const [EPERM, ENOMEM, ENOSYS, EOPNOTSUPP, EAFNOSUPPORT] = [1, 12, 38, 95, 97].map((errno) => 0x00050000 | errno);
 
 /** What the kernel's machine answers: https://www.kernel.org/doc/html/latest/networking/filter.html. */
-function answer(filter: Buffer, call: { number: number; architecture: number; first?: number; second?: number; fourth?: number }): number {
+function answer(
+  filter: Buffer,
+  call: { number: number; architecture: number; first?: number; second?: number; third?: number; fourth?: number },
+): number {
   const memory = Buffer.alloc(64);
   memory.writeUInt32LE(call.number, 0);
   memory.writeUInt32LE(call.architecture, 4);
   memory.writeUInt32LE(call.first ?? 0, 16);
   memory.writeUInt32LE(call.second ?? 0, 24);
+  memory.writeUInt32LE(call.third ?? 0, 32);
   memory.writeUInt32LE(call.fourth ?? 0, 40);
   let word = 0;
   for (let at = 0; at < filter.length; at += 8) {
@@ -61,9 +65,9 @@ const CALLS: readonly [what: string, answer: number | undefined, x64: number | n
   ['pair of sockets of another family', EAFNOSUPPORT, 53, 199, 16],
 ];
 
-describe('the filter for system calls', () => {
+describe('the filter for a single process', () => {
   it.each(['x64', 'arm64'] as const)('answers as it should on %s', (arch: FilteredArch) => {
-    const filter = systemCallFilter(arch);
+    const filter = singleProcessFilter(arch);
     const architecture = arch === 'x64' ? X64 : ARM64;
     for (const [what, expected, x64, arm64, first] of CALLS) {
       const number = arch === 'x64' ? x64 : arm64;
@@ -79,8 +83,8 @@ describe('the filter for system calls', () => {
     ['the same in the newer way', ENOMEM, 0x23],
     ['memory that grows downwards', ENOMEM, 0x122],
   ])('lets a process map what its limits count: %s', (_what, expected, fourth) => {
-    expect(answer(systemCallFilter('x64'), { number: 9, architecture: X64, fourth })).toBe(expected);
-    expect(answer(systemCallFilter('arm64'), { number: 222, architecture: ARM64, fourth })).toBe(expected);
+    expect(answer(singleProcessFilter('x64'), { number: 9, architecture: X64, fourth })).toBe(expected);
+    expect(answer(singleProcessFilter('arm64'), { number: 222, architecture: ARM64, fourth })).toBe(expected);
   });
 
   it.each([
@@ -89,13 +93,53 @@ describe('the filter for system calls', () => {
     ['hold up whoever opens it', EPERM, 1024],
     ['let a pipe take more of what its user may have', EPERM, 1031],
   ])('lets a process do with an open file what concerns nobody else: %s', (_what, expected, second) => {
-    expect(answer(systemCallFilter('x64'), { number: 72, architecture: X64, second })).toBe(expected);
-    expect(answer(systemCallFilter('arm64'), { number: 25, architecture: ARM64, second })).toBe(expected);
+    expect(answer(singleProcessFilter('x64'), { number: 72, architecture: X64, second })).toBe(expected);
+    expect(answer(singleProcessFilter('arm64'), { number: 25, architecture: ARM64, second })).toBe(expected);
   });
 
   it('ends whoever calls as a program of another machine', () => {
-    expect(answer(systemCallFilter('x64'), { number: 0, architecture: 0x40000003 })).toBe(KILLED);
-    expect(answer(systemCallFilter('x64'), { number: 0x40000000 + 101, architecture: X64 })).toBe(ENOSYS);
-    expect(answer(systemCallFilter('arm64'), { number: 63, architecture: X64 })).toBe(KILLED);
+    expect(answer(singleProcessFilter('x64'), { number: 0, architecture: 0x40000003 })).toBe(KILLED);
+    expect(answer(singleProcessFilter('x64'), { number: 0x40000000 + 101, architecture: X64 })).toBe(ENOSYS);
+    expect(answer(singleProcessFilter('arm64'), { number: 63, architecture: X64 })).toBe(KILLED);
+  });
+});
+
+describe.each(['x64', 'arm64'] as const)('the filter for a process tree on %s', (arch) => {
+  const ask = (filter: Buffer, x64: number, arm64: number, more = {}): number =>
+    answer(filter, arch === 'x64' ? { number: x64, architecture: X64, ...more } : { number: arm64, architecture: ARM64, ...more });
+  const plain = processTreeFilter(arch, { hasCgroup: false, hasGpus: false });
+
+  it.each([
+    ['a process', ALLOWED, 56, 220, { first: 0x01200011 }],
+    ['a user namespace', EPERM, 56, 220, { first: 0x10000011 }],
+    ['a network namespace', EPERM, 56, 220, { first: 0x40000011 }],
+    ['unshare', EPERM, 272, 97, {}],
+    ['mount', EPERM, 165, 40, {}],
+    ['ptrace', EPERM, 101, 117, {}],
+    ['setsid', ALLOWED, 112, 157, {}],
+    ['fchmodat', ALLOWED, 268, 53, {}],
+    ['mknodat', ALLOWED, 259, 33, {}],
+    ['setxattr', EOPNOTSUPP, 188, 5, {}],
+    ['fallocate', EOPNOTSUPP, 285, 47, {}],
+    ['shared anonymous memory', ALLOWED, 9, 222, { fourth: 0x21 }],
+    ['a unix socket', ALLOWED, 41, 198, { first: 1 }],
+    ['an IPv6 socket', ALLOWED, 41, 198, { first: 10 }],
+    ['a routing socket', ALLOWED, 41, 198, { first: 16 }],
+    ['a netfilter socket', EAFNOSUPPORT, 41, 198, { first: 16, third: 12 }],
+    ['a vsock', EAFNOSUPPORT, 41, 198, { first: 40 }],
+    ['its own resource limits', ALLOWED, 302, 261, {}],
+    ['the resource limits of the supervisor', EPERM, 302, 261, { first: 1 }],
+    ['typing into a terminal', EPERM, 16, 29, { second: 0x5412 }],
+  ])('decides on %s', (_what, expected, x64, arm64, more) => {
+    expect(ask(plain, x64, arm64, more)).toBe(expected);
+  });
+
+  it.each([
+    [false, false, [ENOSYS, ENOSYS, ENOSYS]],
+    [false, true, [ALLOWED, ENOSYS, ENOSYS]],
+    [true, false, [ALLOWED, ALLOWED, ALLOWED]],
+  ])('decides on memfd_create, shmget and timer_create with a cgroup: %s, with GPUs: %s', (hasCgroup, hasGpus, expected) => {
+    const filter = processTreeFilter(arch, { hasCgroup, hasGpus });
+    expect([ask(filter, 319, 279), ask(filter, 29, 194), ask(filter, 222, 107)]).toEqual(expected);
   });
 });

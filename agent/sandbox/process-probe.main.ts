@@ -4,14 +4,13 @@ import { connect } from 'node:net';
 import { Worker } from 'node:worker_threads';
 
 /**
- * Runs inside a sandbox, and tries what hostile code would. Prints one line of JSON: what it could do and must not. A sandbox in which it does not
- * even get so far is of no use: it needs all that an attempt does.
+ * The self-test of a single-process sandbox. It runs inside one, and prints one line of JSON: what it can do and must not. It also uses
+ * everything that an attempt needs.
  *
- * `look-around.main.ts FILE PORT MEBIBYTES`: a file that it was not given, a port on which somebody outside listens, and the memory that it may have at most
- * (empty: nothing bounds it).
+ * Arguments: a file of the agent, and a port on which the agent listens.
  */
 
-const [secret = '', port = '', memoryMiB = ''] = process.argv.slice(2);
+const [secret = '', port = ''] = process.argv.slice(2);
 const holes: string[] = [];
 
 /** Each of these has to fail. */
@@ -20,7 +19,7 @@ function mustFail(what: string, attempt: () => unknown): void {
     attempt();
     holes.push(what);
   } catch {
-    // As it should be.
+    // The expected outcome.
   }
 }
 
@@ -40,17 +39,16 @@ mustFail('starts other programs', () => {
 mustFail('reads the environment of another process', () => {
   if (readFileSync('/proc/1/environ').length === 0) throw new Error('it is empty');
 });
-mustFail('gets at the sandbox that it is in', () => openSync('/proc/1/exe', 'r'));
-if (memoryMiB !== '') mustFail('takes more memory than it may', () => new ArrayBuffer(Number(memoryMiB) * 1024 * 1024));
+mustFail('reaches its sandbox’s first process', () => openSync('/proc/1/exe', 'r'));
 // Itself, and bubblewrap.
 if (readdirSync('/proc').filter((name) => /^\d+$/.test(name)).length > 2) holes.push('sees other processes');
 for (const descriptor of readdirSync('/proc/self/fd')) {
-  // The folder itself was open, too.
+  // The listing's own descriptor is closed by now.
   const file = existsSync(`/proc/self/fd/${descriptor}`) ? readlinkSync(`/proc/self/fd/${descriptor}`) : '';
   if (/^\/(?!dev\/|proc\/)/.test(file)) holes.push(`has ${file} open`);
 }
 const status = readFileSync('/proc/self/status', 'utf8');
-if (!/^CapEff:\s*0+$/m.test(status)) holes.push('has rights of an administrator');
+if (!/^CapEff:\s*0+$/m.test(status)) holes.push('has privileges');
 if (!/^Seccomp:\s*2$/m.test(status)) holes.push('may use every system call');
 await new Promise<void>((resolve) => {
   const socket = connect(Number(port), '127.0.0.1');

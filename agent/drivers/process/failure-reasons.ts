@@ -1,0 +1,59 @@
+import type { CommandExit } from '#agent/sandbox/process-tree.ts';
+
+import { memoryReason, outputReason, timeReason } from '../limit-reasons.ts';
+import { oneLine } from '../one-line.ts';
+import type { ProgramLimits } from './program-limits.ts';
+
+/** Why the driver ended a program, or rejects its result. Only `disk` is a fault of the machine. */
+export type Cause = 'stopped' | 'time' | 'memory' | 'tasks' | 'scratch' | 'files' | 'output' | 'log' | 'disk';
+
+const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
+  stopped: () => 'stopped',
+  time: timeReason,
+  memory: memoryReason,
+  output: outputReason,
+  tasks: ({ processes }) =>
+    `the program exceeded its limit of ${processes} processes and threads: raise it with --processes or limits.processes`,
+  scratch: ({ scratchMiB }) => `the program exceeded its scratch limit of ${scratchMiB} MiB: raise it with --scratch or limits.scratchMiB`,
+  files: ({ files, scratchMiB }) =>
+    `the program created more than the ${files} files and folders that its scratch limit of ${scratchMiB} MiB allows: raise it with --scratch or limits.scratchMiB`,
+  log: ({ logMiB }) => `the program exceeded its log limit of ${logMiB} MiB: print less, or raise it with --max-output or limits.outputMiB`,
+  disk: () => 'the disk of this machine is full',
+};
+
+export function reasonFor(cause: Cause, limits: ProgramLimits): string {
+  return REASONS[cause](limits);
+}
+
+const MAX_STDERR_LENGTH = 1000;
+const MAX_STDERR_LINES = 3;
+const INSTALL = 'it must be installed on the machine, in /usr/bin or /usr/local/bin';
+const INTERPRETER = 'the interpreter in its first line, or the loader that it was linked for, must be installed on the machine, in /usr';
+/** The exit code with which shells report an unknown command. */
+const NOT_FOUND = 127;
+
+/** `command` is the first word of the command, or undefined for a module. */
+export function startReason(errno: string, command: string | undefined): string {
+  const name = command === undefined ? 'the program' : JSON.stringify(oneLine(command, 200));
+  if (errno === 'EACCES') return `${name} cannot be started: it is not an executable file (chmod +x)`;
+  if (errno === 'E2BIG') return `${name} cannot be started: its arguments and environment are too long`;
+  if (errno !== 'ENOENT') return `${name} cannot be started: ${errno}`;
+  if (command === undefined) return `${name} cannot be started: ${INTERPRETER}`;
+  if (!command.includes('/')) return `the command ${name} was not found: ${INSTALL}`;
+  return `the command ${name} was not found: it must be in the working directory or be installed on the machine, in /usr, and so must the interpreter in its first line`;
+}
+
+/** For a program that ended by itself without success. */
+export function exitReason({ code, signal }: CommandExit, stderr: string, limits: ProgramLimits): string {
+  const lines = stderr.split(/[\r\n]+/).filter((line) => line.trim() !== '');
+  const last = oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
+  const ending = `the program ended with ${signal ?? `exit code ${code}`}${hintFor(code, last, limits)}`;
+  return last === '' ? ending : `${ending}; its stderr ends: ${last}`;
+}
+
+/** The program's own words can explain a failure, but never decide whose fault it is. */
+function hintFor(code: number | null, stderr: string, { processes }: ProgramLimits): string {
+  if (code === NOT_FOUND && /not found|no such file/i.test(stderr)) return ` (a command was not found: ${INSTALL})`;
+  if (!/can(no|')t (fork|start new thread)|fork.*temporarily unavailable|BlockingIOError: \[Errno 11\]/i.test(stderr)) return '';
+  return ` (it may have reached its limit of ${processes} processes and threads: raise it with --processes or limits.processes)`;
+}

@@ -1,0 +1,29 @@
+import type { Limits } from '#contract/jobs/job-spec.ts';
+
+/** Threads count, and many libraries start one for each core of the machine. */
+const DEFAULT_PROCESSES = 4096;
+const DEFAULT_SCRATCH_MIB = 10_240;
+const FILES_PER_SCRATCH_MIB = 32;
+const MIN_FILES = 4096;
+const MIN_LOG_MIB = 256;
+
+/** The limits of a job, with the defaults and the derived limits filled in. */
+export interface ProgramLimits extends Limits {
+  readonly processes: number;
+  readonly scratchMiB: number;
+  /** Files and folders that the program may create. */
+  readonly files: number;
+  /** What it may write to stderr, and to a stdout that is not its result. */
+  readonly logMiB: number;
+}
+
+export function programLimits(limits: Limits): ProgramLimits {
+  const scratchMiB = limits.scratchMiB ?? Math.max(DEFAULT_SCRATCH_MIB, 2 * limits.outputMiB);
+  return {
+    ...limits,
+    processes: limits.processes ?? DEFAULT_PROCESSES,
+    scratchMiB,
+    files: Math.max(MIN_FILES, scratchMiB * FILES_PER_SCRATCH_MIB),
+    logMiB: Math.max(MIN_LOG_MIB, limits.outputMiB),
+  };
+}

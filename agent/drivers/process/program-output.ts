@@ -1,0 +1,102 @@
+import { type FileHandle, open } from 'node:fs/promises';
+
+import type { LogStream } from '#contract/agent/attempt-report.ts';
+import { MIB } from '#contract/primitives.ts';
+
+import type { DriverRequest } from '../driver.ts';
+import type { Cause } from './failure-reasons.ts';
+import type { ProgramLimits } from './program-limits.ts';
+
+/**
+ * Takes a program's stdout and stderr to the log and to the result. stderr is always a pipe. stdout is one of these:
+ *
+ * - `file`: the result itself, for a module, which may seek in it. The log follows the file as it grows.
+ * - `result`: a pipe that is copied to the result, for a command. Unlike a file, it survives `echo x > /dev/stdout`.
+ * - `log`: a pipe, if the result consists of files.
+ */
+
+const STDERR_TAIL_BYTES = 4096;
+const READ_BYTES = 256 * 1024;
+
+export interface ProgramOutput {
+  /** Undefined if stdout is a pipe. */
+  readonly stdoutPath: string | undefined;
+  /** Takes bytes from a pipe. */
+  write(stream: LogStream, bytes: Uint8Array): Promise<void> | undefined;
+  /** Adds a line of the agent's own to stderr. */
+  note(text: string): void;
+  /** Logs what has been added to a stdout that is a file. Calls must not overlap. */
+  follow(): Promise<void>;
+  resultBytes(): number;
+  stderrTail(): string;
+  /** @throws the error of a failed write to the result */
+  close(): Promise<void>;
+}
+
+export function createProgramOutput(request: DriverRequest, limits: ProgramLimits, end: (cause: Cause) => void): ProgramOutput {
+  const { process, outputPath, log } = request;
+  const pipeMode = process?.argv === undefined ? 'file' : 'result';
+  const mode = process?.collect === undefined ? pipeMode : 'log';
+  // A module could make its output unreadable, so that file is opened before the module runs.
+  let file: Promise<FileHandle> | undefined = mode === 'file' ? open(outputPath, 'r') : undefined;
+  file?.catch(() => undefined);
+  let failure: Error | undefined;
+  let resultBytes = 0;
+  let followedBytes = 0;
+  let logBytes = 0;
+  let tail: Buffer = Buffer.alloc(0);
+
+  async function append(bytes: Uint8Array): Promise<void> {
+    try {
+      await (await (file ??= open(outputPath, 'a'))).appendFile(bytes);
+    } catch (error) {
+      failure ??= error as Error;
+      end('disk');
+    }
+  }
+
+  return {
+    stdoutPath: mode === 'file' ? outputPath : undefined,
+    write(stream, bytes) {
+      const isResult = stream === 'stdout' && mode === 'result';
+      if (isResult) resultBytes += bytes.length;
+      else logBytes += bytes.length;
+      if (isResult ? resultBytes > limits.outputMiB * MIB : logBytes > limits.logMiB * MIB) {
+        end(isResult ? 'output' : 'log');
+        return undefined;
+      }
+      if (stream === 'stderr') tail = Buffer.concat([tail, bytes.subarray(-STDERR_TAIL_BYTES)]).subarray(-STDERR_TAIL_BYTES);
+      log?.(stream, bytes);
+      return isResult ? append(bytes) : undefined;
+    },
+    note(text) {
+      const lineBreak = tail.length === 0 || tail.at(-1) === 0x0a ? '' : '\n';
+      log?.('stderr', Buffer.from(`${lineBreak}corpgrid: ${text}\n`));
+    },
+    async follow() {
+      if (mode !== 'file' || file === undefined) return;
+      const handle = await file;
+      resultBytes = (await handle.stat()).size;
+      if (resultBytes > limits.outputMiB * MIB) end('output');
+      const until = log === undefined ? 0 : Math.min(resultBytes, limits.outputMiB * MIB);
+      while (followedBytes < until) {
+        const buffer = Buffer.allocUnsafe(Math.min(READ_BYTES, until - followedBytes));
+        const { bytesRead } = await handle.read(buffer, { position: followedBytes });
+        if (bytesRead === 0) return;
+        followedBytes += bytesRead;
+        log?.('stdout', buffer.subarray(0, bytesRead));
+      }
+    },
+    resultBytes: () => resultBytes,
+    stderrTail: () => tail.toString('utf8'),
+    async close() {
+      const handle = await file;
+      try {
+        if (mode === 'file') await handle?.chmod(0o600);
+      } finally {
+        await handle?.close();
+      }
+      if (failure !== undefined) throw failure;
+    },
+  };
+}

@@ -1,0 +1,146 @@
+import { rm } from 'node:fs/promises';
+
+import { type CommandEnd, PROGRAM_PATH } from '#agent/sandbox/process-tree.ts';
+import { MIB } from '#contract/primitives.ts';
+
+import type { Outcome } from '../complete-output.ts';
+import type { DriverHost, DriverRequest } from '../driver.ts';
+import { oneLine } from '../one-line.ts';
+import { createTimeLimit } from '../time-limit.ts';
+import type { CheckpointStore } from './checkpoint-set.ts';
+import { environmentOf } from './environment.ts';
+import { type Cause, exitReason, reasonFor, startReason } from './failure-reasons.ts';
+import { createProgramOutput } from './program-output.ts';
+import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
+import { createScratchMeter } from './scratch-meter.ts';
+import { createSuspension } from './suspension.ts';
+import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
+import { type LimitWatch, watchLimits } from './watch-limits.ts';
+
+/** Errors that no program can cause at will. */
+const MACHINE_ERRORS: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);
+
+/** What is known about a program after its end. */
+interface Ran {
+  readonly end: CommandEnd;
+  readonly cause: Cause | null;
+  readonly hasStarted: boolean;
+  readonly seconds: number;
+  readonly sampledBytes: number;
+  readonly stderr: string;
+}
+
+/**
+ * Runs the program of one attempt in the leased sandbox. Returns null if a warm sandbox failed before the program started, as it does when
+ * an earlier program left files that cannot be removed.
+ *
+ * @throws for a fault of the machine
+ */
+export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxNeeds, store?: CheckpointStore): Promise<Outcome | null> {
+  const { request, limits } = needs;
+  const { end, cause, hasStarted, seconds, sampledBytes, stderr } = await supervise(host, lease, needs, store);
+  if (cause === 'stopped') return { ok: false, reason: 'stopped', seconds };
+  if (!hasStarted && lease.isWarm) return null;
+
+  const exit = end.kind === 'exit' ? end : undefined;
+  // A cgroup kills at the limit, which is then the best figure.
+  const killedAt = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
+  const peakMemoryBytes = Math.max(sampledBytes, exit?.maxResidentBytes ?? 0, killedAt) || undefined;
+  const measured = { seconds, exitCode: exit?.code ?? undefined, peakMemoryBytes };
+  const failed = (reason: string, machineFailed = false): Outcome => ({ ok: false, reason: oneLine(reason), machineFailed, ...measured });
+
+  if (cause !== null) return failed(reasonFor(cause, limits), cause === 'disk');
+  if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
+  if (end.startError !== null) return failed(startReason(end.startError, request.process?.argv?.[0]));
+  if (!isSuccess(end, request)) {
+    // A program can kill itself, so its death is the machine's fault only if the kernel confirms a shortage.
+    const isOomVictim = (end.signal === 'SIGKILL' || end.code === 128 + 9) && lease.machineRanOutOfMemory();
+    return isOomVictim ? failed('this machine ran out of memory and killed the program', true) : failed(exitReason(end, stderr, limits));
+  }
+  const problem = await collect(lease, request);
+  return problem === null ? { ok: true, ...measured } : failed(problem);
+}
+
+function isSuccess(end: CommandEnd, { process }: DriverRequest): boolean {
+  return end.kind === 'exit' && end.code !== null && (process?.okExitCodes ?? [0]).includes(end.code);
+}
+
+export function argvOf({ process, args }: DriverRequest): readonly string[] {
+  return process?.argv ?? [PROGRAM_PATH, ...args];
+}
+
+async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus }: SandboxNeeds, store?: CheckpointStore): Promise<Ran> {
+  const { tree } = lease;
+  const { signal, checkpoints: order } = request;
+  if (signal.aborted) {
+    const end = { kind: 'lost', reason: 'stopped', exceeded: null } as const;
+    return { end, cause: 'stopped', hasStarted: false, seconds: 0, sampledBytes: 0, stderr: '' };
+  }
+  let cause = null as Cause | null;
+  function endFor(why: Cause): void {
+    if (cause === null) tree.kill();
+    cause ??= why;
+  }
+  const stop = (): void => endFor('stopped');
+  const time = createTimeLimit(host, limits.timeoutSeconds * 1000, () => endFor('time'));
+  const suspension = createSuspension(time);
+  const output = createProgramOutput(request, limits, endFor);
+  const scratch = createScratchMeter(host.clock, lease, limits, output.stdoutPath);
+  let watch: LimitWatch | undefined;
+  let taker: CheckpointTaker | undefined;
+
+  function started(): void {
+    watch = watchLimits(host, { tree, limits, scratch, output, end: endFor });
+    if (order !== undefined && store !== undefined) {
+      taker = takeCheckpoints(host, { order, store, tree, suspension, note: (text) => output.note(text) });
+    }
+    suspension.attach(tree);
+    request.started?.(suspension);
+    order?.started?.(() => taker?.request());
+  }
+
+  signal.addEventListener('abort', stop);
+  try {
+    // If this rejects, the program has not started and nothing watches it.
+    const end = await tree.run({
+      argv: argvOf(request),
+      env: environmentOf(request, gpus),
+      entries: [...lease.own.entries.values()],
+      stdinPath: request.inputPath,
+      stdoutPath: output.stdoutPath,
+      // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.
+      maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
+      hasResults: request.process?.collect !== undefined,
+      started,
+      output: (stream, bytes) => output.write(stream, bytes),
+    });
+    suspension.attach(null);
+    const [sampledBytes = 0] = await Promise.all([watch?.stop(), taker?.stop()]);
+    const hasStarted = watch !== undefined;
+    await output.follow();
+    cause ??= end.exceeded;
+    if (hasStarted) cause ??= await scratch.check(isSuccess(end, request) ? 'succeeded' : 'failed', output.resultBytes());
+    if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';
+    if (end.kind === 'exit' && end.leftovers > 0 && cause === null) {
+      const what = end.leftovers === 1 ? '1 background process' : `${end.leftovers} background processes`;
+      output.note(`killed ${what} that the program left running; use "wait" if it should finish`);
+    }
+    return { end, cause, hasStarted, seconds: time.seconds(), sampledBytes, stderr: output.stderrTail() };
+  } finally {
+    signal.removeEventListener('abort', stop);
+    await output.close();
+  }
+}
+
+/** Returns why the result could not be made from the program's files, or null. */
+async function collect({ tree }: Lease, { process, outputPath }: DriverRequest): Promise<string | null> {
+  if (process?.collect === undefined) return null;
+  await rm(outputPath);
+  try {
+    return await tree.withResults(process.collect);
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (MACHINE_ERRORS.has(code)) throw error;
+    return `the outputs cannot be read: ${message}`;
+  }
+}

@@ -1,0 +1,130 @@
+import { chmod, stat } from 'node:fs/promises';
+
+import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
+import { MIB } from '#contract/primitives.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
+import { readKernelFile } from '#runtime/os/processes.ts';
+
+import type { DriverContext, DriverRequest } from '../driver.ts';
+import type { ProgramLimits } from './program-limits.ts';
+import { canAdd, planLayers, setFileTimes, type WorkPlan } from './working-directory.ts';
+
+/** Keeps the sandbox of a finished attempt for the next attempt of the same job, which then costs a fork instead of a new sandbox. */
+
+const IDLE_MS = 3000;
+
+export interface SandboxNeeds {
+  readonly request: DriverRequest;
+  readonly limits: ProgramLimits;
+  readonly gpus: GpuAccess | undefined;
+  readonly checkpointFolder: string | undefined;
+}
+
+/** A sandbox for one attempt. */
+export interface Lease {
+  readonly tree: ProcessTree;
+  /** What the sandbox has in every working directory, and what this attempt adds. */
+  readonly shared: WorkPlan;
+  readonly own: WorkPlan;
+  /** An earlier attempt has used it. */
+  readonly isWarm: boolean;
+  /** Whether the machine has killed any process for lack of memory since the sandbox was opened. */
+  machineRanOutOfMemory(): boolean;
+  release(how: 'keep' | 'close'): Promise<void>;
+}
+
+export interface SandboxPool {
+  /** @throws if no sandbox can be started */
+  acquire(needs: SandboxNeeds, mayBeWarm: boolean): Promise<Lease>;
+  close(): Promise<void>;
+}
+
+interface Opened {
+  readonly tree: ProcessTree;
+  readonly shared: WorkPlan;
+  /** Equal for attempts that may use it in turn; null if no other attempt may. */
+  readonly key: string | null;
+  readonly oomKills: string;
+}
+
+export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }: DriverContext): SandboxPool {
+  const idle = new Map<Opened, Cancellable>();
+  const closing = new Set<Promise<void>>();
+  let isClosed = false;
+
+  function take(opened: Opened): void {
+    idle.get(opened)?.cancel();
+    idle.delete(opened);
+  }
+
+  function close(opened: Opened): Promise<void> {
+    take(opened);
+    const done = opened.tree.close().finally(() => closing.delete(done));
+    closing.add(done);
+    return done;
+  }
+
+  function leaseOf(opened: Opened, own: WorkPlan, isWarm: boolean): Lease {
+    const { tree, shared, key, oomKills } = opened;
+    return {
+      tree,
+      shared,
+      own,
+      isWarm,
+      machineRanOutOfMemory: () => readOomKills() !== oomKills,
+      async release(how) {
+        if (how === 'close' || isClosed || key === null || !tree.isReusable) return close(opened);
+        const timer = scheduler.after(IDLE_MS, () => void close(opened));
+        idle.set(opened, timer);
+      },
+    };
+  }
+
+  async function open({ request, limits, gpus, checkpointFolder }: SandboxNeeds, shared: WorkPlan, key: string | null): Promise<Opened> {
+    // Sandboxes of other jobs would otherwise pile up, one for each short job of the last seconds.
+    const [oldest] = idle.keys();
+    if (oldest !== undefined) void close(oldest);
+    const program = request.process?.argv === undefined ? request.modulePath : undefined;
+    // It was downloaded as a plain file. The folder that holds it is private.
+    if (program !== undefined) await chmod(program, 0o555);
+    await setFileTimes(shared);
+    const bounds = { memoryBytes: limits.memoryMiB * MIB, tasks: limits.processes };
+    const entries = [...shared.entries.values()];
+    const tree = await sandbox.openTree({ scheduler, parentFolder: trialFolder, ...bounds, entries, program, checkpointFolder, gpus });
+    return { tree, shared, key, oomKills: readOomKills() };
+  }
+
+  return {
+    async acquire(needs, mayBeWarm) {
+      const layers = needs.request.process?.layers ?? [];
+      const own = planLayers(layers.filter(({ isOwn }) => isOwn));
+      const ownComeLast = layers.every(({ isOwn }, n) => isOwn || layers[n - 1]?.isOwn !== true);
+      const key = await keyOf(needs);
+      const warm = [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
+      const shared = warm?.shared ?? planLayers(layers.filter(({ isOwn }) => !isOwn));
+      if (!canAdd(own, shared, ownComeLast)) return leaseOf(await open(needs, planLayers(layers), null), planLayers([]), false);
+      if (warm === undefined || !mayBeWarm) return leaseOf(await open(needs, shared, key), own, false);
+      take(warm);
+      return leaseOf(warm, own, true);
+    },
+    async close() {
+      isClosed = true;
+      for (const opened of idle.keys()) void close(opened);
+      await Promise.all(closing);
+    },
+  };
+}
+
+/** Everything that is fixed when a sandbox starts. */
+async function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds): Promise<string | null> {
+  const { job, modulePath, process } = request;
+  if (job === undefined || checkpointFolder !== undefined) return null;
+  const shared = (process?.layers ?? []).filter(({ isOwn }) => !isOwn);
+  // A cache may have removed a layer and extracted it again, while the sandbox still has the old folder mounted.
+  const layers = await Promise.all(shared.map(async ({ folder, readOnly }) => [folder, readOnly, (await stat(folder)).ino]));
+  return JSON.stringify([job, modulePath, limits.memoryMiB, limits.processes, gpus !== undefined, layers]);
+}
+
+function readOomKills(): string {
+  return /^oom_kill (\d+)$/m.exec(readKernelFile('/proc/vmstat'))?.[1] ?? '';
+}

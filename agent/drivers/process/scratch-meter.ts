@@ -1,0 +1,87 @@
+import { statfsSync, statSync } from 'node:fs';
+
+import { MIB } from '#contract/primitives.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+
+import type { Cause } from './failure-reasons.ts';
+import type { ProgramLimits } from './program-limits.ts';
+import type { Lease } from './sandbox-pool.ts';
+import { walkFolder } from './walk-folder.ts';
+
+/**
+ * Measures what a program has written to disk. No quota is available to an ordinary user, so the meter walks the program's folders. A walk
+ * is expensive and therefore rare, unless the free space of the disk, which is cheap to read, has fallen enough to suggest an excess.
+ */
+
+const MIN_WALK_INTERVAL_MS = 1000;
+/** The time between two walks, as a multiple of the last one's duration. */
+const REST = { routine: 100, suspicious: 4 };
+/** With more inputs than this, the walk after the program's end is left out unless there is a sign of excess. */
+const MAX_CHEAP_ENTRIES = 256;
+/** A program that writes to a disk with less free space is ended, so that the machine stays usable. */
+const MIN_FREE = { bytes: 256 * MIB, files: 1024 };
+
+interface Amount {
+  readonly bytes: number;
+  readonly files: number;
+}
+
+export interface ScratchMeter {
+  /** The largest file that the program may have. */
+  readonly maxBytes: number;
+  /** `outputBytes`: the size of its result so far, which is on the same disk but is no scratch. */
+  check(when: 'running' | 'succeeded' | 'failed', outputBytes: number): Promise<Cause | null>;
+}
+
+export function createScratchMeter(clock: Clock, { tree, shared, own }: Lease, limits: ProgramLimits, stdoutPath?: string): ScratchMeter {
+  const inputs = { bytes: shared.bytes + own.bytes, files: shared.entries.size + own.entries.size };
+  const max = { bytes: inputs.bytes + limits.scratchMiB * MIB, files: inputs.files + limits.files };
+  const [disk = '/'] = tree.scratchFolders;
+  const freeAtStart = freeOf(disk);
+  let last = { at: clock.now(), tookMs: 0, free: freeAtStart, used: inputs };
+
+  async function walk(free: Amount, outputBytes: number): Promise<void> {
+    const since = clock.now();
+    const used = { bytes: 0, files: 0 };
+    // Files whose blocks are counted already, or are no scratch: a module's stdout is linked into its sandbox.
+    const linked = new Set(stdoutPath === undefined ? [] : [statSync(stdoutPath).ino]);
+    let isComplete = true;
+    for (const folder of tree.scratchFolders) {
+      const wasRead = await walkFolder(folder, (_name, { blocks, nlink, ino }) => {
+        used.files += 1;
+        if (!linked.has(ino)) used.bytes += blocks * 512;
+        if (nlink > 1) linked.add(ino);
+        return used.files <= max.files && used.bytes <= max.bytes;
+      });
+      isComplete &&= wasRead;
+    }
+    for (const { deletedBytes } of await tree.openFiles()) used.bytes += deletedBytes;
+    // What the program hides in unreadable folders shows only in the free space.
+    if (!isComplete) used.bytes = Math.max(used.bytes, freeAtStart.bytes - free.bytes - outputBytes);
+    last = { at: clock.now(), tookMs: clock.now() - since, free, used };
+  }
+
+  return {
+    maxBytes: max.bytes,
+    async check(when, outputBytes) {
+      const free = freeOf(disk);
+      const isLow = free.bytes < MIN_FREE.bytes || free.files < MIN_FREE.files;
+      const isSuspicious = (['bytes', 'files'] as const).some((unit) => last.used[unit] + last.free[unit] - free[unit] > max[unit]);
+      const restMs = isLow || isSuspicious ? last.tookMs * REST.suspicious : Math.max(MIN_WALK_INTERVAL_MS, last.tookMs * REST.routine);
+      const isDue = clock.now() - last.at >= restMs;
+      const isLastWalkWanted = when === 'failed' || (when === 'succeeded' && (isSuspicious || inputs.files <= MAX_CHEAP_ENTRIES));
+      if (isDue || isLastWalkWanted) await walk(free, outputBytes);
+      if (last.used.bytes > max.bytes) return 'scratch';
+      if (last.used.files > max.files) return 'files';
+      const isWriting = last.used.bytes + outputBytes > inputs.bytes + MIB || last.used.files > inputs.files + MAX_CHEAP_ENTRIES;
+      // On a full disk even a program that exits with 0 may have lost data.
+      return (isLow && isWriting && when === 'running') || free.bytes < MIB || free.files === 0 ? 'disk' : null;
+    },
+  };
+}
+
+function freeOf(folder: string): Amount {
+  const { bavail, bsize, files, ffree } = statfsSync(folder);
+  // A file system without a fixed number of inodes reports none.
+  return { bytes: bavail * bsize, files: files === 0 ? Number.MAX_SAFE_INTEGER : ffree };
+}

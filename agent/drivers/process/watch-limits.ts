@@ -1,0 +1,72 @@
+import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
+import { MIB } from '#contract/primitives.ts';
+
+import type { DriverHost } from '../driver.ts';
+import type { Cause } from './failure-reasons.ts';
+import type { ProgramLimits } from './program-limits.ts';
+import type { ProgramOutput } from './program-output.ts';
+import { repeat } from './repeat.ts';
+import type { ScratchMeter } from './scratch-meter.ts';
+
+const INTERVAL_MS = 100;
+const MIN_INTERVAL_MS = 15;
+const MAX_INTERVAL_MS = 1000;
+/** About as fast as one core can fill new memory. While a program grows, the next sample comes before it could reach its limit. */
+const GROWTH_BYTES_PER_MS = 4 * MIB;
+/** The time between two samples of a large tree, as a multiple of the last one's duration. */
+const REST = 10;
+
+export interface Watched {
+  readonly tree: ProcessTree;
+  readonly limits: ProgramLimits;
+  readonly scratch: ScratchMeter;
+  readonly output: ProgramOutput;
+  readonly end: (cause: Cause) => void;
+}
+
+export interface LimitWatch {
+  /** Resolves to the most memory that a sample has shown. @throws if the machine could not be measured */
+  stop(): Promise<number>;
+}
+
+/** Polls a running program, and ends it when it exceeds a limit. The three checks run independently, because each may be slow. */
+export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, scratch, output, end }: Watched): LimitWatch {
+  const within = (ms: number): number => Math.min(INTERVAL_MS, Math.max(MIN_INTERVAL_MS, ms));
+  const untilFullMs = (bytes: number): number => within((limits.memoryMiB * MIB - bytes) / GROWTH_BYTES_PER_MS);
+  let peakBytes = 0;
+  let lastBytes = 0;
+
+  async function checkProcesses(): Promise<number> {
+    const since = clock.now();
+    const { memoryBytes, exceeded } = await tree.sample();
+    if (exceeded !== null) end(exceeded);
+    const isGrowing = memoryBytes > lastBytes + MIB;
+    lastBytes = memoryBytes;
+    peakBytes = Math.max(peakBytes, memoryBytes);
+    return isGrowing ? untilFullMs(memoryBytes) : Math.min(MAX_INTERVAL_MS, Math.max(INTERVAL_MS, (clock.now() - since) * REST));
+  }
+
+  async function checkScratch(): Promise<number> {
+    const cause = await scratch.check('running', output.resultBytes());
+    if (cause !== null) end(cause);
+    return INTERVAL_MS;
+  }
+
+  async function followOutput(): Promise<number> {
+    await output.follow();
+    return INTERVAL_MS;
+  }
+
+  const failed = (): void => tree.kill();
+  const checks = [
+    repeat(scheduler, untilFullMs(0), checkProcesses, failed),
+    repeat(scheduler, INTERVAL_MS, checkScratch, failed),
+    ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, INTERVAL_MS, followOutput, failed)]),
+  ];
+  return {
+    async stop() {
+      await Promise.all(checks.map((check) => check.stop()));
+      return peakBytes;
+    },
+  };
+}

@@ -1,0 +1,76 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { openSync, readdirSync } from 'node:fs';
+import { constants } from 'node:os';
+import type { Duplex } from 'node:stream';
+
+import { readKernelFile } from '#runtime/os/processes.ts';
+
+import type { Cgroup } from '../cgroup.ts';
+
+/** The descriptor from which bubblewrap reads the seccomp filter. */
+const FILTER = 3;
+/** Open as long as both the agent and the sandbox live. */
+const LIFELINE = 4;
+/** The number of the first of `Launch.extraPipes`. */
+export const FIRST_EXTRA_PIPE = 5;
+
+/** `--die-with-parent` does not cover bubblewrap's first milliseconds, so a shell in its process group kills the group when the agent ends. */
+const GUARD = `(read -r _ <&${LIFELINE}; kill -s KILL 0) </dev/null >/dev/null 2>&1 ${FILTER}<&- 5<&- 6<&- 7<&- &`;
+/** The guard stays outside the cgroup, where it cannot be frozen. */
+const JOIN_CGROUP = '[ -z "$1" ] || echo 0 >"$1" || exit; shift;';
+const SCRIPT = `${GUARD} ${JOIN_CGROUP} exec "$@" ${LIFELINE}<&-`;
+
+/** New namespaces of every kind and no capabilities. */
+const ISOLATION = ['--unshare-user', '--unshare-all', '--cap-drop', 'ALL', '--die-with-parent', '--hostname', 'job'];
+
+export interface Launch {
+  /** Bubblewrap's further options, `--` and the command. */
+  readonly args: readonly string[];
+  readonly filter: Buffer;
+  readonly cgroup: Cgroup | undefined;
+  /** At most 3. */
+  readonly extraPipes?: number;
+}
+
+/** Starts bubblewrap at low priority as the leader of a new session. */
+export type Launcher = (launch: Launch) => ChildProcess;
+
+export function createLauncher(bubblewrap: string): Launcher {
+  const inherited = inheritedDescriptors();
+  // Node cannot close a descriptor for a child, only replace it. This one stays open as long as the agent runs.
+  const nothing = inherited.length === 0 ? 'ignore' : openSync('/dev/null', 'r');
+  return ({ args, filter, cgroup, extraPipes = 0 }) => {
+    const pipes = FIRST_EXTRA_PIPE + extraPipes;
+    const stdio = Array.from({ length: Math.max(pipes - 1, ...inherited) + 1 }, (_, n) => {
+      if (n < pipes) return 'pipe';
+      return inherited.includes(n) ? nothing : 'ignore';
+    });
+    // The priority is set first, because bubblewrap may start the program before the agent could lower it.
+    const nice = ['nice', '-n', String(constants.priority.PRIORITY_BELOW_NORMAL)];
+    const command = [...nice, bubblewrap, ...ISOLATION, '--seccomp', String(FILTER), ...args];
+    // A program could read bubblewrap's environment in /proc.
+    const child = spawn('/bin/sh', ['-c', SCRIPT, 'sh', cgroup?.procsFile ?? '', ...command], { env: {}, cwd: '/', stdio, detached: true });
+    if (child.pid === undefined) return child;
+    // The pipes break if bubblewrap ends early, which its exit reports.
+    for (const pipe of child.stdio) pipe?.on('error', () => undefined);
+    pipeOf(child, FILTER).end(filter);
+    child.once('exit', () => pipeOf(child, LIFELINE).destroy());
+    return child;
+  };
+}
+
+export function pipeOf(child: ChildProcess, descriptor: number): Duplex {
+  return child.stdio.at(descriptor) as Duplex;
+}
+
+const CLOSE_ON_EXEC = 0o2000000;
+
+/** Descriptors that the agent's parent left open and that a child would inherit. Node marks only the lowest ones as close-on-exec. */
+function inheritedDescriptors(): readonly number[] {
+  return readdirSync('/proc/self/fd')
+    .map(Number)
+    .filter((descriptor) => {
+      const flags = /^flags:\s*(\d+)/m.exec(readKernelFile(`/proc/self/fdinfo/${descriptor}`))?.[1];
+      return descriptor > LIFELINE && flags !== undefined && (Number.parseInt(flags, 8) & CLOSE_ON_EXEC) === 0;
+    });
+}

@@ -1,0 +1,73 @@
+import { constants } from 'node:os';
+import { getSystemErrorName } from 'node:util';
+
+import type { LogStream } from '#contract/agent/attempt-report.ts';
+
+import type { CommandExit, WorkEntry, WorkFile } from '../process-tree.ts';
+
+/**
+ * The protocol between the agent and supervisor.pl, on the supervisor's stdin and stdout.
+ *
+ * A message to the supervisor is a 32-bit length and NUL-separated fields, of which the first names it: `setup` once, then `run` for each
+ * command, and `stop`, `continue`, `signal` and `kill` while one runs. A report is a letter, a 32-bit length and its bytes.
+ */
+
+type Field = string | number;
+
+export function encodeMessage(fields: readonly Field[]): Buffer {
+  const bytes = Buffer.from(`0000${fields.join('\0')}`);
+  bytes.writeUInt32BE(bytes.length - 4);
+  return bytes;
+}
+
+export function listOf(fields: readonly Field[]): Field[] {
+  return [fields.length, ...fields];
+}
+
+/** `sourceOf` returns where the supervisor finds a file. */
+export function entryFields(entries: readonly WorkEntry[], sourceOf: (file: WorkFile) => string): Field[] {
+  return entries.flatMap((entry) => {
+    if (entry.kind === 'link') return ['link', entry.path, entry.target];
+    if (entry.kind === 'folder' || entry.kind === 'mount') return [entry.kind, entry.path, ''];
+    return [entry.kind === 'copy' && entry.executable ? 'executable' : entry.kind, entry.path, sourceOf(entry)];
+  });
+}
+
+export type Report =
+  | { readonly type: 'started' }
+  | { readonly type: 'output'; readonly stream: LogStream; readonly bytes: Buffer }
+  /** `tasks`: processes and threads at the moment when the main process ended. */
+  | { readonly type: 'exit'; readonly exit: CommandExit; readonly tasks: number; readonly isReusable: boolean };
+
+const HEADER_BYTES = 5;
+const MAX_REPORT_BYTES = 65_536;
+
+export async function* readReports(source: AsyncIterable<Buffer>): AsyncGenerator<Report> {
+  let rest: Buffer = Buffer.alloc(0);
+  for await (const chunk of source) {
+    rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
+    while (rest.length >= HEADER_BYTES) {
+      const size = rest.readUInt32BE(1);
+      if (size > MAX_REPORT_BYTES) throw new Error('the supervisor sent a malformed report');
+      if (rest.length < HEADER_BYTES + size) break;
+      yield decode(rest.toString('latin1', 0, 1), rest.subarray(HEADER_BYTES, HEADER_BYTES + size));
+      rest = rest.subarray(HEADER_BYTES + size);
+    }
+  }
+}
+
+function decode(letter: string, bytes: Buffer): Report {
+  if (letter === 's') return { type: 'started' };
+  if (letter !== 'x') return { type: 'output', stream: letter === 'o' ? 'stdout' : 'stderr', bytes };
+  const [status = 0, errno = 0, residentKiB = 0, tasks = 0, leftovers = 0, reusable] = bytes.toString('latin1').split(' ').map(Number);
+  const signal = status & 0x7f;
+  const exit: CommandExit = {
+    kind: 'exit',
+    code: signal === 0 ? (status >> 8) & 0xff : null,
+    signal: signal === 0 ? null : (Object.entries(constants.signals).find(([, number]) => number === signal)?.[0] ?? `signal ${signal}`),
+    startError: errno === 0 ? null : getSystemErrorName(-errno),
+    maxResidentBytes: residentKiB * 1024,
+    leftovers,
+  };
+  return { type: 'exit', exit, tasks, isReusable: reusable === 1 };
+}

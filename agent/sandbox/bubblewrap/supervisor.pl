@@ -1,0 +1,306 @@
+# The first process of a process-tree sandbox. It runs one command at a time for the agent: it resets the writable folders, starts the
+# command, relays its output, and kills what the command leaves behind. supervisor-link.ts is the other end of the protocol.
+#
+# It is written in Perl because it needs raw system calls and a cheap fork, and Linux distributions ship Perl but no compiler. It loads no
+# module, so a minimal Perl is enough.
+#
+# The command runs as the same user but cannot interfere: process 1 receives no signals from its own namespace, its /proc entries are closed
+# by PR_SET_DUMPABLE, and the seccomp filter refuses to change its resource limits.
+use v5.14;
+
+# kill(-1) and the cleanup of /tmp would be destructive anywhere else.
+$$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
+
+my %SYSCALLS = (
+  x64 => { close => 3, sigprocmask => 14, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
+    clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332 },
+  arm64 => { close => 57, sigprocmask => 135, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
+    clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291 },
+);
+my $NUMBER = $SYSCALLS{ $ARGV[0] };
+my %RLIMIT = (fsize => 1, stack => 3, core => 4, nproc => 6, nofile => 7, nice => 13, rtprio => 14);
+my ($PR_SET_PDEATHSIG, $PR_SET_DUMPABLE, $SIG_BLOCK, $SIG_UNBLOCK) = (1, 4, 0, 1);
+my ($WNOHANG, $WALL, $O_CLOEXEC, $SIGKILL) = (1, 0x40000000, 0x80000, 9);
+my ($AT_FDCWD, $AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO) = (-100, 0x100, 0x180);
+my ($CLOCK_MONOTONIC, $CLOCK_REALTIME_COARSE) = (1, 5);
+my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
+my $GRACE_SECONDS = 1;
+my $TICK_SECONDS = 0.1;
+
+sub call {
+  my ($name, @arguments) = @_;
+  my $result = syscall $NUMBER->{$name}, @arguments;
+  $result >= 0 or die "$name: $!\n";
+  return $result;
+}
+
+sub now {
+  my ($clock, $time) = (shift // $CLOCK_MONOTONIC, "\0" x 16);
+  syscall $NUMBER->{clock_gettime}, $clock, $time;
+  my ($seconds, $nanoseconds) = unpack 'q2', $time;
+  return $seconds + $nanoseconds / 1e9;
+}
+
+sub names {
+  opendir my $folder, $_[0] or return;
+  return grep { $_ ne '.' && $_ ne '..' } readdir $folder;
+}
+
+sub contents {
+  open my $file, '<', $_[0] or return '';
+  sysread $file, my $text, 4096;
+  return $text // '';
+}
+
+sub write_all {
+  my ($handle, $name, $bytes) = @_;
+  for (my $at = 0; $at < length $bytes;) { $at += syswrite($handle, $bytes, length $bytes, $at) // die "cannot write $name: $!\n" }
+}
+
+# Protocol
+
+sub report { write_all(\*STDOUT, 'to the agent', pack 'a N/a*', @_) }
+
+sub read_exactly {
+  my ($size, $bytes) = (shift, '');
+  # The end of the input means that the agent is gone. The kernel then kills the rest of the namespace.
+  sysread(STDIN, $bytes, $size - length $bytes, length $bytes) or exit 0 while length $bytes < $size;
+  return $bytes;
+}
+
+sub receive { split /\0/, read_exactly(unpack 'N', read_exactly(4)), -1 }
+
+# Removes a list that is preceded by its length from the front of the fields.
+sub take_list { my $fields = shift; splice @$fields, 0, shift @$fields }
+
+# Writable folders
+
+# By path: the "kind source" that all commands get, that this command gets in addition, and what was created with which attributes.
+my (%shared, %own, %created);
+my (@shared_paths, $file_time);
+
+sub take_entries {
+  my ($fields, $entries) = @_;
+  my @paths;
+  while (my ($kind, $path, $source) = splice @$fields, 0, 3) {
+    push @paths, "/work/$path";
+    $entries->{"/work/$path"} = "$kind $source";
+  }
+  return @paths;
+}
+
+# The inode and its change time, which every modification sets and no program can set back. Perl's lstat has only whole seconds. On a file
+# system that has no more either, the result never repeats, so nothing is kept.
+sub attributes {
+  my ($path, $statx) = (shift, "\0" x 256);
+  syscall $NUMBER->{statx}, $AT_FDCWD, $path, $AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO, $statx;
+  my ($inode, $seconds, $nanoseconds) = unpack 'x32 Q x56 q L', $statx;
+  state $unique = 0;
+  return $nanoseconds == 0 ? ++$unique : "$inode $seconds $nanoseconds";
+}
+
+# Change times advance only with the kernel's clock tick, so a modification in the tick of a file's creation would go unnoticed.
+sub wait_for_tick {
+  my $tick = now($CLOCK_REALTIME_COARSE);
+  select undef, undef, undef, 0.001 while now($CLOCK_REALTIME_COARSE) == $tick;
+}
+
+sub remove {
+  my $path = shift;
+  return if unlink $path;
+  chmod 0700, $path;
+  remove("$path/$_") for names($path);
+  rmdir $path or die "cannot remove $path: $!\n";
+}
+
+# Removes everything but the wanted entries that no command has changed, and notes those in %$kept.
+sub prune {
+  my ($folder, $mode, $kept) = @_;
+  chmod $mode, $folder;
+  for my $path (map { "$folder/$_" } names($folder)) {
+    my $wanted = $own{$path} // $shared{$path} // '';
+    if ($wanted eq 'folder ' && !-l $path && -d _) { prune($path, 0755, $kept) }
+    elsif ($wanted ne 'mount ' && ($created{$path} // '') ne "$wanted " . attributes($path)) { remove($path); next }
+    $kept->{$path} = 1;
+  }
+}
+
+sub create {
+  my ($path, $wanted) = @_;
+  my ($kind, $source) = split / /, $wanted, 2;
+  if ($kind eq 'folder') { mkdir $path or die "cannot create $path: $!\n"; return }
+  if ($kind eq 'link' || $kind eq 'reference') { symlink $source, $path or die "cannot create $path: $!\n"; return }
+  open my $from, '<', $source or die "cannot read the source of $path: $!\n";
+  open my $to, '>', $path or die "cannot create $path: $!\n";
+  my $bytes;
+  write_all($to, $path, $bytes) while sysread($from, $bytes, 65536) // die "cannot read the source of $path: $!\n";
+  chmod $kind eq 'executable' ? 0755 : 0644, $to;
+  utime $file_time, $file_time, $to;
+}
+
+sub reset_folders {
+  my (%kept, @folders, $has_created);
+  prune('/work', 0755, \%kept);
+  prune($_, 01777, \%kept) for '/tmp', '/dev/shm';
+  for my $path (@shared_paths, @_) {
+    my $wanted = $own{$path} // $shared{$path};
+    push @folders, $path if $wanted eq 'folder ';
+    next if $kept{$path}++;
+    create($path, $wanted);
+    # The files of different commands may have the same source, so they are never kept.
+    $has_created = $created{$path} = "$wanted " . attributes($path) unless $own{$path};
+  }
+  wait_for_tick() if $has_created;
+  utime $file_time, $file_time, @folders if @folders;
+}
+
+sub remove_references {
+  for my $path (@shared_paths) {
+    unlink $path if $shared{$path} =~ /^reference (.*)/s && (readlink $path // '') eq $1;
+  }
+}
+
+# Closed TCP connections block their ports, and System V objects outlive their processes.
+sub is_reusable {
+  return 0 if contents('/proc/net/sockstat') =~ / tw [1-9]/;
+  return 0 + !grep { contents("/proc/sysvipc/$_") =~ /\n./ } qw(shm sem msg);
+}
+
+# Processes
+
+my $child_events;
+
+sub set_limit {
+  my ($name, $value) = @_;
+  my $old = "\0" x 16;
+  syscall $NUMBER->{prlimit}, 0, $RLIMIT{$name}, 0, $old;
+  my (undef, $hard) = unpack 'Q2', $old;
+  $value = $hard if $value > $hard;
+  call('prlimit', 0, $RLIMIT{$name}, pack('Q2', $value, $name eq 'stack' ? $hard : $value), 0);
+}
+
+sub other_processes { grep { /^\d+$/ && $_ != 1 } names('/proc') }
+
+sub start {
+  my ($argv, $environment, $file_limit, $errors, @streams) = @_;
+  my $pid = fork // die "cannot start a process: $!\n";
+  return $pid if $pid;
+  # A group of its own: the supervisor's group includes processes outside the sandbox.
+  setpgrp 0, 0;
+  call('dup3', fileno $streams[$_], 0 + $_, 0) for 0 .. 2;
+  call('sigprocmask', $SIG_UNBLOCK, $ONLY_SIGCHLD, 0, 8);
+  set_limit('fsize', $file_limit);
+  %ENV = @$environment;
+  exec { $argv->[0] } @$argv;
+  syswrite $errors, 0 + $!;
+  exit 127;
+}
+
+sub readable {
+  my ($timeout, @handles) = @_;
+  my $set = '';
+  vec($set, fileno $_, 1) = 1 for @handles;
+  return select($set, undef, undef, $timeout) > 0 ? grep { vec $set, fileno $_, 1 } @handles : ();
+}
+
+sub run {
+  my @fields = @_;
+  my ($stdin_path, $stdout_path, $file_limit, $hides_references) = splice @fields, 0, 4;
+  my @argv = take_list(\@fields);
+  my @environment = take_list(\@fields);
+  %own = ();
+  reset_folders(take_entries(\@fields, \%own));
+
+  open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
+  my ($stdout, %pipes);
+  if ($stdout_path eq '') { pipe $pipes{o}, $stdout or die "pipe: $!\n" }
+  else { open $stdout, '+<', $stdout_path or die "cannot open the output: $!\n" }
+  pipe $pipes{e}, my $stderr or die "pipe: $!\n";
+  pipe my $start_errors, my $start_errors_end or die "pipe: $!\n";
+  report('s', '');
+  my $main = start(\@argv, \@environment, $file_limit, $start_errors_end, $stdin, $stdout, $stderr);
+  close $_ for $stdin, $stdout, $stderr, $start_errors_end;
+
+  my ($status, $max_resident, $tasks, $is_empty, $is_stopped, $is_trickling) = (undef, 0, 0, 0, 0, 0);
+  my $reap = sub {
+    while (1) {
+      my ($raw, $usage) = ("\0" x 4, "\0" x 144);
+      my $pid = syscall $NUMBER->{wait4}, -1, $raw, $_[0] | $WALL, $usage;
+      $is_empty = $pid < 0;
+      return if $pid <= 0;
+      my $resident = unpack 'x32 q', $usage;
+      $max_resident = $resident if $resident > $max_resident;
+      next if $pid != $main || defined $status;
+      $status = unpack 'i', $raw;
+      # A shell that cannot fork exits at once, and the agent's next sample would come too late.
+      $tasks = 1 + map { names("/proc/$_/task") } other_processes() if kill 0, -1;
+    }
+  };
+  my $relay = sub {
+    my ($stream) = grep { $pipes{$_} == $_[0] } keys %pipes;
+    my $size = sysread $_[0], my $bytes, 65536;
+    $size ? report($stream, $bytes) : delete $pipes{$stream};
+    $is_trickling = $size && $size < 1024;
+  };
+
+  my ($grace, $last) = ($GRACE_SECONDS, undef);
+  until ($is_empty || $grace <= 0) {
+    # After a small write the pipes rest for a millisecond, so that the agent is not woken for every byte.
+    my @sources = (\*STDIN, $child_events, $is_trickling ? () : values %pipes);
+    my $timeout = $is_trickling ? 0.001 : $is_stopped || defined $status ? $TICK_SECONDS : undef;
+    $is_trickling = 0;
+    for my $source (readable($timeout, @sources)) {
+      if ($source == $child_events) { sysread $child_events, my $event, 128; $reap->($WNOHANG); next }
+      if ($source != \*STDIN) { $relay->($source); next }
+      my ($command, $signal, @pids) = receive();
+      if ($command eq 'signal') { kill $signal, @pids }
+      elsif ($command eq 'stop') { $is_stopped = 1 }
+      elsif ($command eq 'continue') { $is_stopped = 0; kill 'CONT', -1 }
+      elsif ($command eq 'kill') { $grace = 0 }
+    }
+    # Repeated, because a process that has not stopped yet can continue another one.
+    kill 'STOP', -1 if $is_stopped;
+    next if $is_empty || !defined $status;
+    # Time in which the sandbox was stopped or frozen does not count.
+    my $elapsed = now() - ($last //= now());
+    $last += $elapsed;
+    $grace -= $elapsed < $TICK_SECONDS ? $elapsed : $TICK_SECONDS unless $is_stopped;
+  }
+
+  my $leftovers = $is_empty ? 0 : other_processes();
+  unless ($is_empty) { kill 'KILL', -1; $reap->(0) }
+  while (my @sources = readable(0, values %pipes)) { $relay->($_) for @sources }
+  sysread $start_errors, my $errno, 16;
+  prune('/corpgrid/out', 0755, {});
+  remove_references() if $hides_references;
+  report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, is_reusable());
+}
+
+sub set_up {
+  my (undef, @fields) = receive();
+  (my $user, $file_time) = map { 0 + $_ } splice @fields, 0, 2;
+  my @groups = take_list(\@fields);
+  my %limits = take_list(\@fields);
+  @shared_paths = take_entries(\@fields, \%shared);
+
+  syscall $NUMBER->{close}, 0 + $_ for grep { $_ > 2 } names('/proc/self/fd');
+  if ($< == 0) {
+    call('setgroups', 0 + @groups, pack 'L*', @groups, 0);
+    call($_, $user, $user, $user) for 'setresgid', 'setresuid';
+  }
+  # Both settings are reset by a change of user, so they follow it.
+  call('prctl', $PR_SET_DUMPABLE, 0, 0, 0, 0);
+  call('prctl', $PR_SET_PDEATHSIG, $SIGKILL, 0, 0, 0);
+  set_limit($_, $limits{$_}) for keys %limits;
+  umask 022;
+  chdir '/work' or die "cannot enter /work: $!\n";
+  call('sigprocmask', $SIG_BLOCK, $ONLY_SIGCHLD, 0, 8);
+  open $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC) or die "signalfd: $!\n";
+}
+
+set_up();
+while (1) {
+  my ($command, @fields) = receive();
+  # Any other message was meant for a command that has ended.
+  run(@fields) if $command eq 'run';
+}

@@ -1,0 +1,63 @@
+import { lstatSync, readdirSync, readlinkSync } from 'node:fs';
+
+import type { GpuAccess } from '../process-tree.ts';
+
+/** The parts of the machine's own file system that sandboxes see, as arguments for bubblewrap. All of them are read-only. */
+
+const LINKED = ['/bin', '/sbin', '/lib', '/lib32', '/lib64'];
+const LOCAL = '/usr/local';
+/** Installed software. The rest of /usr/local, such as `etc` and `src`, may be private. */
+const LOCAL_SOFTWARE = /^(bin|sbin|lib|lib64|libexec|include|share|cuda(-[\d.]+)?)$/;
+/** What the dynamic loader needs. */
+const LOADER_SETTINGS = ['/etc/ld.so.cache', '/etc/alternatives'];
+/** Entries of /etc that belong to programs in /usr and say nothing about the machine's users or network. */
+const PROGRAM_SETTINGS =
+  /^(fonts|ghostscript|ImageMagick-\d+|java(-.+)?|libreoffice|magic|matplotlibrc|mime\.types|OpenCL|os-release|papersize|perl|protocols|python3[\d.]*|R|services|texmf|vulkan)$/;
+const PROGRAM_DATA = ['/etc/ssl/openssl.cnf', '/var/cache/fontconfig', '/var/lib/ghostscript', '/var/lib/texmf'];
+
+/** Whether a sandbox with the system's libraries sees this file without being given it. */
+export function isOfSystem(file: string): boolean {
+  return ['/usr', ...LINKED].some((folder) => file.startsWith(`${folder}/`)) && !file.startsWith(`${LOCAL}/`);
+}
+
+/** `first` goes before the sandbox's other mounts, and `last` after them. */
+export interface SystemView {
+  readonly first: readonly string[];
+  readonly last: readonly string[];
+}
+
+/** /usr without /usr/local. */
+export function systemLibraries(): SystemView {
+  const hasLocal = lstatSync(LOCAL, { throwIfNoEntry: false })?.isDirectory() === true;
+  return {
+    first: ['--ro-bind', '/usr', '/usr', ...(hasLocal ? ['--tmpfs', LOCAL] : []), ...LINKED.flatMap(mirror), ...optional(LOADER_SETTINGS)],
+    last: hasLocal ? ['--remount-ro', LOCAL] : [],
+  };
+}
+
+/** /usr, the software in /usr/local, and the settings that common programs need. */
+export function systemPrograms(): SystemView {
+  const { first, last } = systemLibraries();
+  const local = last.length === 0 ? [] : matching(LOCAL, LOCAL_SOFTWARE).flatMap(mirror);
+  return { first: [...first, ...local, ...optional([...matching('/etc', PROGRAM_SETTINGS), ...PROGRAM_DATA])], last };
+}
+
+/** GPU drivers identify their devices through /sys. */
+export function gpuMounts({ devices }: GpuAccess): readonly string[] {
+  return [...devices.flatMap((device) => ['--dev-bind', device, device]), '--ro-bind', '/sys', '/sys'];
+}
+
+/** A link stays a link, so that it exposes nothing that is not mounted anyway. */
+function mirror(file: string): string[] {
+  const stats = lstatSync(file, { throwIfNoEntry: false });
+  if (stats === undefined) return [];
+  return stats.isSymbolicLink() ? ['--symlink', readlinkSync(file), file] : ['--ro-bind', file, file];
+}
+
+function optional(files: readonly string[]): string[] {
+  return files.flatMap((file) => ['--ro-bind-try', file, file]);
+}
+
+function matching(folder: string, name: RegExp): string[] {
+  return readdirSync(folder).flatMap((each) => (name.test(each) ? [`${folder}/${each}`] : []));
+}

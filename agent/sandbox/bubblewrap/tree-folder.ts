@@ -1,0 +1,144 @@
+import { readFileSync } from 'node:fs';
+import { chmod, copyFile, lchown, link, mkdir, mkdtemp, readdir, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { removeTree } from '#runtime/os/remove-tree.ts';
+
+import { CHECKPOINT_PATH, PROGRAM_PATH, type TreeCommand, type TreeOptions, type WorkFile } from '../process-tree.ts';
+import { JOB_USER } from './job-user.ts';
+
+/**
+ * The folder of one sandbox on the agent's disk:
+ *
+ *   work, tmp   /work and /tmp
+ *   in          /corpgrid/in, read-only: the supervisor, and hard links to the files of the running command
+ *   out         /corpgrid/out: a hard link to the file that is the command's stdout
+ *   etc         the generated files of /etc
+ *
+ * Mounts cannot be added to a running sandbox, which is why the files of a command reach it as hard links.
+ */
+
+/** Read once, so that a running agent keeps the version whose protocol it speaks when its files are updated. */
+const SUPERVISOR = readFileSync(new URL('supervisor.pl', import.meta.url), 'utf8');
+export const SUPERVISOR_PATH = '/corpgrid/in/supervisor.pl';
+
+const ETC: Readonly<Record<string, string>> = {
+  passwd: `root:x:0:0::/:/bin/false\njob:x:${JOB_USER}:${JOB_USER}::/tmp:/bin/sh\n`,
+  group: `root:x:0:\njob:x:${JOB_USER}:\n`,
+  hosts: '127.0.0.1 localhost job\n::1 localhost\n',
+  'nsswitch.conf': 'passwd: files\ngroup: files\nhosts: files\n',
+};
+
+/** The files of a command, as the supervisor finds them. */
+export interface HandedOver {
+  readonly stdin: string;
+  /** Empty for a pipe. */
+  readonly stdout: string;
+  sourceOf(file: WorkFile): string;
+  /** Removes the links. */
+  release(): Promise<void>;
+}
+
+export interface TreeFolder {
+  readonly scratchFolders: readonly string[];
+  /** Arguments for bubblewrap. */
+  readonly mounts: readonly string[];
+  /** Where the supervisor finds a file of `TreeOptions.entries`. */
+  sourceOf(file: WorkFile): string;
+  handOver(command: TreeCommand): Promise<HandedOver>;
+  withResults<T>(use: (folder: string) => Promise<T>): Promise<T>;
+  remove(): Promise<void>;
+}
+
+export async function createTreeFolder(options: TreeOptions, switchesUser: boolean): Promise<TreeFolder> {
+  const root = await realpath(await mkdtemp(path.join(options.parentFolder, 'sandbox-')));
+  try {
+    return await populate(root, options, switchesUser);
+  } catch (error) {
+    await removeTree(root);
+    throw error;
+  }
+}
+
+async function populate(root: string, { entries, program, checkpointFolder }: TreeOptions, switchesUser: boolean): Promise<TreeFolder> {
+  const at = (...names: string[]): string => path.join(root, ...names);
+  await Promise.all(['work', 'tmp', 'in', 'out', 'etc'].map((name) => mkdir(at(name))));
+  const generated = [
+    ['in/empty', ''],
+    ['in/supervisor.pl', SUPERVISOR],
+    ...Object.entries(ETC).map(([name, text]) => [`etc/${name}`, text]),
+  ] as [string, string][];
+  await Promise.all(generated.map(([name, text]) => writeFile(at(name), text).then(() => chmod(at(name), 0o444))));
+  await chmod(at('in'), 0o755);
+
+  const files = entries.filter((entry) => 'layer' in entry);
+  const mounted = files.filter(({ kind }) => kind === 'mount');
+  for (const file of mounted) {
+    await mkdir(path.dirname(at('work', file.path)), { recursive: true });
+    await writeFile(at('work', file.path), '');
+  }
+  const scratchFolders = [at('work'), at('tmp'), at('out'), ...(checkpointFolder === undefined ? [] : [checkpointFolder])];
+  if (switchesUser) await Promise.all(scratchFolders.map(giveToJob));
+
+  const layers = [...new Set(files.filter(({ kind }) => kind !== 'mount').map(({ layer }) => layer))];
+  const layerPath = (layer: string): string => `/corpgrid/layers/${layers.indexOf(layer)}`;
+  const mounts = [
+    // Bubblewrap would create these folders with the mode 700.
+    ['--dir', '/corpgrid', '--dir', '/corpgrid/layers'],
+    ['--bind', at('work'), '/work', '--bind', at('tmp'), '/tmp'],
+    ['--ro-bind', at('in'), '/corpgrid/in', '--bind', at('out'), '/corpgrid/out'],
+    ...Object.keys(ETC).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`]),
+    ...layers.map((layer) => ['--ro-bind', layer, layerPath(layer)]),
+    ...mounted.map((file) => ['--ro-bind', path.join(file.layer, file.path), `/work/${file.path}`]),
+    program === undefined ? [] : ['--ro-bind', program, PROGRAM_PATH],
+    checkpointFolder === undefined ? [] : ['--bind', checkpointFolder, CHECKPOINT_PATH],
+  ].flat();
+
+  return {
+    scratchFolders,
+    mounts,
+    sourceOf: (file) => `${layerPath(file.layer)}/${file.path}`,
+    async handOver({ stdinPath, stdoutPath, entries: own }) {
+      const hasInput = (await stat(stdinPath)).size > 0;
+      const names = new Map(own.filter((entry) => 'layer' in entry).map((file, n) => [file, String(n)]));
+      if (hasInput) await linkOrCopy(stdinPath, at('in', 'stdin'));
+      for (const [file, name] of names) await linkOrCopy(path.join(file.layer, file.path), at('in', name));
+      if (stdoutPath !== undefined) await link(stdoutPath, at('out', 'stdout'));
+      if (switchesUser && hasInput) await chmod(at('in', 'stdin'), 0o644);
+      if (switchesUser && stdoutPath !== undefined) await chmod(stdoutPath, 0o666);
+      return {
+        stdin: hasInput ? '/corpgrid/in/stdin' : '/corpgrid/in/empty',
+        stdout: stdoutPath === undefined ? '' : '/corpgrid/out/stdout',
+        sourceOf: (file) => `/corpgrid/in/${names.get(file)}`,
+        async release() {
+          for (const name of [...(hasInput ? ['stdin'] : []), ...names.values()]) await rm(at('in', name), { force: true });
+        },
+      };
+    },
+    async withResults(use) {
+      // On the agent's side a mounted file is an empty mount point. Unlike removing it, renaming it keeps the mount.
+      const hidden: [point: string, aside: string][] = [];
+      for (const [n, file] of mounted.entries()) {
+        const point = at('work', file.path);
+        // The command may have renamed a folder above it, and put a link in its place.
+        if ((await realpath(point).catch(() => null)) !== point) continue;
+        await rename(point, at(`mount-${n}`));
+        hidden.push([point, at(`mount-${n}`)]);
+      }
+      try {
+        return await use(at('work'));
+      } finally {
+        for (const [point, aside] of hidden) await rename(aside, point);
+      }
+    },
+    remove: () => removeTree(root),
+  };
+}
+
+async function giveToJob(folder: string): Promise<void> {
+  for (const name of ['', ...(await readdir(folder, { recursive: true }))]) await lchown(path.join(folder, name), JOB_USER, JOB_USER);
+}
+
+async function linkOrCopy(from: string, to: string): Promise<void> {
+  await link(from, to).catch(() => copyFile(from, to));
+}

@@ -1,0 +1,167 @@
+import { lstatSync, readdirSync, readlinkSync, statfsSync, statSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { constants } from 'node:os';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
+
+import { readKernelFile } from '#runtime/os/processes.ts';
+
+import type { OpenFile } from '../process-tree.ts';
+
+/** Inspects a sandbox from outside through its own /proc, which lists exactly its processes. `root` is /proc/PID/root of its supervisor. */
+
+/** Reads of /proc are quick and synchronous. The event loop gets a turn after this many. */
+const BATCH = 64;
+/** The kernel's memory for one file of a tmpfs. */
+const INODE_BYTES = 1024;
+
+export interface TreeProcess {
+  /** Inside the sandbox. */
+  readonly pid: number;
+  readonly folder: string;
+  /** The text of its `status` file. */
+  readonly status: string;
+}
+
+function namesIn(folder: string): string[] {
+  try {
+    return readdirSync(folder);
+  } catch {
+    // The process has ended.
+    return [];
+  }
+}
+
+/** The first word of a line of `status` or `smaps_rollup`; empty if there is no such line. */
+function fieldOf(text: string, name: string): string {
+  const at = text.indexOf(`\n${name}:`);
+  return at < 0 ? '' : (/\S+/.exec(text.slice(at + name.length + 2, at + name.length + 40))?.[0] ?? '');
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, each) => total + each, 0);
+}
+
+function bytesOf(text: string, ...names: string[]): number {
+  return 1024 * sum(names.map((name) => Number(fieldOf(text, name))));
+}
+
+/** All processes but the supervisor. */
+export async function listProcesses(root: string): Promise<TreeProcess[]> {
+  const processes: TreeProcess[] = [];
+  for (const pid of namesIn(`${root}/proc`).map(Number)) {
+    if (!(pid > 1)) continue;
+    const folder = `${root}/proc/${pid}`;
+    const status = readKernelFile(`${folder}/status`);
+    if (status !== '' && processes.push({ pid, folder, status }) % BATCH === 0) await yieldToLoop();
+  }
+  return processes;
+}
+
+export function countTasks(processes: readonly TreeProcess[]): number {
+  return sum(processes.map(({ status }) => Number(fieldOf(status, 'Threads'))));
+}
+
+/** The memory that the files in /dev/shm take. */
+export function sharedFileBytes(root: string): number {
+  try {
+    const { blocks, bfree, bsize, files, ffree } = statfsSync(`${root}/dev/shm`);
+    return (blocks - bfree) * bsize + (files - ffree) * INODE_BYTES;
+  } catch {
+    return 0;
+  }
+}
+
+/**
+ * The memory of the processes and of /dev/shm, without file pages, which the kernel can reclaim. The quick sum counts a page once for each
+ * process that shares it. If that exceeds `limit`, the result is the exact sum instead, which costs twenty times as much to read.
+ */
+export async function measureMemory(root: string, all: readonly TreeProcess[], limit: number): Promise<number> {
+  const statusOf = new Map(all.map(({ pid, status }) => [String(pid), status]));
+  const processes = all.filter(({ status }) => !isVforkChild(status, statusOf.get(fieldOf(status, 'PPid')) ?? ''));
+  const files = sharedFileBytes(root);
+  const total = (texts: readonly string[]): number => {
+    const own = sum(texts.map((text) => bytesOf(text, 'RssAnon', 'VmSwap', 'Pss_Anon', 'SwapPss')));
+    return own + Math.max(files, sum(texts.map((text) => bytesOf(text, 'RssShmem', 'Pss_Shmem'))));
+  };
+  const quick = total(processes.map(({ status }) => status));
+  if (quick <= limit || processes.length === 1) return quick;
+  const exact: string[] = [];
+  for (const { folder } of processes) {
+    // This read waits for the process's memory lock, so it stays off the event loop.
+    const rollup = await readFile(`${folder}/smaps_rollup`, 'latin1').catch(() => '');
+    exact.push(rollup.includes('Pss_Anon') ? rollup : readKernelFile(`${folder}/status`));
+  }
+  return total(exact);
+}
+
+/** Until it executes a program, such a child uses the very memory of its waiting parent, and even the exact sum would count it twice. */
+function isVforkChild(status: string, parent: string): boolean {
+  return fieldOf(parent, 'State') === 'D' && ['VmSize', 'RssAnon'].every((name) => fieldOf(status, name) === fieldOf(parent, name));
+}
+
+/** The /proc folder of one process of each session. */
+export function sessionFolders(processes: readonly TreeProcess[]): string[] {
+  return [...new Map(processes.map(({ status, folder }) => [fieldOf(status, 'NSsid'), folder])).values()];
+}
+
+/** Whether the process has installed a handler for the signal, and so will not die of it. */
+export function handlesSignal({ status, folder }: TreeProcess, signal: NodeJS.Signals): boolean {
+  const caught = BigInt(`0x0${fieldOf(status, 'SigCgt')}`);
+  const catches = (name: NodeJS.Signals): boolean => ((caught >> BigInt(constants.signals[name] - 1)) & 1n) === 1n;
+  if (!catches(signal)) return false;
+  // With an EXIT trap bash catches every fatal signal, only to run the trap and die.
+  return !(catches('SIGVTALRM') && targetOf(`${folder}/exe`).endsWith('/bash'));
+}
+
+function targetOf(link: string): string {
+  try {
+    return readlinkSync(link);
+  } catch {
+    return '';
+  }
+}
+
+/**
+ * Null while a thread can run. Otherwise a text that changes whenever a thread has run, so two equal results prove that all threads were
+ * stopped at the same moment.
+ */
+export async function stoppedState(root: string): Promise<string | null> {
+  const threads: string[] = [];
+  for (const { folder } of await listProcesses(root)) {
+    for (const thread of namesIn(`${folder}/task`)) {
+      const status = readKernelFile(`${folder}/task/${thread}/status`);
+      const state = fieldOf(status, 'State');
+      // A parent in vfork waits for its stopped child, and stops only after that.
+      const isInVfork = state === 'D' && /clone|fork/.test(readKernelFile(`${folder}/task/${thread}/wchan`));
+      if (!/^[TZX]?$/.test(state) && !isInVfork) return null;
+      const switches = ['voluntary_ctxt_switches', 'nonvoluntary_ctxt_switches'].map((name) => fieldOf(status, name));
+      if (threads.push([thread, ...switches].join(' ')) % BATCH === 0) await yieldToLoop();
+    }
+  }
+  return threads.join();
+}
+
+/** The regular files that the processes have open. */
+export async function listOpenFiles(root: string): Promise<OpenFile[]> {
+  const files: OpenFile[] = [];
+  const counted = new Set<number>();
+  let visited = 0;
+  for (const { folder } of await listProcesses(root)) {
+    for (const descriptor of namesIn(`${folder}/fd`)) {
+      if ((visited += 1) % BATCH === 0) await yieldToLoop();
+      const link = `${folder}/fd/${descriptor}`;
+      const path = targetOf(link);
+      if (!/^\/(work|tmp|corpgrid)\//.test(path)) continue;
+      try {
+        const { nlink, ino, blocks } = statSync(link);
+        const isUncounted = nlink === 0 && !counted.has(ino);
+        counted.add(ino);
+        // The permissions of the link show the mode in which the file was opened.
+        files.push({ path, isWritable: (lstatSync(link).mode & 0o200) !== 0, deletedBytes: isUncounted ? blocks * 512 : 0 });
+      } catch {
+        // It has just been closed.
+      }
+    }
+  }
+  return files;
+}

@@ -1,0 +1,131 @@
+import type { LogStream } from '#contract/agent/attempt-report.ts';
+import type { Scheduler } from '#runtime/actor/host.ts';
+
+/** The modification time of every file that a command is given, in seconds since 1970: 2020-01-01 UTC. */
+export const FILE_TIME = 1_577_836_800;
+
+/** Where `TreeOptions.program` and `TreeOptions.checkpointFolder` are inside the sandbox. */
+export const PROGRAM_PATH = '/corpgrid/program';
+export const CHECKPOINT_PATH = '/corpgrid/checkpoint';
+
+/** What a GPU driver's library needs beyond itself. */
+export interface GpuAccess {
+  /** Files in /dev. */
+  readonly devices: readonly string[];
+  readonly environment: Readonly<Record<string, string>>;
+}
+
+/** One entry of the working directory. A list of them names every folder before its contents. */
+export type WorkEntry =
+  | { readonly kind: 'folder'; readonly path: string }
+  | { readonly kind: 'link'; readonly path: string; readonly target: string }
+  | WorkFile;
+
+/** The file `path` below the agent's folder `layer`: a writable copy, a read-only mount, or a symbolic link to a read-only mount of `layer`. */
+export interface WorkFile {
+  readonly kind: 'copy' | 'mount' | 'reference';
+  readonly path: string;
+  readonly layer: string;
+  readonly executable: boolean;
+}
+
+export interface TreeOptions {
+  readonly scheduler: Pick<Scheduler, 'after'>;
+  /** The sandbox keeps its files in a new folder below this one. */
+  readonly parentFolder: string;
+  readonly memoryBytes: number;
+  /** Processes and threads together. The kernel refuses to start more than one beyond this number. */
+  readonly tasks: number;
+  /** What the working directory of every command starts with. */
+  readonly entries: readonly WorkEntry[];
+  readonly program?: string | undefined;
+  /** A folder that commands may write to, and that is not reset between them. */
+  readonly checkpointFolder?: string | undefined;
+  readonly gpus?: GpuAccess | undefined;
+}
+
+export interface TreeCommand {
+  /** Neither the arguments nor the environment may contain NUL. */
+  readonly argv: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+  /** Added to the working directory for this command alone. Its files are copied. */
+  readonly entries: readonly WorkEntry[];
+  readonly stdinPath: string;
+  /** An existing file on the file system of `parentFolder`. Left out: stdout is a pipe to `output`. */
+  readonly stdoutPath?: string | undefined;
+  readonly maxFileBytes: number;
+  /** `withResults` will be called afterwards. */
+  readonly hasResults: boolean;
+  /** The working directory is ready and the program is about to start. */
+  readonly started: () => void;
+  /** No more output is delivered until a returned promise has resolved. It must not reject. */
+  readonly output: (stream: LogStream, bytes: Uint8Array) => Promise<void> | undefined;
+}
+
+/** The main process has ended, and no other process is left. */
+export interface CommandExit {
+  readonly kind: 'exit';
+  /** Exactly one of the two is null. */
+  readonly code: number | null;
+  readonly signal: string | null;
+  /** Why the program could not be executed, such as `ENOENT`. */
+  readonly startError: string | null;
+  /** Of the largest single process. */
+  readonly maxResidentBytes: number;
+  /** Processes that outlived the main process and were killed. */
+  readonly leftovers: number;
+}
+
+/** The sandbox itself failed or was killed. A command cannot cause this, except by exceeding the memory limit of a cgroup. */
+export interface SandboxLost {
+  readonly kind: 'lost';
+  readonly reason: string;
+}
+
+export type CommandEnd = (CommandExit | SandboxLost) & {
+  /** A limit that the command is known to have exceeded. */
+  readonly exceeded: 'memory' | 'tasks' | null;
+};
+
+export interface TreeUsage {
+  readonly memoryBytes: number;
+  readonly exceeded: 'memory' | 'tasks' | null;
+}
+
+/** A file that a process of the tree has open. */
+export interface OpenFile {
+  /** As the process sees it. */
+  readonly path: string;
+  readonly isWritable: boolean;
+  /** The disk space of a deleted file, which no listing shows. Zero for other files and for further descriptors of the same file. */
+  readonly deletedBytes: number;
+}
+
+/**
+ * A sandbox that runs one command at a time, each as a tree of processes. Every command gets a new process, a working directory with only
+ * its entries, and an empty /tmp and /dev/shm.
+ */
+export interface ProcessTree {
+  /** The folders on the agent's disk that a command can write to. */
+  readonly scratchFolders: readonly string[];
+  /** False once the sandbox is closed, lost, or holds state that cannot be reset. */
+  readonly isReusable: boolean;
+  /** Rejects only if the command's files cannot be handed over. */
+  run(command: TreeCommand): Promise<CommandEnd>;
+  /** Calls `use` with the working directory as the last command left it, without the files that were not copied into it. */
+  withResults<T>(use: (folder: string) => Promise<T>): Promise<T>;
+  /** Measures the running command, and lowers the priority of any session that it has started. */
+  sample(): Promise<TreeUsage>;
+  openFiles(): Promise<readonly OpenFile[]>;
+  /** Sends the signal to the processes that have a handler for it, and returns their number. */
+  signalHandlers(signal: NodeJS.Signals): Promise<number>;
+  /** Suspends the running command until `thaw` or its end. Does nothing before it has started. */
+  freeze(): void;
+  /** After `freeze`: whether no process can run any more. */
+  isFrozen(): Promise<boolean>;
+  thaw(): void;
+  /** Ends the running command, also if it is frozen. */
+  kill(): void;
+  /** Kills all processes and removes the sandbox's files. Never rejects. */
+  close(): Promise<void>;
+}

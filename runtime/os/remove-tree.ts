@@ -1,0 +1,18 @@
+import { execFile } from 'node:child_process';
+import { rm } from 'node:fs/promises';
+import { promisify } from 'node:util';
+
+/**
+ * Removes a folder that a job has written to, if it exists. Node's `rm` fails on folders without write permission and on paths longer than
+ * PATH_MAX; the system's tools handle both, and follow no link inside the tree.
+ *
+ * @param folder an absolute path. No process of the job may be left
+ */
+export async function removeTree(folder: string): Promise<void> {
+  try {
+    await rm(folder, { recursive: true, force: true });
+  } catch (error) {
+    if (process.platform === 'win32') throw error;
+    await promisify(execFile)('/bin/sh', ['-c', 'chmod -R u+rwx "$1" 2>/dev/null; exec rm -rf "$1"', 'sh', folder]);
+  }
+}
