@@ -12,6 +12,7 @@ import { logCommand } from './commands/log-command.ts';
 import { logsCommand } from './commands/logs-command.ts';
 import { modelCommands } from './commands/model-commands.ts';
 import { objectCommands } from './commands/object-commands.ts';
+import { runCommand } from './commands/run-command.ts';
 import { version } from './commands/settings.ts';
 import { submitCommand } from './commands/submit-command.ts';
 import { tenantCommands } from './commands/tenant-commands.ts';
@@ -22,7 +23,7 @@ import { verifyCommand } from './commands/verify-command.ts';
 /** The help shows them in this order. */
 const GROUPS: readonly (readonly [heading: string, commands: readonly ((program: Command) => void)[]])[] = [
   ['Run a grid:', [upCommand, agentCommand, doctorCommand, dbCommands]],
-  ['Jobs:', [submitCommand, jobCommands, logsCommand, verifyCommand, logCommand]],
+  ['Jobs:', [runCommand, submitCommand, jobCommands, logsCommand, verifyCommand, logCommand]],
   ['Devices:', [deviceCommands]],
   ['Models:', [modelCommands, batchCommands, usageCommand]],
   ['Who may do what:', [adminCommands, tenantCommands]],

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 
 import type { Command } from 'commander';
@@ -5,7 +6,6 @@ import type { Command } from 'commander';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, sayJob } from '#bin/terminal/job-summary.ts';
 import { say, sayJson } from '#bin/terminal/print.ts';
-import { withProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 
 import { withGrid } from './job-commands.ts';
@@ -18,32 +18,21 @@ export function submitCommand(program: Command): void {
     program
       .command('submit')
       .argument('<spec>', 'job file (YAML or JSON)')
-      .description('submit the jobs of a file and follow them to their ends'),
+      .description('submit the jobs of a file and follow them until they end'),
   )
-    .option('--name <name>', 'another name than the job file’s')
-    .option('--quorum <n>', 'another quorum than the job file’s')
-    .option('--root <dir>', 'another folder of input files than the job file’s')
-    .option('--no-wait', 'answer as soon as the grid has it')
+    .option('--name <name>', 'replace the job file’s name')
+    .option('--quorum <n>', 'replace the job file’s quorum')
+    .option('--root <dir>', 'replace the job file’s folder of input files')
+    .option('--no-wait', 'return as soon as the grid has the jobs')
     .action(async (file: string, options: SubmitOptions) => {
-      const { submitJobFile } = await import('#sdk/client/submit-job.ts');
+      const { packJobs } = await import('#sdk/client/pack-job.ts');
+      const { showPacking, showSubmission } = await import('./submit-packed.ts');
       const client = clientOf(options);
       const quorum = options.quorum === undefined ? {} : { quorum: parseWhole(options.quorum, '--quorum', 1, 9) };
       const name = options.name === undefined ? {} : { name: options.name };
       const root = options.root === undefined ? {} : { root: path.resolve(options.root) };
-      const submitted = await withProgress((progress) =>
-        submitJobFile(
-          client,
-          file,
-          { ...name, ...quorum, ...root },
-          {
-            onUpload: (done, total) => progress.update(`uploading ${done} of ${total} objects`),
-            onUploaded({ leftOut }) {
-              progress.end();
-              for (const { path, reason } of leftOut) process.stderr.write(`left out: ${path} ${reason}\n`);
-            },
-          },
-        ),
-      );
+      const jobs = await showPacking((onProgress) => packJobs(file, randomUUID, { ...name, ...quorum, ...root }, { onProgress }));
+      const submitted = await showSubmission(client, jobs);
       const summaries: JobSummary[] = [];
       for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);
       if (options.json) sayJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });

@@ -1,7 +1,7 @@
 import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
 
 import { decidedWord } from './job-progress.ts';
-import { EXIT, say } from './print.ts';
+import { EXIT, onOneLine, say } from './print.ts';
 
 /** A job is a success when it is done; any other end is a failure of the work. */
 export function exitFor(summary: JobSummary): void {
@@ -11,7 +11,7 @@ export function exitFor(summary: JobSummary): void {
 export function sayJob(job: JobSummary, waiting: string | null = null): void {
   const settled = job.counts.sealed + job.counts.provisional;
   const trusted = restsOnTrusted(job);
-  say(`${job.name} (${job.id})`);
+  say(`${onOneLine(job.name)} (${job.id})`);
   say(
     `  ${job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${job.votes} votes, ${job.maxError === undefined ? `quorum ${job.quorum}` : `error at most ${job.maxError}`}${job.verified ? '' : ' (unverified: nobody checked the results)'}`,
   );

@@ -47,7 +47,7 @@ export function shown(text: string): string {
 }
 
 /** A name with a line break would make up a row of a table. */
-function onOneLine(text: string): string {
+export function onOneLine(text: string): string {
   return text.replaceAll(/\p{Cc}+/gu, ' ');
 }
 

@@ -1,6 +1,6 @@
 import type { FollowListener } from '#sdk/client/follow.ts';
 
-import { shown } from './print.ts';
+import { onOneLine, shown } from './print.ts';
 
 export interface Progress {
   update(text: string): void;
@@ -26,7 +26,7 @@ export function createProgress(
   };
   return {
     update(given) {
-      const text = shown(given);
+      const text = onOneLine(shown(given));
       if (text === last) return;
       last = text;
       open = true;

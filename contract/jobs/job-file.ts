@@ -3,24 +3,51 @@ import { z } from 'zod';
 import { oneForm } from '../one-form.ts';
 import { Label, MAX_SHARDS, OBJECT_LIMIT } from '../primitives.ts';
 import { KernelLaunch } from './gpu-kernel.ts';
+import { IndexRanges } from './index-ranges.ts';
 import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, Trust, View } from './job-spec.ts';
 import { ParameterGrid } from './parameter-grid.ts';
+import { Env, MAX_BUNDLES, OkExitCodes, OnFailure, OutputPatterns, Run, withRunDefaults } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
 
 /**
- * The file that people write for a job, in YAML or JSON. Its paths are relative to the file itself. The command line
- * packs what it names and submits the `JobSpec` that comes of it; what the two share means the same in both.
+ * The file that users write for a job, in YAML or JSON; `corpgrid run` builds the same structure from flags. Paths are relative to the
+ * file. The client packs the files that it names and submits a `JobSpec`, in which the shared fields have the same meaning.
  */
 
 /** Jobs in one file. */
-const MOST_JOBS = 100;
+const MAX_JOBS = 100;
+/** One bundle is the working directory. */
+const MAX_INPUTS = MAX_BUNDLES - 1;
 
 const FilePath = z.string().min(1, 'expected a path, relative to the job file').max(4096);
-const Argument = z
-  .union([z.string().max(4096), z.number()], { error: 'expected text or a number (YAML wants quotes around braces: "{shard}")' })
-  .transform(String);
+const NEEDS_QUOTES = 'expected text or a number (YAML wants quotes around braces: "{shard}")';
+const Argument = z.union([z.string().max(4096), z.number(), z.boolean()], { error: NEEDS_QUOTES }).transform(String);
 const Arguments = z.array(Argument).max(64).default([]);
 const Pattern = z.string().min(1).max(1000);
+
+/** Turns numbers and booleans into text, also those in a list or a record. Anything else is left for the schema to refuse. */
+function asText(value: unknown): unknown {
+  const scalar = (each: unknown): unknown => (typeof each === 'number' || typeof each === 'boolean' ? String(each) : each);
+  if (Array.isArray(value)) return value.map(scalar);
+  if (typeof value !== 'object' || value === null) return scalar(value);
+  return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, scalar(each)]));
+}
+
+/** A single item stands for a list of one. */
+function asList(value: unknown): unknown {
+  const text = asText(value);
+  return typeof text === 'string' ? [text] : text;
+}
+
+/** Checks the words one by one first, so that an unquoted `{file}` is reported at its position. */
+const Command = z
+  .preprocess(asText, z.unknown())
+  .superRefine((run, context) => {
+    for (const [n, word] of Array.isArray(run) ? run.entries() : []) {
+      if (typeof word !== 'string') context.addIssue({ code: 'custom', path: [n], message: NEEDS_QUOTES });
+    }
+  })
+  .pipe(Run);
 
 /** One shard for each pack of files: their bytes one after the other, each file followed by one newline. */
 export const FileShards = z.strictObject({
@@ -28,7 +55,7 @@ export const FileShards = z.strictObject({
   root: FilePath,
   /** Which files, as glob patterns for the path below the root. */
   include: z.array(Pattern).min(1).max(100).default(['**']),
-  /** Which files not; a pattern that matches a folder leaves out all that is in it. */
+  /** Files to leave out. A pattern that matches a folder leaves out everything in it. */
   exclude: z.array(Pattern).max(100).default([]),
   /** A pack is closed before it would grow past this. A larger file is a pack by itself. */
   shardKiB: z
@@ -37,31 +64,50 @@ export const FileShards = z.strictObject({
     .min(1)
     .max(OBJECT_LIMIT / 1024)
     .default(512),
-  /** One shard for each file instead, with its bytes as they are. */
+  /** One shard for each file instead. The file is standard input with `module`, and in the working directory with `run`. */
   each: z.boolean().default(false),
 });
 export type FileShards = z.infer<typeof FileShards>;
 
-/** The name of a job in its file, or the id of one that the grid has. */
+/** The key of a job in the same file, or the id of an existing job. */
 const NeededJob = z.string().min(1).max(120);
 
 const Work = {
   kind: RunnableKind.default('wasm'),
   /** The WebAssembly module, the program or the shader that every shard runs. */
-  module: FilePath,
+  module: FilePath.optional(),
   args: Arguments,
+  run: Command.optional(),
+  /** A folder or a tar archive. Default: the job file's folder with `run`, and none with `module`. */
+  workdir: z.union([FilePath, z.literal(false)], { error: 'expected a folder, a .tar.gz file, or false' }).optional(),
+  /** Files and folders that all shards share, read-only. */
+  inputs: z
+    .preprocess(asList, z.array(FilePath).max(MAX_INPUTS, `expected at most ${MAX_INPUTS} paths: name their folder instead`))
+    .optional(),
+  outputs: z.preprocess(asList, OutputPatterns).optional(),
+  env: z.preprocess(asText, Env).optional(),
+  okExitCodes: OkExitCodes.optional(),
   kernel: KernelLaunch.optional(),
   shards: oneForm(
     {
       count: z.strictObject({ count: z.number().int().min(1).max(MAX_SHARDS) }),
       files: z.strictObject({ files: FileShards }),
+      /** One shard for each matching file, which is placed in its working directory. */
+      each: z.strictObject({ each: z.preprocess(asList, z.array(z.string().min(1).max(4096)).min(1).max(MAX_SHARDS)) }),
+      csv: z.strictObject({ csv: FilePath }),
+      array: z.strictObject({
+        array: z
+          .preprocess(asList, z.array(z.string()))
+          .transform((parts) => parts.join(','))
+          .pipe(IndexRanges),
+      }),
       /** One shard for each line of this file; the line is its standard input. */
       jsonl: z.strictObject({ jsonl: FilePath }),
       grid: z.strictObject({ grid: ParameterGrid }),
       outputsOf: z.strictObject({ outputsOf: NeededJob }),
     },
-    'expected one of `count: 100`, `files: { root: ./texts }`, `jsonl: ./lines.jsonl`, `grid: { rate: [1, 2] }`, `outputsOf: other`',
-  ),
+    'expected one of `count: 100`, `each: clips/*.mov`, `csv: ./rows.csv`, `jsonl: ./lines.jsonl`, `array: 0-9`, `grid: { rate: [1, 2] }`, `files: { root: ./texts }`, `outputsOf: other`',
+  ).default({ count: 1 }),
   /** The shard that makes one result of all outputs. Its module is the job's unless it names another. */
   merge: z.strictObject({ module: FilePath.optional(), args: Arguments }).optional(),
   needs: z.array(NeededJob).max(MAX_NEEDS).optional(),
@@ -69,6 +115,8 @@ const Work = {
   quorum: z.number().int().min(1).max(9).optional(),
   trust: Trust.optional(),
   maxFailures: z.number().int().min(1).max(100).optional(),
+  onFailure: OnFailure.optional(),
+  maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),
   priority: z.number().int().min(-100).max(100).optional(),
@@ -81,30 +129,28 @@ const Work = {
 
 const Version = z.literal(1, 'expected 1, the only version of job files');
 
-/** Two rules for one thing: the file would not say which holds. */
-const ONE_RULE = { path: ['trust'], error: 'takes the place of quorum: leave one of the two out' };
-const hasOneRule = ({ quorum, trust }: { quorum?: unknown; trust?: unknown }): boolean => quorum === undefined || trust === undefined;
+function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.RefinementCtx): void {
+  fitsKind(work, context);
+  const refuse = (path: string[], message: string): void => context.addIssue({ code: 'custom', path, message });
+  if (work.quorum !== undefined && work.trust !== undefined) refuse(['trust'], 'takes the place of quorum: leave one of the two out');
+  if ('each' in work.shards && work.kind !== 'process') {
+    refuse(['shards', 'each'], 'only `kind: process` has a working directory: use `files: { root: …, each: true }` for standard input');
+  }
+}
+
+const Name = z.preprocess(asText, Label);
 
 /** A file with one job. */
-export const JobFile = z
-  .strictObject({ version: Version, name: Label, ...Work })
-  .superRefine(fitsKind)
-  .refine(hasOneRule, ONE_RULE);
+export const JobFile = z.preprocess(withRunDefaults, z.strictObject({ version: Version, name: Name, ...Work }).superRefine(checkWork));
 export type JobFile = z.infer<typeof JobFile>;
 
 /** A file with several jobs, which may need each other by their names here. */
 export const JobsFile = z.strictObject({
   version: Version,
   jobs: z
-    .record(
-      Label,
-      z
-        .strictObject({ name: Label.optional(), ...Work })
-        .superRefine(fitsKind)
-        .refine(hasOneRule, ONE_RULE),
-    )
+    .record(Label, z.preprocess(withRunDefaults, z.strictObject({ name: Name.optional(), ...Work }).superRefine(checkWork)))
     .refine((jobs) => Object.keys(jobs).length > 0, 'expected at least one job')
-    .refine((jobs) => Object.keys(jobs).length <= MOST_JOBS, `expected at most ${MOST_JOBS} jobs`),
+    .refine((jobs) => Object.keys(jobs).length <= MAX_JOBS, `expected at most ${MAX_JOBS} jobs`),
 });
 export type JobsFile = z.infer<typeof JobsFile>;
 /** One job of a file of either sort. */

@@ -1,20 +1,26 @@
+import { realpathSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import path from 'node:path';
 
-import { parseDocument } from 'yaml';
 import type { z } from 'zod';
 
 import { explainAll } from '#contract/explain.ts';
 import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { JobSpec, type Trust } from '#contract/jobs/job-spec.ts';
 import { MODULE_RULES } from '#contract/jobs/module-rules.ts';
+import { unknownPlaceholders } from '#contract/jobs/shard-command.ts';
 import { JobId, MIB, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { bytesObject, packShards, type PackedObject } from './pack-shards.ts';
-import type { Walk } from './walk-files.ts';
+import { listed } from './pack/amounts.ts';
+import { withRealParent } from './pack/find-inputs.ts';
+import { packBundles } from './pack/pack-bundles.ts';
+import { findShards } from './pack/pack-shards.ts';
+import { bytesObject, type PackedObject } from './pack/packed-object.ts';
+import { type LeftOut, type PackedPart, Packing, type PackOptions, withPath } from './pack/packing.ts';
+import { byPath } from './pack/walk-files.ts';
 
-/** What the caller wants otherwise than the job file says. `root` is an absolute path. */
+/** Settings that replace those of the job file. `root` is an absolute path. */
 export interface PackOverrides {
   readonly name?: string;
   readonly quorum?: number;
@@ -24,49 +30,76 @@ export interface PackOverrides {
 export interface PackedJob {
   readonly id: string;
   readonly spec: JobSpec;
-  /** All objects that the spec names, each once. */
+  /** All objects that the spec names, each once. They are readable until `close`. */
   readonly objects: readonly PackedObject[];
-  /** How many files were packed as input, and their bytes with the newlines between them. */
+  /** The same objects, grouped by what the user named. */
+  readonly parts: readonly PackedPart[];
+  /** The number of the shards' input files, and their total size in bytes. */
   readonly files: number;
   readonly bytes: number;
-  /** Files that matched and were not packed. */
-  readonly leftOut: Walk['leftOut'];
+  /** Files that the user may have expected in the job, each with the reason why it is not. */
+  readonly leftOut: readonly LeftOut[];
+  /** Guesses that were made and likely mistakes, as sentences for the user. */
+  readonly warnings: readonly string[];
+  /** Frees the temporary storage. The operating system does so too when the process ends. */
+  close(): void;
 }
 
-const JOB_FILE_LIMIT = MIB;
+const MAX_JOB_FILE_BYTES = MIB;
 const SEE = 'docs/job-spec.md says what each field takes';
 
 /**
- * Reads a job file, checks its modules, packs its input files and answers what to upload and submit. Input is read twice,
- * now for its hash and when it is opened, and never held in memory. The same files give the same objects everywhere.
+ * Reads a job file, checks its modules, packs its files, and returns what to upload and submit. Files are never held in memory, and the
+ * same files give the same objects on every machine. The jobs are ordered so that each comes after those that it needs. `newId` makes
+ * their ids.
  *
- * A file with several jobs gives them in an order in which each comes after those that it needs. `newId` makes their ids.
- *
- * Throws GridError: BAD_SPEC (with the field's path), BAD_BUNDLE (a module that no agent would run), TOO_LARGE,
- * NOT_FOUND, CONFLICT (a file changed meanwhile).
+ * @throws GridError BAD_SPEC (with the field's path), BAD_BUNDLE (a module that no agent would run), TOO_LARGE, NOT_FOUND, or CONFLICT (a
+ * file changed meanwhile)
  */
-export async function packJobs(file: string, newId: () => string, overrides: PackOverrides = {}): Promise<readonly PackedJob[]> {
-  const parsed = parseJobFile(await readBounded(file, JOB_FILE_LIMIT, 'the job file'));
+export async function packJobs(
+  file: string,
+  newId: () => string,
+  overrides: PackOverrides = {},
+  given: PackOptions = {},
+): Promise<readonly PackedJob[]> {
+  const { readJobFile } = await import('./pack/read-job-file.ts');
+  const warnings: string[] = [];
+  const bytes = [await readBounded(file, MAX_JOB_FILE_BYTES, 'the job file')];
+  const value = await readJobFile({ name: file, bytes, warn: (text) => warnings.push(text) });
   const folder = path.dirname(path.resolve(file));
-  if (!('jobs' in parsed)) return [await packJob(folder, parsed, { id: newId(), idOf: jobIdAt, overrides })];
-  for (const [option, value] of Object.entries({ name: overrides.name, root: overrides.root })) {
-    if (value !== undefined)
-      throw new GridError('BAD_SPEC', `--${option} is for files with one job`, { path: 'jobs', fix: `leave --${option} away` });
+  const options = { outFolders: [path.join(folder, 'results'), path.resolve('results')], ...given };
+  const shared = { folder, overrides, options, warnings };
+  if (typeof value !== 'object' || value === null || !('jobs' in value)) {
+    return [await packWork(checked(JobFile, value), { ...shared, id: newId(), idOf: jobIdAt })];
+  }
+  const parsed = checked(JobsFile, value);
+  for (const option of ['name', 'root'] as const) {
+    if (overrides[option] === undefined) continue;
+    throw new GridError('BAD_SPEC', `--${option} is for files with one job`, { path: 'jobs', fix: `leave --${option} out` });
   }
   const ids = new Map(Object.keys(parsed.jobs).map((key) => [key, newId()]));
+  const idOf = (other: string, at: string): string => ids.get(other) ?? jobIdAt(other, at);
   const packed: PackedJob[] = [];
   for (const key of inOrder(parsed)) {
     const work = parsed.jobs[key];
     const id = ids.get(key);
     if (work === undefined || id === undefined) continue;
-    const idOf = (other: string, at: string): string => ids.get(other) ?? jobIdAt(other, at);
-    const job = { ...work, version: parsed.version, name: work.name ?? key };
-    packed.push(await within(`jobs.${key}`, () => packJob(folder, job, { id, idOf, overrides })));
+    try {
+      packed.push(await packWork({ ...work, version: parsed.version, name: work.name ?? key }, { ...shared, id, idOf }));
+    } catch (error) {
+      for (const job of packed) job.close();
+      throw error instanceof GridError && error.path !== undefined ? withPath(error, `jobs.${key}.${error.path}`) : error;
+    }
   }
   return packed;
 }
 
-/** A name that is none of the file's must be the id of a job that the grid has. */
+/** Packs one job that did not come from a file. Its paths are relative to `folder`. Throws like `packJobs`. */
+export function packJob(job: JobFile, folder: string, id: string, options: PackOptions = {}): Promise<PackedJob> {
+  return packWork(job, { folder, id, idOf: jobIdAt, overrides: {}, options, warnings: [] });
+}
+
+/** A name that is not in the file must be the id of an existing job. */
 function jobIdAt(text: string, at: string): string {
   if (JobId.safeParse(text).success) return text;
   throw new GridError('BAD_SPEC', `there is no job ${text} in this file, and it is no job id`, {
@@ -79,7 +112,7 @@ function namedBy({ needs = [], shards }: FileWork): string[] {
   return [...needs, ...('outputsOf' in shards ? [shards.outputsOf] : [])];
 }
 
-/** Each after those that it needs. */
+/** The keys of the jobs, each after those that it needs. */
 function inOrder({ jobs }: JobsFile): string[] {
   const done = new Set<string>();
   const visit = (key: string, above: readonly string[]): void => {
@@ -99,47 +132,67 @@ function inOrder({ jobs }: JobsFile): string[] {
   return [...done];
 }
 
-/** Failures say which job of the file they are about. */
-async function within<T>(prefix: string, work: () => Promise<T>): Promise<T> {
-  try {
-    return await work();
-  } catch (error) {
-    if (!(error instanceof GridError) || error.path === undefined) throw error;
-    const options = { path: `${prefix}.${error.path}`, cause: error, ...(error.fix === undefined ? {} : { fix: error.fix }) };
-    throw new GridError(error.code, error.message, options);
-  }
-}
-
-interface Packing {
+interface Context {
+  readonly folder: string;
   readonly id: string;
   readonly idOf: (name: string, at: string) => string;
   readonly overrides: PackOverrides;
+  readonly options: PackOptions;
+  /** From reading the job file. */
+  readonly warnings: readonly string[];
 }
 
-async function packJob(folder: string, job: JobFile, { id, idOf, overrides }: Packing): Promise<PackedJob> {
-  const objects = new Map<string, PackedObject>();
-  const keep = (object: PackedObject): ObjectRef => {
-    objects.set(object.ref.sha256, object);
-    return object.ref;
-  };
-  const module = keep(await packModule(folder, job.module, 'module', job));
-  const merge = job.merge && {
-    module: job.merge.module === undefined ? module : keep(await packModule(folder, job.merge.module, 'merge.module', job)),
-    args: job.merge.args,
-  };
-  const places = { root: overrides.root, outputsOf: (name: string) => idOf(name, 'shards.outputsOf') };
-  const packed = await packShards(folder, job.shards, places);
-  const shards = packed.shards ?? { inputs: packed.inputs.map(keep) };
-  const needs = job.needs?.map((name, n) => idOf(name, `needs[${n}]`));
-  const name = overrides.name ?? job.name;
-  const quorum = overrides.quorum ?? job.quorum;
-  const trust = overrides.quorum === undefined ? job.trust : countedTrust(job.trust, overrides.quorum);
-  const spec = checkSpec({ ...job, name, quorum, trust, module, merge, shards, needs });
-  const bytes = packed.inputs.reduce((total, { ref }) => total + ref.size, 0);
-  return { id, spec, objects: [...objects.values()], files: packed.files, bytes, leftOut: packed.leftOut };
+async function packWork(job: JobFile, { folder, id, idOf, overrides, options, warnings }: Context): Promise<PackedJob> {
+  const packing = new Packing(realpathSync(folder), { ...options, outFolders: (options.outFolders ?? []).map(withRealParent) });
+  try {
+    const module = job.module === undefined ? undefined : await packModule(packing, job.module, 'module', job);
+    const merge = job.merge && {
+      module: job.merge.module === undefined ? module : await packModule(packing, job.merge.module, 'merge.module', job),
+      args: job.merge.args,
+    };
+    const needs = job.needs?.map((name, n) => idOf(name, `needs[${n}]`));
+    const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
+    const bundles = await packBundles(packing, job, source.files);
+    const { shards, fields = [] } = await source.pack();
+    const { workdir: _workdir, inputs: _inputs, ...settings } = job;
+    const spec = checked(JobSpec, {
+      ...settings,
+      // A YAML block scalar ends in a line break, and the name is printed on one line.
+      name: (overrides.name ?? job.name).replaceAll(/\s*[\p{Cc}\u2028\u2029]+\s*/gu, ' ').trim() || 'job',
+      quorum: overrides.quorum ?? job.quorum,
+      trust: overrides.quorum === undefined ? job.trust : countedTrust(job.trust, overrides.quorum),
+      bundles: bundles.length === 0 ? undefined : bundles,
+      module,
+      merge,
+      shards,
+      needs,
+    });
+    const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
+    return {
+      id,
+      spec,
+      objects: [...objects.values()],
+      parts: packing.parts,
+      files: source.files.length,
+      bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),
+      leftOut: [...new Map(packing.leftOut.map((entry) => [entry.path, entry])).values()].sort(byPath),
+      warnings: [...warnings, ...packing.warnings, ...placeholderWarnings(spec, fields)],
+      close: () => packing.close(),
+    };
+  } catch (error) {
+    packing.close();
+    throw error;
+  }
 }
 
-/** Whoever asks for another quorum wants votes counted, and results compared as the job says all the same. */
+function placeholderWarnings(spec: JobSpec, fields: readonly string[]): string[] {
+  const { unknown, known } = unknownPlaceholders(spec);
+  const braced = (names: readonly string[]): string[] => [...new Set(names)].map((name) => `{${name}}`);
+  const available = listed(braced([...known, ...fields]), 12);
+  return braced(unknown).map((name) => `${name} is not a placeholder of this job and stays as typed. The job has ${available}`);
+}
+
+/** An overriding quorum counts votes, and still compares results as the job says. */
 function countedTrust({ comparator, homogeneous }: Partial<Trust> = {}, quorum: number): Trust | undefined {
   if (comparator === undefined && homogeneous === undefined) return undefined;
   return { quorum, ...(comparator && { comparator }), ...(homogeneous && { homogeneous }) };
@@ -160,54 +213,25 @@ async function readBounded(file: string, limit: number, what: string): Promise<U
   }
 }
 
-/** JSON is YAML too, so one reader takes both. */
-function parseJobFile(bytes: Uint8Array): JobFile | JobsFile {
-  const document = parseDocument(new TextDecoder().decode(bytes));
-  const [problem] = document.errors;
-  if (problem) throw new GridError('BAD_SPEC', `the job file is not YAML or JSON: ${problem.message}`, { fix: SEE });
-  const value = valueOf(document);
-  const hasMany = typeof value === 'object' && value !== null && 'jobs' in value;
-  const result = (hasMany ? JobsFile : JobFile).safeParse(value);
+/** Parses the value, or reports every problem at once, one per line. */
+function checked<T>(schema: z.ZodType<T>, value: unknown): T {
+  const result = schema.safeParse(value);
   if (result.success) return result.data;
-  throw refusalOf(result.error);
-}
-
-function valueOf(document: ReturnType<typeof parseDocument>): unknown {
-  try {
-    return document.toJS({ maxAliasCount: 100 });
-  } catch (error) {
-    throw new GridError('BAD_SPEC', `the job file cannot be read: ${error instanceof Error ? error.message : String(error)}`);
-  }
-}
-
-function checkSpec(spec: unknown): JobSpec {
-  // What is undefined here was not in the file; the spec's schema gives it its default.
-  const result = JobSpec.safeParse(spec);
-  if (result.success) return result.data;
-  throw refusalOf(result.error);
-}
-
-/** All that is wrong, a line each: whoever mends a file wants to do it once. */
-function refusalOf(error: z.ZodError): GridError {
-  const [first, ...others] = explainAll(error);
+  const [first, ...others] = explainAll(result.error);
   const more = others.map(({ path: field, message }) => `\n  ${field === '' ? '' : `${field}: `}${message}`).join('');
   const at = first === undefined || first.path === '' ? {} : { path: first.path };
-  return new GridError('BAD_SPEC', `${first?.message ?? 'the value is not what was expected'}${more}`, { ...at, fix: SEE });
+  throw new GridError('BAD_SPEC', `${first?.message ?? 'the value is not what was expected'}${more}`, { ...at, fix: SEE });
 }
 
-async function packModule(
-  folder: string,
-  given: string,
-  field: string,
-  { kind, limits }: Pick<JobFile, 'kind' | 'limits'>,
-): Promise<PackedObject> {
+async function packModule(packing: Packing, given: string, field: string, { kind, limits }: JobFile): Promise<ObjectRef> {
   const { mostBytes, judge, fix } = MODULE_RULES[kind];
-  const bytes = await readBounded(path.resolve(folder, given), mostBytes, `the ${field}`).catch((error: unknown) => {
-    if (error instanceof GridError)
-      throw new GridError(error.code, error.message, { path: field, fix: 'paths are relative to the job file' });
-    throw error;
+  const bytes = await readBounded(path.resolve(packing.folder, given), mostBytes, `the ${field}`).catch((error: unknown) => {
+    if (!(error instanceof GridError)) throw error;
+    throw new GridError(error.code, error.message, { path: field, fix: 'paths are relative to the job file' });
   });
   const verdict = judge(bytes, limits);
   if (!verdict.ok) throw new GridError('BAD_BUNDLE', `${given}: ${verdict.reason}`, { path: field, fix: verdict.fix ?? fix });
-  return bytesObject(bytes);
+  const object = bytesObject(bytes);
+  packing.parts.push({ label: `module ${given}`, contents: '1 file', objects: [object] });
+  return object.ref;
 }

@@ -1,71 +1,113 @@
 import { randomUUID } from 'node:crypto';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
 
 import type { GridClient } from './grid-client.ts';
-import { packJobs, type PackOverrides } from './pack-job.ts';
-import type { PackedObject } from './pack-shards.ts';
+import { type PackedJob, packJobs, type PackOverrides } from './pack-job.ts';
+import type { PackedObject } from './pack/packed-object.ts';
+import type { LeftOut } from './pack/packing.ts';
 
-/** Uploads at once: enough to hide the store's fsync, few enough for a laptop. */
-const UPLOADS = 4;
+/** Enough to hide the latency of the store's fsync, and few enough for a laptop. */
+const CONCURRENT_UPLOADS = 4;
 
-/** What a job file was packed into. */
+/** What the jobs were packed into, and how much of it had to be sent. */
 export interface Uploaded {
   readonly files: number;
   readonly bytes: number;
   readonly objects: number;
-  /** Input files that are not part of any job, each with the reason. */
-  readonly leftOut: readonly { readonly path: string; readonly reason: string }[];
+  /** Files that are not part of any job, each with the reason. */
+  readonly leftOut: readonly LeftOut[];
+  /** `sentBytes` is less than `bytes` if the grid already had some of the part. */
+  readonly parts: readonly { readonly label: string; readonly contents: string; readonly bytes: number; readonly sentBytes: number }[];
 }
 
 export interface SubmitListener {
   /** Called after each object that was uploaded, or that the grid already had. */
   readonly onUpload?: (done: number, total: number) => void;
+  /** Called as bytes are sent. Objects that the grid already had count as done. */
+  readonly onBytes?: (done: number, total: number) => void;
   /** Called once, after the last upload and before the first submission. */
   readonly onUploaded?: (uploaded: Uploaded) => void;
 }
 
-/**
- * Packs a job file, uploads what the grid does not have, and submits its jobs, each after those that it needs. A repeated call
- * after a failure uploads only the rest. One summary for each job of the file, in the order of their submission.
- */
+/** Packs a job file and submits its jobs with `submitPacked`. */
 export async function submitJobFile(
   client: GridClient,
   file: string,
   overrides: PackOverrides,
-  { onUpload, onUploaded }: SubmitListener = {},
+  listener: SubmitListener = {},
 ): Promise<readonly JobSummary[]> {
-  const packed = await packJobs(file, randomUUID, overrides);
-  const objects = new Map(packed.flatMap((job) => job.objects).map((object) => [object.ref.sha256, object]));
-  await uploadAll(client, [...objects.values()], onUpload);
-  const sum = (of: (job: (typeof packed)[number]) => number): number => packed.reduce((total, job) => total + of(job), 0);
-  onUploaded?.({
-    files: sum((job) => job.files),
-    bytes: sum((job) => job.bytes),
-    objects: objects.size,
-    leftOut: packed.flatMap((job) => job.leftOut),
-  });
-  const submitted: JobSummary[] = [];
-  for (const { id, spec } of packed) submitted.push(await client.submit({ id, spec }));
-  return submitted;
+  return submitPacked(client, await packJobs(file, randomUUID, overrides), listener);
 }
 
-async function uploadAll(client: GridClient, objects: readonly PackedObject[], onUpload: SubmitListener['onUpload']): Promise<void> {
-  const failure = new AbortController();
+/**
+ * Uploads what the grid does not have, submits the jobs in order, and closes them. A repeated submission after a failure uploads only the
+ * rest. Returns one summary for each job.
+ */
+export async function submitPacked(client: GridClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<JobSummary[]> {
   try {
-    const queue = [...objects];
-    let done = 0;
-    const worker = async (): Promise<void> => {
-      for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
-        await client.upload(next.ref, next, failure.signal);
-        done += 1;
-        onUpload?.(done, objects.length);
+    const objects = distinct(jobs.flatMap((job) => job.objects));
+    const sent = await uploadAll(client, objects, listener);
+    listener.onUploaded?.({
+      files: jobs.reduce((total, job) => total + job.files, 0),
+      bytes: jobs.reduce((total, job) => total + job.bytes, 0),
+      objects: objects.length,
+      leftOut: jobs.flatMap((job) => job.leftOut),
+      parts: jobs
+        .flatMap((job) => job.parts)
+        .map(({ label, contents, objects: all }) => {
+          const own = distinct(all);
+          return { label, contents, bytes: sizeOf(own), sentBytes: sizeOf(own.filter(({ ref }) => sent.has(ref.sha256))) };
+        }),
+    });
+    const submitted: JobSummary[] = [];
+    for (const { id, spec } of jobs) submitted.push(await client.submit({ id, spec }));
+    return submitted;
+  } finally {
+    for (const job of jobs) job.close();
+  }
+}
+
+function distinct(objects: readonly PackedObject[]): PackedObject[] {
+  return [...new Map(objects.map((object) => [object.ref.sha256, object])).values()];
+}
+
+function sizeOf(objects: readonly PackedObject[]): number {
+  return objects.reduce((total, { ref }) => total + ref.size, 0);
+}
+
+/** Returns the hashes of the objects that had to be sent. */
+async function uploadAll(
+  client: GridClient,
+  objects: readonly PackedObject[],
+  { onUpload, onBytes }: SubmitListener,
+): Promise<Set<string>> {
+  const failure = new AbortController();
+  const sent = new Set<string>();
+  const totalBytes = sizeOf(objects);
+  let doneBytes = 0;
+  let done = 0;
+
+  async function upload(object: PackedObject): Promise<void> {
+    async function* open(): AsyncGenerator<Uint8Array> {
+      for await (const chunk of object.open()) {
+        yield chunk;
+        doneBytes += chunk.length;
+        onBytes?.(doneBytes, totalBytes);
       }
-    };
-    await Promise.all(Array.from({ length: UPLOADS }, worker));
+    }
+    if (await client.upload(object.ref, { open }, failure.signal)) sent.add(object.ref.sha256);
+    else doneBytes += object.ref.size;
+    done += 1;
+    onUpload?.(done, objects.length);
+  }
+
+  try {
+    await mapBounded(objects, CONCURRENT_UPLOADS, upload);
   } catch (error) {
-    // Nobody waits for the others any more.
     failure.abort();
     throw error;
   }
+  return sent;
 }

@@ -8,9 +8,11 @@ import { JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 
 const LEAST = { version: 1, name: 'count', module: './a.wasm', shards: { count: 3 } };
 
+const COMMAND = { version: 1, name: 'command', run: 'echo hello' };
+
 const LAUNCH = { workgroups: [64], outputBytes: 4096 };
 const FORMS =
-  'expected one of `count: 100`, `files: { root: ./texts }`, `jsonl: ./lines.jsonl`, `grid: { rate: [1, 2] }`, `outputsOf: other`';
+  'expected one of `count: 100`, `each: clips/*.mov`, `csv: ./rows.csv`, `jsonl: ./lines.jsonl`, `array: 0-9`, `grid: { rate: [1, 2] }`, `files: { root: ./texts }`, `outputsOf: other`';
 
 function complaint(file: unknown): string {
   const result = JobFile.safeParse(file);
@@ -20,12 +22,36 @@ function complaint(file: unknown): string {
 }
 
 describe('a job file', () => {
-  it('needs a version, a name, a module and shards; the rest has defaults', () => {
+  it('with a module has the released defaults', () => {
     expect(JobFile.parse(LEAST)).toEqual({
       ...LEAST,
       kind: 'wasm',
       args: [],
       limits: { memoryMiB: 256, timeoutSeconds: 300, outputMiB: 64 },
+    });
+  });
+
+  it('with `run` is one unverified shard of a process, with limits for real programs', () => {
+    expect(JobFile.parse(COMMAND)).toEqual({
+      ...COMMAND,
+      kind: 'process',
+      args: [],
+      shards: { count: 1 },
+      limits: { memoryMiB: 2048, timeoutSeconds: 86_400, outputMiB: 4096 },
+      quorum: 1,
+      maxFailures: 1,
+    });
+    expect(JobsFile.parse({ version: 1, jobs: { a: { run: ['true'], trust: { maxError: 0.01 } } } }).jobs['a']?.kind).toBe('process');
+  });
+
+  it('takes one item for a list, and numbers for text', () => {
+    const job = { ...COMMAND, run: ['seq', 3], env: { N: 1, ON: true }, inputs: 'data', outputs: '*.png', shards: { array: [1, '5-7'] } };
+    expect(JobFile.parse(job)).toMatchObject({
+      run: ['seq', '3'],
+      env: { N: '1', ON: 'true' },
+      inputs: ['data'],
+      outputs: ['*.png'],
+      shards: { array: '1,5-7' },
     });
   });
 
@@ -41,7 +67,7 @@ describe('a job file', () => {
     });
   });
 
-  it.each(['word-count', 'render'])('is what the example %s has', (name) => {
+  it.each(['word-count', 'render', 'thumbnails', 'sweep'])('is what the example %s has', (name) => {
     const text = readFileSync(new URL(`../../../../examples/${name}/job.yaml`, import.meta.url), 'utf8');
     expect(JobFile.safeParse(parse(text))).toMatchObject({ success: true });
   });
@@ -54,10 +80,10 @@ describe('a job file', () => {
   it.each<[string, unknown]>([
     ['version: expected 1, the only version of job files', { ...LEAST, version: 2 }],
     ['name: Too small: expected string to have >=1 characters', { ...LEAST, name: '' }],
-    ['module: is missing', { ...LEAST, module: undefined }],
+    ['module: is missing: name the file to run, or give a command in `run`', { ...LEAST, module: undefined }],
     ['module: expected a path, relative to the job file', { ...LEAST, module: '' }],
     ['unknown field modul (did you mean module?)', { ...LEAST, modul: './b.wasm' }],
-    [`shards: ${FORMS}`, { ...LEAST, shards: undefined }],
+    [`shards: ${FORMS}`, { ...LEAST, shards: {} }],
     [`shards: ${FORMS}`, { ...LEAST, shards: { count: 1, files: { root: '.' } } }],
     ['shards.count: Too small: expected number to be >=1', { ...LEAST, shards: { count: 0 } }],
     ['shards.files: unknown field shardKib (did you mean shardKiB?)', { ...LEAST, shards: { files: { root: '.', shardKib: 3 } } }],
@@ -72,6 +98,16 @@ describe('a job file', () => {
     ],
     ['args[1]: expected text or a number (YAML wants quotes around braces: "{shard}")', { ...LEAST, args: ['--shard', { shard: null }] }],
     ['limits.memoryMiB: a WebAssembly module has at most 4096', { ...LEAST, limits: { memoryMiB: 5000 } }],
+    ['run[1]: expected text or a number (YAML wants quotes around braces: "{shard}")', { ...COMMAND, run: ['cat', { file: null }] }],
+    ['run: `run` replaces `module`: leave one of the two out', { ...COMMAND, module: './a.sh' }],
+    ['workdir: expected a folder, a .tar.gz file, or false', { ...COMMAND, workdir: true }],
+    ['workdir: only `kind: process` supports this: change the kind, or leave it out', { ...LEAST, workdir: '.' }],
+    [
+      'shards.each: only `kind: process` has a working directory: use `files: { root: …, each: true }` for standard input',
+      { ...LEAST, shards: { each: '*.txt' } },
+    ],
+    ['shards.array: the range 9-1 ends before it starts', { ...COMMAND, shards: { array: '9-1' } }],
+    ['outputs[0]: expected a path inside the working directory', { ...COMMAND, outputs: '../*' }],
     ['quorum: Too big: expected number to be <=9', { ...LEAST, quorum: 10 }],
     ['trust: takes the place of quorum: leave one of the two out', { ...LEAST, quorum: 2, trust: { maxError: 0.001 } }],
     ['checkpoint: kernels make no checkpoints: leave it out', { ...LEAST, kind: 'kernel', checkpoint: {} }],

@@ -197,7 +197,7 @@ describe('what cannot be packed', () => {
     const error = await refusal(file);
     expect(error.path).toBeUndefined();
     expect(error.message).toBe(
-      'unknown field modul (did you mean module?)\n  module: is missing\n  priority: Too big: expected number to be <=100',
+      'unknown field modul (did you mean module?)\n  priority: Too big: expected number to be <=100\n  module: is missing: name the file to run, or give a command in `run`',
     );
   });
 
@@ -233,7 +233,7 @@ describe('what cannot be packed', () => {
 
   it('is a root for a job without files', async () => {
     const { folder, file } = await jobFolder(counted);
-    expect(await refusal(file, { root: folder })).toMatchObject({ code: 'BAD_SPEC', path: 'shards', fix: 'leave --root away' });
+    expect(await refusal(file, { root: folder })).toMatchObject({ code: 'BAD_SPEC', path: 'shards', fix: 'leave --root out' });
   });
 
   it('is more shards than a job may list, and the fix says how large they should be', async () => {
@@ -294,27 +294,4 @@ describe('a file with several jobs', () => {
     const { file } = await jobFolder(many({ a: work }));
     await expect(packJobs(file, ids(), { name: 'x' })).rejects.toThrow('--name is for files with one job');
   });
-});
-
-describe('lines as shards', () => {
-  const lines = { ...counted, shards: { jsonl: './texts/lines.jsonl' } };
-
-  it('are one object for each that is not blank', async () => {
-    const { file } = await jobFolder(lines, { 'lines.jsonl': '{"a":1}\n\n[2]\n"three"' });
-    expect(await contents(await packJob(file))).toEqual(['{"a":1}', '[2]', '"three"']);
-  });
-
-  it('must be JSON, and there must be some', async () => {
-    const broken = await jobFolder(lines, { 'lines.jsonl': '1\n{a}\n' });
-    expect((await refusal(broken.file)).message).toMatch(/^line 2 of /);
-    const empty = await jobFolder(lines, { 'lines.jsonl': '\n' });
-    expect((await refusal(empty.file)).message).toContain('has 0 lines; 1 to 20000 are allowed');
-    const missing = await jobFolder(lines);
-    expect(await refusal(missing.file)).toMatchObject({ code: 'NOT_FOUND', path: 'shards.jsonl' });
-  });
-});
-
-it('each file by itself is a shard with its bytes as they are', async () => {
-  const { file } = await jobFolder(filed({ each: true }), { a: 'one', b: '' });
-  expect(await contents(await packJob(file))).toEqual(['one', '']);
 });

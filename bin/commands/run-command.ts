@@ -1,0 +1,74 @@
+import { type Command, InvalidArgumentError } from 'commander';
+
+import { withGrid } from './job-commands.ts';
+import type { RunOptions } from './run/run-options.ts';
+
+const EXAMPLES = `
+Placeholders in the command, --env and --output: {shard} and {shards}, and those of the shard source.
+No shell is involved unless the command is one. Without --output, the shards' standard output is printed in order.
+
+Examples:
+  corpgrid run --array 1-10 -- python3 simulate.py --seed {index}
+  corpgrid run --each 'logs/*.log' -- sh -c 'grep ERROR {file} | wc -l'
+  corpgrid run --csv rows.csv --output 'out/*' -- ./train.sh {rate} {mode}`;
+
+function repeated(value: string, earlier: readonly string[] = []): string[] {
+  return [...earlier, value];
+}
+
+/** A second value would otherwise replace the first without a word. */
+function once(value: string, earlier: string | undefined): string {
+  if (earlier !== undefined) throw new InvalidArgumentError('This option can be given only once.');
+  return value;
+}
+
+export function runCommand(program: Command): void {
+  const command = program
+    .command('run')
+    .usage('[options] -- COMMAND [ARG...]')
+    .argument('[command...]', 'the program and its arguments')
+    .description('run a command on the grid, once for each file, row or index, and download its outputs')
+    .showHelpAfterError('(the command comes after --; --help shows the options)')
+    .addHelpText('after', EXAMPLES)
+    .optionsGroup('Shards (one source; default: a single shard):')
+    .option('--each <glob...>', 'one shard per matching file, as {file}, {name} and {stem}; repeatable')
+    .option('--csv <file>', 'one shard per row, with each column as {column}', once)
+    .option('--jsonl <file>', 'one shard per line, which is standard input; its fields are {field}', once)
+    .option('--array <ranges>', 'one shard per index, as {index}: 0-9,15 or 0-100:10', once)
+    .option('--grid <name=a,b>', 'one shard per combination, as {name}; repeatable', repeated)
+    .optionsGroup('Files:')
+    .option(
+      '--workdir <dir>',
+      'folder or .tar.gz that every shard starts with (default: this folder, without hidden and git-ignored files)',
+    )
+    .option('--no-workdir', 'start with an empty working directory')
+    .option('--input <path...>', 'a read-only file or folder for every shard; repeatable')
+    .option('--output <glob>', 'files to collect from each shard; repeatable', repeated)
+    .option('--out <dir>', 'where the outputs are downloaded (default: ./results)')
+    .optionsGroup('Each shard:')
+    .option('--env <name=value>', 'an environment variable; repeatable', repeated)
+    .option('--ok-exit <codes>', 'exit codes that count as success, such as 0,1 (default: 0)', once)
+    .option('--cpus <n>', 'cores to reserve (default: 1)')
+    .option('--gpus <n>', 'GPUs to reserve')
+    .option('--memory <size>', 'memory limit, such as 512M (default: 2G)')
+    .option('--time <duration>', 'time limit, such as 90s, 10m or 2h (default: 1d)')
+    .option('--processes <n>', 'limit of processes and threads')
+    .option('--scratch <size>', 'limit of what it writes to its working directory and /tmp')
+    .option('--max-output <size>', 'limit of its outputs (default: 4G)')
+    .option('--checkpoint <interval>', 'save its checkpoint directory this often, such as 5m')
+    .option('--checkpoint-signal <name>', 'ask it for a checkpoint with SIGUSR1, SIGUSR2 or SIGHUP')
+    .optionsGroup('The job:')
+    .option('--name <name>', 'the name of the job (default: the name of the program)')
+    .option('--max-parallel <n>', 'shards that may run at the same time')
+    .option('--retries <n>', 'further attempts for a shard that fails by its own fault (default: 0)')
+    .option('--fail-fast', 'stop at the first failed shard')
+    .option('--quorum <n>', 'machines that must compute the same result (default: 1, unverified)')
+    .option('--priority <n>', 'from -100 to 100, among the jobs of your tenant (default: 0)')
+    .option('--no-wait', 'return as soon as the grid has the job')
+    .option('--print', 'write the equal job file to stdout instead of submitting')
+    .optionsGroup('Options:');
+  withGrid(command).action(async (operands: string[], options: RunOptions) => {
+    const { runJob } = await import('./run/run-job.ts');
+    await runJob(operands, program.args, options);
+  });
+}

@@ -1,0 +1,183 @@
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+
+import { parseWhole } from '#bin/commands/settings.ts';
+import { explainIssues } from '#contract/explain.ts';
+import { JobFile } from '#contract/jobs/job-file.ts';
+import { CheckpointSignal, VariableName } from '#contract/jobs/process-fields.ts';
+import { MAX_SHARDS, MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { RunOptions } from './run-options.ts';
+import { badFlag, parseMiB, parseSeconds } from './units.ts';
+
+/** Turns the flags of `corpgrid run` into the structure of a job file, and errors about its fields into errors about flags. */
+
+/** The first field that is a prefix of an error's path applies. */
+const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
+  ['shards.each', '--each'],
+  ['shards.csv', '--csv'],
+  ['shards.jsonl', '--jsonl'],
+  ['shards.array', '--array'],
+  ['shards.grid', '--grid'],
+  ['workdir', '--workdir'],
+  ['inputs', '--input'],
+  ['outputs', '--output'],
+  ['env', '--env'],
+  ['okExitCodes', '--ok-exit'],
+  ['resources.cores', '--cpus'],
+  ['resources.gpu', '--gpus'],
+  ['limits.memoryMiB', '--memory'],
+  ['limits.timeoutSeconds', '--time'],
+  ['limits.processes', '--processes'],
+  ['limits.scratchMiB', '--scratch'],
+  ['limits.outputMiB', '--max-output'],
+  ['maxParallel', '--max-parallel'],
+  ['maxFailures', '--retries'],
+  ['checkpoint.signal', '--checkpoint-signal'],
+  ['checkpoint', '--checkpoint'],
+  ['quorum', '--quorum'],
+  ['priority', '--priority'],
+  ['name', '--name'],
+  ['run', 'the command'],
+];
+
+function flagOf(field: string): string | undefined {
+  return FLAG_OF.find(([prefix]) => `${field}.`.replace('[', '.').startsWith(`${prefix}.`))?.[1];
+}
+
+/** The same error with the flag in place of the job-file field. Any other error is returned unchanged. */
+export function namingFlags(error: unknown): unknown {
+  const flag = error instanceof GridError && error.path !== undefined ? flagOf(error.path) : undefined;
+  if (!(error instanceof GridError) || flag === undefined) return error;
+  return new GridError(error.code, error.message, { path: flag, cause: error, ...(error.fix === undefined ? {} : { fix: error.fix }) });
+}
+
+export interface JobOfFlags {
+  /** What the equal job file contains: only what the flags set. */
+  readonly written: object;
+  /** The same with defaults. */
+  readonly job: JobFile;
+}
+
+/** @throws GridError that names the flag */
+export function jobOfFlags(command: readonly string[], options: RunOptions): JobOfFlags {
+  const [program = ''] = command;
+  checkProgram(program, command.length);
+  const written = pruned({
+    version: 1,
+    name: options.name ?? (path.basename(program).slice(0, 120).toWellFormed() || 'job'),
+    run: command,
+    shards: shardsOf(options),
+    workdir: options.workdir,
+    inputs: options.input,
+    outputs: options.output,
+    env: given(options.env, envOf),
+    okExitCodes: options.okExit?.split(',').map((code) => parseWhole(code.trim(), '--ok-exit', 0, 255)),
+    limits: pruned({
+      memoryMiB: given(options.memory, (text) => parseMiB(text, '--memory', 1024 * 1024)),
+      timeoutSeconds: given(options.time, (text) => parseSeconds(text, '--time', 14)),
+      outputMiB: given(options.maxOutput, (text) => parseMiB(text, '--max-output', OBJECT_LIMIT / MIB)),
+      processes: given(options.processes, (text) => parseWhole(text, '--processes', 1, 32_768)),
+      scratchMiB: given(options.scratch, (text) => parseMiB(text, '--scratch', 16 * 1024 * 1024)),
+    }),
+    resources: pruned({
+      cores: given(options.cpus, coresOf),
+      gpu: given(options.gpus, (text) => pruned({ count: parseWhole(text, '--gpus', 0, 64) || undefined })),
+    }),
+    maxParallel: given(options.maxParallel, (text) => parseWhole(text, '--max-parallel', 1, MAX_SHARDS)),
+    maxFailures: given(options.retries, (text) => parseWhole(text, '--retries', 0, 99) + 1),
+    onFailure: options.failFast === true ? 'stop' : undefined,
+    checkpoint: pruned({
+      everySeconds: given(options.checkpoint, (text) => parseSeconds(text, '--checkpoint', 1)),
+      signal: given(options.checkpointSignal, signalOf),
+    }),
+    quorum: given(options.quorum, (text) => parseWhole(text, '--quorum', 1, 9)),
+    priority: given(options.priority, priorityOf),
+  });
+  const result = JobFile.safeParse(written);
+  if (result.success) return { written: written ?? {}, job: result.data };
+  const { path: field, message } = explainIssues(result.error);
+  throw badFlag(flagOf(field) ?? field, message, '`corpgrid run --help` says what each option takes');
+}
+
+function given<T, R>(value: T | undefined, parse: (value: T) => R): R | undefined {
+  return value === undefined ? undefined : parse(value);
+}
+
+/** The object without its undefined members, or undefined if none is left. */
+function pruned(members: object): object | undefined {
+  const entries = Object.entries(members).filter(([, value]) => value !== undefined);
+  return entries.length === 0 ? undefined : Object.fromEntries(entries);
+}
+
+function checkProgram(program: string, words: number): void {
+  if (existsSync(program)) return;
+  if (words === 1 && /[\s|&;<>`]|\$[\w({]/.test(program)) {
+    const message = `${JSON.stringify(program)} would be the name of one program, as no shell interprets the command`;
+    throw badFlag('the command', message, `to use a shell, write: -- sh -c '${program.replaceAll("'", "'\\''")}'`);
+  }
+  if (/^[A-Za-z_]\w*=/.test(program)) {
+    throw badFlag('the command', `${JSON.stringify(program)} is a variable, not a program`, 'set it with --env NAME=VALUE before the --');
+  }
+}
+
+function shardsOf({ each, csv, jsonl, array, grid }: RunOptions): object | undefined {
+  const shards = pruned({ each: each?.length === 1 ? each[0] : each, csv, jsonl, array, grid: given(grid, gridOf) });
+  const [first, second] = Object.keys(shards ?? {});
+  if (second === undefined) return shards;
+  const fix = 'a job has one source of shards: list the combinations in a CSV file, or submit one job for each value';
+  throw badFlag(`--${second}`, `cannot be combined with --${first}`, fix);
+}
+
+function assignmentsOf(texts: readonly string[], flag: string, form: string): [name: string, value: string][] {
+  return texts.map((text) => {
+    const at = text.indexOf('=');
+    if (at < 1) throw badFlag(flag, `${JSON.stringify(text)} is not of the form ${form}`, `write ${flag} ${form}`);
+    return [text.slice(0, at), text.slice(at + 1)];
+  });
+}
+
+function gridOf(texts: readonly string[]): object {
+  const grid = new Map<string, string[]>();
+  for (const [name, values] of assignmentsOf(texts, '--grid', 'NAME=A,B')) {
+    const fix = `list all values in one flag, as in --grid ${name}=A,B`;
+    if (!/^[A-Za-z][\w-]{0,63}$/.test(name)) {
+      throw badFlag('--grid', `${JSON.stringify(name)} is not a parameter name`, 'start with a letter, and use letters, digits, - and _');
+    }
+    if (grid.has(name)) throw badFlag('--grid', `${name} is given twice`, fix);
+    if (values.split(',').includes('')) throw badFlag('--grid', `${name} has an empty value`, `${fix}, without spaces`);
+    grid.set(name, values.split(','));
+  }
+  return Object.fromEntries(grid);
+}
+
+function envOf(texts: readonly string[]): object {
+  const assignments = assignmentsOf(texts, '--env', 'NAME=VALUE');
+  for (const [name] of assignments) {
+    const { error } = VariableName.safeParse(name);
+    if (error) throw badFlag('--env', `${JSON.stringify(name)}: ${explainIssues(error).message}`, 'choose another name');
+  }
+  return Object.fromEntries(assignments);
+}
+
+function coresOf(text: string): number {
+  const cores = /^\d*\.?\d+$/.test(text) ? Number(text) : 0;
+  if (cores > 0 && cores <= 4096) return cores;
+  throw badFlag('--cpus', `${JSON.stringify(text)} is not a number of cores`, 'give a number above 0 and up to 4096, such as 4 or 0.5');
+}
+
+function priorityOf(text: string): number {
+  if (/^[-+]?\d+$/.test(text) && Math.abs(Number(text)) <= 100) return Number(text);
+  throw badFlag('--priority', `${JSON.stringify(text)} is not a whole number from -100 to 100`, 'give a number from -100 to 100');
+}
+
+function signalOf(text: string): CheckpointSignal {
+  const { data } = CheckpointSignal.safeParse(text.toUpperCase().replace(/^(SIG)?/, 'SIG'));
+  if (data !== undefined) return data;
+  throw badFlag(
+    '--checkpoint-signal',
+    `${JSON.stringify(text)} cannot ask for a checkpoint`,
+    `one of ${CheckpointSignal.options.join(', ')}`,
+  );
+}

@@ -1,0 +1,77 @@
+import { randomUUID } from 'node:crypto';
+import { accessSync, constants, existsSync, lstatSync, statSync } from 'node:fs';
+import path from 'node:path';
+
+import { clientOf } from '#bin/commands/settings.ts';
+import { note, showPacking, showSubmission } from '#bin/commands/submit-packed.ts';
+import { showJobProgress } from '#bin/terminal/job-progress.ts';
+import { exitFor, sayJob } from '#bin/terminal/job-summary.ts';
+import { sayJson } from '#bin/terminal/print.ts';
+import { GridError } from '#runtime/errors.ts';
+import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
+import { listed } from '#sdk/client/pack/amounts.ts';
+
+import { jobOfFlags, namingFlags } from './job-of-flags.ts';
+import type { RunOptions } from './run-options.ts';
+import { badFlag } from './units.ts';
+
+const USAGE = "put the options first, then --, then the command: corpgrid run --each 'in/*.txt' -- wc -l {file}";
+
+/** `corpgrid run`. `operands` are all words that are not options; `typed` are all words as they were typed. */
+export async function runJob(operands: readonly string[], typed: readonly string[], options: RunOptions): Promise<void> {
+  const { written, job } = jobOfFlags(commandOf(operands, typed), options);
+  const json = options.json === true;
+  if (options.print === true) {
+    const { stringify } = await import('yaml');
+    return json ? sayJson(written) : void process.stdout.write(stringify(written, { lineWidth: 0 }));
+  }
+  const wait = options.wait !== false;
+  const out = path.resolve(options.out ?? 'results');
+  if (wait && (options.out !== undefined || options.output !== undefined)) checkWritable(out);
+  noteExpansion(options.each ?? [], typed);
+  const pack = (): Promise<readonly [PackedJob]> =>
+    showPacking(async (onProgress) => [await packJob(job, '.', randomUUID(), { outFolders: [out], fromFlags: true, onProgress })] as const);
+  try {
+    const client = clientOf(options);
+    for (const submitted of await showSubmission(client, await pack())) {
+      const summary = wait ? await showJobProgress(client, submitted.id) : submitted;
+      if (json) sayJson(summary);
+      else sayJob(summary);
+      exitFor(summary);
+    }
+  } catch (error) {
+    throw namingFlags(error);
+  }
+}
+
+/** The command must follow `--`. Otherwise its options could be taken for those of `run` without an error. */
+function commandOf(operands: readonly string[], typed: readonly string[]): readonly string[] {
+  const command = typed.includes('--') ? typed.slice(typed.indexOf('--') + 1) : [];
+  if (command.length === 0) throw new GridError('BAD_REQUEST', 'there is no command after --', { fix: USAGE });
+  const stray = operands.slice(0, -command.length);
+  if (stray.length === 0) return command;
+  throw new GridError('BAD_REQUEST', `unexpected before --: ${listed(stray)}`, {
+    fix: "put quotes around patterns and values with spaces, as in --output '*.png', so that your shell leaves them alone",
+  });
+}
+
+function noteExpansion(each: readonly string[], typed: readonly string[]): void {
+  const flags = typed.slice(0, typed.indexOf('--')).filter((word) => word === '--each' || word.startsWith('--each=')).length;
+  if (each.length <= flags || !each.every((name) => existsSync(name))) return;
+  note(
+    `note: --each got ${each.length} names, probably from your shell. That works; a quoted pattern, as in --each 'in/*', has no length limit`,
+  );
+}
+
+/** Checks that the folder exists or can be created, without creating it. */
+function checkWritable(out: string): void {
+  let nearest = out;
+  try {
+    while (lstatSync(nearest, { throwIfNoEntry: false }) === undefined && nearest !== path.dirname(nearest))
+      nearest = path.dirname(nearest);
+    if (statSync(nearest).isDirectory()) return accessSync(nearest, constants.W_OK | constants.X_OK);
+  } catch (error) {
+    throw badFlag('--out', `${out} cannot be written (${(error as NodeJS.ErrnoException).code})`, 'name a folder that you may write to');
+  }
+  throw badFlag('--out', `${nearest} is not a folder`, 'name a folder, or a path that does not exist yet');
+}

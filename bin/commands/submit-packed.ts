@@ -1,0 +1,76 @@
+import { EXIT, shown } from '#bin/terminal/print.ts';
+import { createProgress } from '#bin/terminal/progress.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import type { PackedJob } from '#sdk/client/pack-job.ts';
+import { listed, sizeText } from '#sdk/client/pack/amounts.ts';
+import type { LeftOut } from '#sdk/client/pack/packing.ts';
+import { submitPacked, type Uploaded } from '#sdk/client/submit-job.ts';
+
+/** Packing and uploading as `run` and `submit` show them on stderr. */
+
+/** Work that ends sooner shows no progress line. */
+const QUIET_MS = 300;
+
+/** Prints one line on stderr. File names may contain line breaks. */
+export function note(text: string): void {
+  process.stderr.write(`${shown(text).replaceAll('\n', '\\n')}\n`);
+}
+
+/** Runs one step with a progress line. Ctrl-C ends the process at once: temporary files have no names, so none is left behind. */
+async function step<T>(work: (update: (text: string) => void, end: () => void) => Promise<T>): Promise<T> {
+  const progress = createProgress();
+  const startedAt = performance.now();
+  const interrupt = (): never => {
+    progress.end();
+    note('interrupted');
+    process.exit(EXIT.interrupted);
+  };
+  process.once('SIGINT', interrupt);
+  try {
+    const update = (text: string): void => (performance.now() - startedAt < QUIET_MS ? undefined : progress.update(text));
+    return await work(update, () => progress.end());
+  } finally {
+    process.off('SIGINT', interrupt);
+    progress.end();
+  }
+}
+
+/** Packs with a progress line, then reports what was left out and the warnings. */
+export async function showPacking<Jobs extends readonly PackedJob[]>(
+  pack: (onProgress: (text: string) => void) => Promise<Jobs>,
+): Promise<Jobs> {
+  const jobs = await step(pack);
+  const lines = jobs.flatMap((job) => [...leftOutLines(job.leftOut), ...job.warnings.map((text) => `warning: ${text}`)]);
+  for (const line of new Set(lines)) note(line);
+  return jobs;
+}
+
+/** Uploads and submits with a progress line, and reports what had to be sent. */
+export function showSubmission(client: GridClient, jobs: readonly PackedJob[]): Promise<JobSummary[]> {
+  return step((update, end) =>
+    submitPacked(client, jobs, {
+      onBytes: (done, total) => update(`uploading ${sizeText(done)} of ${sizeText(total)}`),
+      onUploaded({ parts }) {
+        end();
+        for (const line of new Set(parts.map(partLine))) note(line);
+      },
+    }),
+  );
+}
+
+/** One line for each reason. */
+function leftOutLines(leftOut: readonly LeftOut[]): string[] {
+  return Array.from(
+    Map.groupBy(leftOut, ({ reason }) => reason),
+    ([reason, entries]) => {
+      const paths = listed(entries.map(({ path }) => path));
+      return entries.length === 1 ? `left out: ${paths} ${reason}` : `left out: ${paths} (each ${reason})`;
+    },
+  );
+}
+
+function partLine({ label, contents, bytes, sentBytes }: Uploaded['parts'][number]): string {
+  const partly = sentBytes === 0 ? 'already on the grid' : `${sizeText(sentBytes)} uploaded, the rest already on the grid`;
+  return `${label}: ${contents}, ${sizeText(bytes)}, ${sentBytes === bytes ? 'uploaded' : partly}`;
+}

@@ -1,0 +1,18 @@
+/** Counts and sizes as they appear in messages. */
+
+export function counted(count: number, noun: string): string {
+  // `toLocaleString` takes tens of milliseconds to load its data.
+  return `${String(count).replaceAll(/\B(?=(\d{3})+$)/g, ',')} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+export function sizeText(bytes: number): string {
+  if (bytes < 1024) return counted(bytes, 'byte');
+  const units = ['KiB', 'MiB', 'GiB', 'TiB'];
+  const power = Math.min(units.length, Math.floor(Math.log2(bytes) / 10));
+  return `${Number((bytes / 1024 ** power).toFixed(1))} ${units[power - 1]}`;
+}
+
+/** The first few items, and the number of the others. */
+export function listed(items: readonly string[], max = 5): string {
+  return `${items.slice(0, max).join(', ')}${items.length > max ? ` and ${items.length - max} more` : ''}`;
+}

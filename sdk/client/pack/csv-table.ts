@@ -1,0 +1,152 @@
+import { CsvError, parse } from 'csv-parse';
+
+import { MAX_COLUMNS, MAX_ROW_BYTES, type ShardTable } from '#contract/jobs/shard-table.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { counted, listed, sizeText } from './amounts.ts';
+import { columnNameOf, type CsvLayout, extentOf, layoutOf, linesOf } from './csv-layout.ts';
+import type { Packing } from './packing.ts';
+import { lineError, readLines, type TextSource } from './read-lines.ts';
+import { TableWriter } from './table-writer.ts';
+
+const SAMPLE_LINES = 200;
+const MAX_NAME_LENGTH = 200;
+const QUOTING = 'put quotes around a value that contains the delimiter or a quote, and double the quotes inside it';
+
+interface CsvRecord {
+  readonly line: number;
+  readonly cells: readonly string[];
+}
+
+interface Header extends CsvRecord {
+  readonly names: readonly string[];
+  /** The position of each name among the cells. */
+  readonly positions: readonly number[];
+  readonly extent: number;
+}
+
+/** One shard for each row, with every named column as a value. `wanted` are the job's placeholders, which help to find the header. */
+export async function packCsv(packing: Packing, source: TextSource, wanted: readonly string[]): Promise<ShardTable> {
+  const { name, warn } = source;
+  const table = new TableWriter(packing, name);
+  const unnamed = new Set<number>();
+  let header: Header | undefined;
+  for await (const records of readRecords(source, wanted)) {
+    for (const { line, cells } of records) {
+      const extent = extentOf(cells);
+      if (extent === 0) continue;
+      if (header === undefined) {
+        header = headerOf({ line, cells }, source, wanted);
+        continue;
+      }
+      const { names, positions } = header;
+      if (cells.length < header.extent || extent > header.extent) {
+        const problem = `has ${counted(Math.max(extent, Math.min(cells.length, header.extent)), 'field')}, but the header in line ${header.line} has ${header.extent}`;
+        throw lineError(name, line, problem, `give every row one field per column, and remove titles and notes; ${QUOTING}`);
+      }
+      const values = positions.map((at) => cells[at] ?? '');
+      if (names.length > 1 && values.every((value, n) => value === names[n])) {
+        throw lineError(name, line, 'repeats the header', 'remove that line');
+      }
+      for (let at = 0; positions.length < header.extent && at < extent; at++) {
+        if (cells[at]?.trim() !== '' && !positions.includes(at)) unnamed.add(at + 1);
+      }
+      table.add({ values, line });
+    }
+    packing.step = `reading ${name}: ${counted(table.count, 'row')}`;
+    await packing.pause();
+  }
+  if (header === undefined || table.count === 0) {
+    const message = header === undefined ? `${name} is empty` : `${name} has a header in line ${header.line}, but no rows`;
+    throw new GridError('BAD_SPEC', message, { fix: 'write the column names in the first line, and one row for each shard below it' });
+  }
+  for (const column of unnamed) warn(`column ${column} of ${name} has no name in line ${header.line}, so its values are left out`);
+  return table.finish('row', header.names, []);
+}
+
+function headerOf({ line, cells }: CsvRecord, { name, warn }: TextSource, wanted: readonly string[]): Header {
+  const refuse = (problem: string, fix: string): GridError => lineError(name, line, problem, fix);
+  const all = cells.map(columnNameOf);
+  const names = all.filter((column) => column !== '');
+  if (names.length > MAX_COLUMNS) throw refuse(`has ${names.length} columns; the limit is ${MAX_COLUMNS}`, 'remove unused columns');
+  const addHeader = 'add a first line with the names of the columns';
+  if (names.some((column) => column.length > MAX_NAME_LENGTH)) {
+    throw refuse(`has a column name of more than ${MAX_NAME_LENGTH} characters`, addHeader);
+  }
+  if (names.every((column) => /^[-+]?[\d.,]+$/.test(column) && !wanted.includes(column))) {
+    throw refuse('has only numbers, so it is not a header', addHeader);
+  }
+  const repeated = names.find((column, n) => names.indexOf(column) !== n);
+  if (repeated !== undefined) throw refuse(`has two columns named "${repeated}"`, 'give each column its own name');
+  for (const column of names.filter((each) => each === 'shard' || each === 'shards')) {
+    warn(`{${column}} is built in, so the column "${column}" of ${name} does not reach the program; rename the column`);
+  }
+  const folded = new Set(wanted.map((each) => each.toLowerCase()));
+  if (!names.some((column) => folded.has(column.toLowerCase()))) {
+    warn(`no placeholder names a column of ${name}. Line ${line} was read as its header: ${listed(names)}`);
+  }
+  return { line, cells, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), extent: extentOf(cells) };
+}
+
+/** Yields the records from the header on, in batches. */
+async function* readRecords(source: TextSource, wanted: readonly string[]): AsyncGenerator<CsvRecord[]> {
+  const batches = readLines(source);
+  try {
+    let sample: string[] = [];
+    let layout: CsvLayout | null = null;
+    for (let isWhole = false; layout === null && !isWhole;) {
+      const next = await batches.next();
+      isWhole = next.done === true;
+      sample = sample.concat(next.done === true ? [] : next.value);
+      const end = sample.findIndex((line) => line.trim() !== '') + SAMPLE_LINES;
+      const tooLong = sample.slice(0, end).findIndex((line) => line.length > MAX_ROW_BYTES);
+      if (tooLong >= 0) throw lineError(source.name, tooLong + 1, `is longer than ${sizeText(MAX_ROW_BYTES)}`, 'write one row per line');
+      if (isWhole || sample.length >= end) layout = layoutOf(sample.slice(0, end), wanted);
+    }
+    if (layout === null) return;
+    if (layout.titles.length > 0) {
+      source.warn(`the header of ${source.name} is in line ${layout.skip + 1}; the text above it was skipped as a title`);
+    }
+    const parser = recordParser(source.name, layout);
+    yield await parser(sample.slice(layout.skip));
+    for await (const lines of batches) yield await parser(lines);
+    yield await parser(null);
+  } finally {
+    await batches.return(undefined);
+  }
+}
+
+/** Returns a function that takes the next lines, or null at the end, and resolves to the records that they complete. */
+function recordParser(name: string, { delimiter, skip, isPadded }: CsvLayout): (lines: readonly string[] | null) => Promise<CsvRecord[]> {
+  const records: CsvRecord[] = [];
+  let line = skip + 1;
+  const parser = parse({
+    delimiter,
+    record_delimiter: '\n',
+    relax_column_count: true,
+    trim: isPadded,
+    max_record_size: MAX_ROW_BYTES,
+    on_record(cells: string[]) {
+      records.push({ line, cells });
+      line += linesOf(cells);
+      return null;
+    },
+  });
+  // The callbacks of `write` and `end` receive the same error.
+  parser.on('error', () => {});
+  return (lines) =>
+    new Promise((resolve, reject) => {
+      const done = (error?: Error | null): void => {
+        if (error) reject(error instanceof CsvError ? lineError(name, line, problemOf(error), QUOTING) : error);
+        else resolve(records.splice(0));
+      };
+      if (lines === null) parser.end(done);
+      else parser.write(`${lines.join('\n')}\n`, done);
+    });
+}
+
+function problemOf({ code, message }: CsvError): string {
+  if (code === 'CSV_QUOTE_NOT_CLOSED') return 'has a quote that is never closed';
+  if (code === 'CSV_MAX_RECORD_SIZE') return `starts a row of more than ${sizeText(MAX_ROW_BYTES)}, or has a quote that is never closed`;
+  return code.includes('QUOTE') ? 'has a stray or unclosed quote' : `is not valid CSV: ${message}`;
+}

@@ -1,0 +1,160 @@
+import { createHash } from 'node:crypto';
+import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
+
+import { MAX_PACKS, type ShardTable } from '#contract/jobs/shard-table.ts';
+import { MAX_INLINE_SHARDS, MAX_SHARDS, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { pathProblem } from '#runtime/files/relative-path.ts';
+
+import { counted, sizeText } from './amounts.ts';
+import type { PackedObject } from './packed-object.ts';
+import type { Packing } from './packing.ts';
+import { TableWriter } from './table-writer.ts';
+import type { FoundFile } from './walk-files.ts';
+
+/** Shards from files. The files are read twice, to hash and to upload them, and are neither copied nor held in memory. */
+
+const LABEL = 'input files';
+const CHUNK_BYTES = 256 * 1024;
+/** A file of this size or more is an object of its own, unless that would make too many objects. */
+const LARGE_FILE_BYTES = 256 * 1024;
+/** The size of a pack, as a multiple of the size at which a file is large. */
+const PACK_FACTOR = 16;
+const NEWLINE = Buffer.from('\n');
+
+function changedError(name: string): GridError {
+  return new GridError('CONFLICT', `${name} changed while it was packed`, { fix: 'submit again when nothing writes to it' });
+}
+
+function* chunksOf(file: FoundFile): Generator<Buffer> {
+  let descriptor: number;
+  try {
+    descriptor = openSync(file.location, constants.O_RDONLY | (constants.O_NONBLOCK ?? 0));
+  } catch {
+    throw changedError(file.path);
+  }
+  try {
+    const { size, mtimeMs } = fstatSync(descriptor);
+    if (size !== file.size || mtimeMs !== file.modifiedMs) throw changedError(file.path);
+    for (let at = 0; at < size;) {
+      const buffer = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, size - at));
+      const length = readSync(descriptor, buffer, 0, buffer.length, at);
+      if (length === 0) throw changedError(file.path);
+      at += length;
+      yield buffer.subarray(0, length);
+    }
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+/** The files end to end, each followed by `separator`. Small files are joined into larger chunks. */
+async function* bytesOf(files: readonly FoundFile[], separator?: Buffer): AsyncGenerator<Uint8Array> {
+  const pending: Buffer[] = [];
+  let size = 0;
+  for (const file of files) {
+    for (const chunk of chunksOf(file)) {
+      pending.push(chunk);
+      size += chunk.length;
+      if (size < CHUNK_BYTES) continue;
+      const parts = pending.splice(0);
+      size = 0;
+      yield parts.length === 1 ? chunk : Buffer.concat(parts);
+    }
+    if (separator !== undefined) pending.push(separator);
+  }
+  if (pending.length > 0) yield Buffer.concat(pending);
+}
+
+function checkSizes(files: readonly FoundFile[], limit: number): void {
+  const large = files.find(({ size }) => size > limit);
+  if (large === undefined) return;
+  const message = `${large.path} has ${counted(large.size, 'byte')}; the limit of a shard's input is ${sizeText(OBJECT_LIMIT)}`;
+  throw new GridError('TOO_LARGE', message, { fix: 'split the file' });
+}
+
+/** Cuts the list wherever the next file would not fit. A file takes its size plus `extra`. */
+function groupFiles(files: readonly FoundFile[], limit: number, extra: number): FoundFile[][] {
+  const groups: FoundFile[][] = [];
+  let free = 0;
+  for (const file of files) {
+    const size = file.size + extra;
+    const current = groups.at(-1);
+    if (current === undefined || size > free) {
+      groups.push([file]);
+      free = limit - size;
+    } else {
+      current.push(file);
+      free -= size;
+    }
+  }
+  return groups;
+}
+
+/** One shard for each group of files, whose standard input is the files with a newline after each. */
+export async function packFileGroups(packing: Packing, files: readonly FoundFile[], shardKiB: number): Promise<ObjectRef[]> {
+  checkSizes(files, OBJECT_LIMIT - NEWLINE.length);
+  const groups = groupFiles(files, shardKiB * 1024, NEWLINE.length);
+  if (groups.length > MAX_INLINE_SHARDS) {
+    throw new GridError('BAD_SPEC', `these files make ${groups.length} shards; the limit is ${MAX_INLINE_SHARDS}`, {
+      path: 'shards.files.shardKiB',
+      fix: `raise shards.files.shardKiB above ${Math.ceil((shardKiB * groups.length) / MAX_INLINE_SHARDS)}`,
+    });
+  }
+  const objects: PackedObject[] = [];
+  for (const group of groups) {
+    packing.step = `reading ${LABEL}: shard ${objects.length + 1} of ${groups.length}`;
+    objects.push(await packing.hash(() => bytesOf(group, NEWLINE)));
+  }
+  packing.parts.push({ label: LABEL, contents: counted(files.length, 'file'), objects });
+  return objects.map(({ ref }) => ref);
+}
+
+/** Assigns the files that are not empty to at most `maxPacks` packs. */
+export function planPacks(files: readonly FoundFile[], maxPacks = MAX_PACKS): FoundFile[][] {
+  for (let large = LARGE_FILE_BYTES; large <= OBJECT_LIMIT; large *= 2) {
+    const small = files.filter(({ size }) => size > 0 && size < large);
+    const own = files.filter(({ size }) => size >= large).map((file) => [file]);
+    const packs = [...groupFiles(small, Math.min(PACK_FACTOR * large, OBJECT_LIMIT), 0), ...own];
+    if (packs.length <= maxPacks) return packs;
+  }
+  throw new GridError('TOO_LARGE', `these files do not fit into ${counted(maxPacks, 'object')} of ${sizeText(OBJECT_LIMIT)}`, {
+    fix: 'split them into several jobs',
+  });
+}
+
+/** One shard for each file. With `placeFiles` the file is in the shard's working directory; otherwise it is standard input. */
+export async function packFileTable(packing: Packing, files: readonly FoundFile[], placeFiles: boolean): Promise<ShardTable> {
+  if (files.length > MAX_SHARDS) {
+    const message = `${counted(files.length, 'file')} match; the limit of one job is ${counted(MAX_SHARDS, 'shard')}`;
+    throw new GridError('TOO_LARGE', message, { fix: 'split them into several jobs' });
+  }
+  checkSizes(files, OBJECT_LIMIT);
+  for (const { path } of files) {
+    const problem = pathProblem(path);
+    if (problem !== null) throw new GridError('BAD_SPEC', `${path}: ${problem}`, { fix: 'rename or move the file' });
+  }
+  const packs = planPacks(files).map((members) => ({ members, hash: createHash('sha256'), size: 0 }));
+  const packOf = new Map(packs.flatMap(({ members }, index) => members.map((file) => [file, index] as const)));
+  const table = new TableWriter(packing, LABEL);
+  for (const file of files) {
+    packing.step = `reading ${LABEL}: ${table.count + 1} of ${files.length}`;
+    const row = { path: file.path, ...(placeFiles && file.executable && { executable: true }) };
+    const index = packOf.get(file) ?? -1;
+    const pack = packs[index];
+    if (pack === undefined) {
+      table.add(row);
+      continue;
+    }
+    const own = pack.members.length > 1 ? createHash('sha256') : null;
+    for (const chunk of chunksOf(file)) {
+      pack.hash.update(chunk);
+      own?.update(chunk);
+      await packing.pause();
+    }
+    table.add({ ...row, data: { pack: index, offset: pack.size, size: file.size, sha256: (own ?? pack.hash.copy()).digest('hex') } });
+    pack.size += file.size;
+  }
+  const objects = packs.map(({ members, hash, size }) => ({ ref: { sha256: hash.digest('hex'), size }, open: () => bytesOf(members) }));
+  return { ...(await table.finish('file', [], objects)), ...(placeFiles && { placeFiles }) };
+}

@@ -1,0 +1,119 @@
+import { realpathSync, statSync } from 'node:fs';
+import path from 'node:path';
+
+import type { FileShards } from '#contract/jobs/job-file.ts';
+import { GridError } from '#runtime/errors.ts';
+import { globMatcher, literalOf } from '#runtime/files/glob.ts';
+
+import { listed } from './amounts.ts';
+import type { Packing } from './packing.ts';
+import { byPath, fileAt, type FoundFile, walkFiles } from './walk-files.ts';
+
+/** Finds the input files of `shards.each` and `shards.files`. */
+
+/** The path of `location` below `folder` with `/` between its parts; empty for the folder itself, and null if it is outside. */
+export function pathBelow(folder: string, location: string): string | null {
+  const relative = path.relative(folder, location);
+  if (relative === '..' || relative.startsWith(`..${path.sep}`) || path.isAbsolute(relative)) return null;
+  return relative.split(path.sep).join('/');
+}
+
+/** Resolves the links in a path except its last part, so that it equals the path that a walk of the parent folder finds. */
+export function withRealParent(location: string): string {
+  try {
+    return path.join(realpathSync(path.dirname(location)), path.basename(location));
+  } catch {
+    return location;
+  }
+}
+
+/** Where a local file or folder appears in a shard's working directory: at its relative path, or by its base name if it is outside. */
+export function placeOf({ folder }: Packing, location: string): string {
+  return pathBelow(folder, location) ?? pathBelow(folder, withRealParent(location)) ?? path.basename(location);
+}
+
+function prefixOf(place: string): string {
+  return place === '' ? '' : `${place}/`;
+}
+
+/** The files that match any of the patterns, each once, in byte order of their places in the working directory. */
+export async function findEach(packing: Packing, patterns: readonly string[]): Promise<FoundFile[]> {
+  const found = new Map<string, FoundFile>();
+  for (const pattern of patterns) {
+    const reported = packing.leftOut.length;
+    const files = await findMatches(packing, pattern);
+    if (files.length === 0) throw noMatch(packing, `no file matches ${pattern}`, 'shards.each', reported);
+    for (const file of files) {
+      const other = found.get(file.path) ?? file;
+      if (other.location !== file.location) {
+        const message = `${other.location} and ${file.location} would both be ${file.path} in the working directory`;
+        throw new GridError('BAD_SPEC', message, { path: 'shards.each', fix: 'use one pattern that starts in a folder above both' });
+      }
+      found.set(file.path, file);
+    }
+    await packing.pause();
+  }
+  const leftOut = packing.leftOut.splice(0).filter((entry) => !found.has(entry.path));
+  for (const entry of leftOut) packing.leftOut.push(entry);
+  return [...found.values()].sort(byPath);
+}
+
+async function findMatches(packing: Packing, pattern: string): Promise<FoundFile[]> {
+  const parts = (path.sep === '/' ? pattern : pattern.replaceAll(path.sep, '/')).split('/');
+  const exists = (names: readonly string[]): boolean =>
+    statSync(path.resolve(packing.folder, names.join('/')), { throwIfNoEntry: false }) !== undefined;
+  try {
+    // A name that exists is taken literally: a shell may have expanded the pattern to `take [1].mov`.
+    const wild = parts.findIndex((part, n) => literalOf(part) === null && !exists(parts.slice(0, n + 1)));
+    const fixed = wild < 0 ? parts : parts.slice(0, wild);
+    const names = exists(fixed) ? fixed : fixed.map((part) => part.replaceAll(/\\(.)/gsu, '$1'));
+    const location = path.resolve(packing.folder, names.map((name) => `${name}/`).join(''));
+    if (wild >= 0) {
+      return await walkFiles(packing, {
+        root: realpathSync(location),
+        prefix: prefixOf(placeOf(packing, location)),
+        include: [parts.slice(wild).join('/')],
+        exclude: [],
+        matcherOf: globMatcher,
+        followsLinks: true,
+        outFolders: packing.options.outFolders ?? [],
+      });
+    }
+    const file = fileAt(withRealParent(location), placeOf(packing, location));
+    if (file !== null) return [file];
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === 'ENOENT' || code === 'ENOTDIR') return [];
+    throw packing.unreadable(pattern, 'shards.each', error);
+  }
+  const fix = `for the files in a folder, write '${pattern.replace(/\/+$/, '')}/*'`;
+  throw new GridError('BAD_SPEC', `${pattern} is not a regular file`, { path: 'shards.each', fix });
+}
+
+/** With `isPlaced`, the paths are the files' places in the working directory. Otherwise they are relative to the root. */
+export async function findFiles(packing: Packing, root: string, { include, exclude }: FileShards, isPlaced: boolean): Promise<FoundFile[]> {
+  let files: FoundFile[];
+  try {
+    files = await walkFiles(packing, {
+      root: realpathSync(root),
+      prefix: isPlaced ? prefixOf(placeOf(packing, root)) : '',
+      include,
+      exclude,
+      // These fields have always had Node's glob syntax, which includes `+(a|b)` and `{1..9}`.
+      matcherOf: (patterns) => (file) => patterns.some((pattern) => path.posix.matchesGlob(file, pattern)),
+      followsLinks: false,
+      outFolders: isPlaced ? (packing.options.outFolders ?? []) : [],
+    });
+  } catch (error) {
+    throw packing.unreadable(`the folder ${root}`, 'shards.files.root', error);
+  }
+  if (files.length === 0) throw noMatch(packing, `no file below ${root} matches ${include.join(', ')}`, 'shards.files.include', 0);
+  return files;
+}
+
+function noMatch({ leftOut, options }: Packing, message: string, field: string, from: number): GridError {
+  const misses = leftOut.slice(from).map((entry) => `${entry.path} ${entry.reason}`);
+  const base = field === 'shards.each' ? (options.fromFlags === true ? 'the current folder' : 'the job file') : 'the root';
+  const fix = `patterns are relative to ${base}; * does not match / or a leading dot, and ** matches any number of folders`;
+  return new GridError('BAD_SPEC', misses.length === 0 ? message : `${message} (${listed(misses, 3)})`, { path: field, fix });
+}

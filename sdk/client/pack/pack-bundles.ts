@@ -1,0 +1,188 @@
+import { realpathSync, statSync } from 'node:fs';
+import path from 'node:path';
+
+import type { FileWork } from '#contract/jobs/job-file.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
+import { encodeListing, type Entry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+
+import { counted, sizeText } from './amounts.ts';
+import { placeOf, withRealParent } from './find-inputs.ts';
+import type { PackedObject } from './packed-object.ts';
+import { atField, type Packing } from './packing.ts';
+import { fileAt, type FoundFile } from './walk-files.ts';
+import { type Tree, type TreeRules, walkTree } from './walk-tree.ts';
+
+/** The working directory and the shared inputs of a job, as file sets. */
+
+const DEFAULT_WORKDIR = { maxBytes: 100 * MIB, maxFiles: 10_000 };
+const ARCHIVE = /\.(tar\.gz|tgz|tar)$/i;
+const WORKDIR = 'working directory';
+const CONCURRENT_READS = 8;
+
+interface Input {
+  readonly given: string;
+  readonly field: string;
+  readonly location: string;
+  /** Its path in the working directory. */
+  readonly place: string;
+}
+
+/** Lists everything before it reads any file, so that a limit is reported at once. `shardFiles` are left out of the working directory. */
+export async function packBundles(packing: Packing, job: FileWork, shardFiles: readonly FoundFile[]): Promise<Bundle[]> {
+  const inputs = inputsOf(packing, job.inputs ?? []);
+  const trees: (readonly [Input, Tree])[] = [];
+  for (const input of inputs) trees.push([input, await atField(input.field, listInput(packing, input))]);
+  const bundles: Bundle[] = [];
+  const given = job.workdir ?? (job.run === undefined ? false : undefined);
+  const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, given, [...inputs, ...shardFiles]));
+  if (workdir !== null) bundles.push({ object: workdir.ref });
+  for (const [{ field, given: name }, tree] of trees) {
+    const { ref } = await atField(field, packTree(packing, `input ${name}`, tree));
+    bundles.push({ object: ref, readOnly: true });
+  }
+  return bundles;
+}
+
+function inputsOf(packing: Packing, paths: readonly string[]): Input[] {
+  const inputs = new Map<string, Input>();
+  for (const [n, given] of paths.entries()) {
+    const field = `inputs[${n}]`;
+    const resolved = path.resolve(packing.folder, given);
+    const input = { given, field, location: withRealParent(resolved), place: placeOf(packing, resolved) };
+    if (input.place === '') {
+      throw new GridError('BAD_SPEC', `${given} would replace the whole working directory`, {
+        path: field,
+        fix: `name the files and folders in it, or use ${packing.options.fromFlags === true ? '--workdir' : '`workdir`'}`,
+      });
+    }
+    const other = inputs.get(input.place) ?? input;
+    if (other.location !== input.location) {
+      const message = `${other.given} and ${given} would both be ${input.place} in the working directory`;
+      throw new GridError('BAD_SPEC', message, { path: field, fix: 'name a symbolic link with another name for one of them' });
+    }
+    inputs.set(input.place, other);
+  }
+  return [...inputs.values()];
+}
+
+function bundleLimit(name: string): TreeRules['check'] {
+  return (entries, bytes) => {
+    if (entries <= MAX_FILE_SET_ENTRIES && bytes <= OBJECT_LIMIT) return;
+    const limit = bytes > OBJECT_LIMIT ? sizeText(OBJECT_LIMIT) : counted(MAX_FILE_SET_ENTRIES, 'file');
+    throw new GridError('TOO_LARGE', `${name} has more than ${limit}, the limit of a bundle`, { fix: 'split it into several inputs' });
+  };
+}
+
+function defaultWorkdirLimit({ folder, options }: Packing): TreeRules['check'] {
+  const { maxBytes, maxFiles } = DEFAULT_WORKDIR;
+  const [all, none] = options.fromFlags === true ? ['--workdir .', '--no-workdir'] : ['`workdir: .`', '`workdir: false`'];
+  return (entries, bytes) => {
+    if (entries <= maxFiles && bytes <= maxBytes) return;
+    const limit = bytes > maxBytes ? sizeText(maxBytes) : counted(maxFiles, 'file');
+    throw new GridError('TOO_LARGE', `the default working directory ${folder} has more than ${limit}`, {
+      fix: `to upload all of it, give ${all}; otherwise name a smaller folder, or give ${none}`,
+    });
+  };
+}
+
+/** A shared input is sent whole, hidden and git-ignored files included. A link that the user names is followed. */
+async function listInput(packing: Packing, { given, field, location, place }: Input): Promise<Tree> {
+  packing.step = `listing ${given}`;
+  const check = bundleLimit(given);
+  try {
+    const real = realpathSync(location);
+    if (statSync(real).isDirectory()) {
+      const tree = await walkTree(packing, real, { prefix: `${place}/`, isFiltered: false, isSentOtherwise: () => false, check });
+      return isEmpty(tree) ? { files: [], others: [{ type: 'folder', path: place }] } : tree;
+    }
+    const file = fileAt(real, place);
+    if (file === null)
+      throw new GridError('BAD_SPEC', `${given} is not a regular file or a folder`, { fix: 'save its data to a file first' });
+    check(1, file.size);
+    return { files: [file], others: [] };
+  } catch (error) {
+    throw error instanceof GridError ? error : packing.unreadable(given, field, error);
+  }
+}
+
+function isEmpty({ files, others }: Tree): boolean {
+  return files.length + others.length === 0;
+}
+
+/** Null if there is nothing to send. */
+async function packWorkdir(
+  packing: Packing,
+  given: string | undefined,
+  sent: readonly (Input | FoundFile)[],
+): Promise<PackedObject | null> {
+  packing.step = `listing the ${WORKDIR}`;
+  const name = given ?? packing.folder;
+  let tree: Tree;
+  try {
+    const root = realpathSync(path.resolve(packing.folder, name));
+    const stats = statSync(root);
+    if (!stats.isDirectory()) {
+      if (stats.isFile() && ARCHIVE.test(name)) return await packWorkdirArchive(packing, root, name);
+      throw new GridError('BAD_SPEC', `${name} is not a folder, or a .tar.gz, .tgz or .tar file`, { fix: 'name the folder that it is in' });
+    }
+    const locations = new Set(sent.map(({ location }) => location));
+    const parents = new Set<string>();
+    for (const each of sent) for (const parent of parentsOf('place' in each ? each.place : each.path)) parents.add(parent);
+    tree = await walkTree(packing, root, {
+      prefix: '',
+      isFiltered: true,
+      // Where an input is placed below a link, a real folder takes the place of the link.
+      isSentOtherwise: (location, file, entry) => locations.has(location) || (entry.isSymbolicLink() && parents.has(file)),
+      check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
+    });
+  } catch (error) {
+    throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;
+  }
+  return isEmpty(tree) ? null : packTree(packing, WORKDIR, tree);
+}
+
+async function packWorkdirArchive(packing: Packing, location: string, name: string): Promise<PackedObject | null> {
+  const { packArchive } = await import('./tar-bundle.ts');
+  const { object, files } = await packArchive(packing, location, name);
+  return object && addBundle(packing, WORKDIR, files, object);
+}
+
+async function packTree(packing: Packing, label: string, { files, others }: Tree): Promise<PackedObject> {
+  packing.step = `reading ${label}`;
+  const changed = (cause: unknown): GridError => {
+    const message = `${label} changed while it was packed: ${cause instanceof Error ? cause.message : String(cause)}`;
+    return new GridError('CONFLICT', message, { fix: 'submit again when nothing writes to it, or move that file out of it', cause });
+  };
+  const described = await mapBounded(files, CONCURRENT_READS, async (file) => {
+    await packing.pause();
+    return describeFile(file.location, file.path).catch((error: unknown) => Promise.reject(changed(error)));
+  });
+  const entries = sortEntries<Entry>([...described, ...others]);
+  try {
+    encodeListing(entries);
+  } catch (error) {
+    if (!(error instanceof FileSetError)) throw error;
+    throw new GridError('BAD_SPEC', `${label} cannot be sent: ${error.message}`, { fix: 'leave out what the job does not need' });
+  }
+  const locations = new Map(files.map((file) => [file.path, file.location]));
+  async function* bytes(): AsyncGenerator<Uint8Array> {
+    try {
+      yield* fileSetBytes(entries, (entry) => locations.get(entry.path) ?? '');
+    } catch (error) {
+      throw changed(error);
+    }
+  }
+  return addBundle(packing, label, files.length, await packing.hash(bytes));
+}
+
+function addBundle(packing: Packing, label: string, files: number, object: PackedObject): PackedObject {
+  // The listing counts towards the size too.
+  bundleLimit(label)(files, object.ref.size);
+  packing.parts.push({ label, contents: counted(files, 'file'), objects: [object] });
+  return object;
+}

@@ -1,0 +1,101 @@
+import { setImmediate } from 'node:timers/promises';
+
+import { GridError } from '#runtime/errors.ts';
+
+import { type PackedObject, streamedObject } from './packed-object.ts';
+import { Spool } from './spool.ts';
+
+export interface PackOptions {
+  /** Absolute paths of the folders that results are downloaded to. They are not uploaded again as part of a job. */
+  readonly outFolders?: readonly string[];
+  /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
+  readonly fromFlags?: boolean;
+  /** Called a few times a second during long work, with a description of the current step. */
+  readonly onProgress?: (step: string) => void;
+}
+
+/** A file or folder that is not part of the job. `reason` continues a sentence that starts with the path. */
+export interface LeftOut {
+  readonly path: string;
+  readonly reason: string;
+}
+
+/** One thing that the user asked to upload: the module, the working directory, a shared input, or the inputs of the shards. */
+export interface PackedPart {
+  readonly label: string;
+  /** What it consists of, such as `12 files` or `300 rows`. */
+  readonly contents: string;
+  readonly objects: readonly PackedObject[];
+}
+
+const PAUSE_EVERY_MS = 100;
+
+/** The state that the steps of packing one job share. */
+export class Packing {
+  /** The real path of the folder that the job's paths are relative to. */
+  readonly folder: string;
+  readonly options: PackOptions;
+  readonly parts: PackedPart[] = [];
+  readonly leftOut: LeftOut[] = [];
+  readonly warnings: string[] = [];
+  /** The current step, for progress reports. */
+  step = '';
+  readonly #spools: Spool[] = [];
+  #pausedAt = performance.now();
+
+  constructor(folder: string, options: PackOptions = {}) {
+    this.folder = folder;
+    this.options = options;
+  }
+
+  /** Temporary storage that lasts until `close`. */
+  spool(): Spool {
+    const spool = new Spool();
+    this.#spools.push(spool);
+    return spool;
+  }
+
+  /** Packing uses synchronous file calls, which are several times faster for small files. This lets signal handlers and timers run. */
+  async pause(): Promise<void> {
+    if (performance.now() - this.#pausedAt < PAUSE_EVERY_MS) return;
+    this.options.onProgress?.(this.step);
+    await setImmediate();
+    this.#pausedAt = performance.now();
+  }
+
+  hash(open: PackedObject['open']): Promise<PackedObject> {
+    return streamedObject(open, () => this.pause());
+  }
+
+  /** The error for a path that the user named and that cannot be opened. */
+  unreadable(given: string, field: string, cause: unknown): GridError {
+    const fix = this.options.fromFlags === true ? 'check the path' : 'paths are relative to the job file';
+    return new GridError('NOT_FOUND', `${given} ${unreadableReason(cause)}`, { path: field, fix, cause });
+  }
+
+  close(): void {
+    for (const spool of this.#spools) spool.close();
+  }
+}
+
+/** Why a call of the file system failed, as the rest of a sentence that starts with the path. */
+export function unreadableReason(error: unknown): string {
+  const { code, path = '' } = error as NodeJS.ErrnoException;
+  if (code === 'EACCES' || code === 'EPERM') return 'may not be read';
+  if (code === 'EISDIR') return 'is a folder, not a file';
+  if (code === 'ENOENT' && path.includes('\ufffd')) return 'has a name that is not UTF-8';
+  return code === 'ENOENT' ? 'does not exist' : `cannot be read (${code ?? String(error)})`;
+}
+
+/** Awaits `work`, and gives a GridError that names no field this one. */
+export async function atField<T>(field: string, work: Promise<T>): Promise<T> {
+  try {
+    return await work;
+  } catch (error) {
+    throw error instanceof GridError && error.path === undefined ? withPath(error, field) : error;
+  }
+}
+
+export function withPath(error: GridError, path: string): GridError {
+  return new GridError(error.code, error.message, { path, cause: error, ...(error.fix === undefined ? {} : { fix: error.fix }) });
+}

@@ -1,0 +1,104 @@
+import { type Document, isAlias, isCollection, isPair, isScalar, LineCounter, parseDocument, visit } from 'yaml';
+
+import { MIB } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { lineError, readLines, type TextSource } from './read-lines.ts';
+
+const MAX_ALIASES = 10_000;
+/** Of the document with its aliases expanded: one for each node and each character. */
+const MAX_EXPANDED_SIZE = 8 * MIB;
+
+/** The fields whose numbers and booleans are text to the program. */
+const TEXT_FIELDS = ['name', 'run', 'args', 'env', 'inputs', 'outputs', 'merge.args', 'shards.grid', 'shards.array', 'shards.each'];
+
+/**
+ * Reads YAML or JSON into a value that is not validated yet. Values that reach the program keep their spelling (`007`, `3.10`).
+ *
+ * @throws GridError BAD_SPEC
+ */
+export async function readJobFile(source: TextSource): Promise<unknown> {
+  let text = '';
+  for await (const lines of readLines(source)) text += `${lines.join('\n')}\n`;
+  const lineCounter = new LineCounter();
+  const document = parseDocument(text, { merge: true, lineCounter, prettyErrors: false, logLevel: 'error' });
+  const [problem] = document.errors;
+  if (problem) {
+    const fix = 'indent with spaces, and put quotes around text that starts with { or *, or contains ": "';
+    throw lineError(source.name, lineCounter.linePos(problem.pos[0]).line, `is not valid YAML or JSON: ${problem.message}`, fix);
+  }
+  if (document.contents === null) {
+    throw new GridError('BAD_SPEC', `${source.name} is empty`, { fix: '`corpgrid run --print -- COMMAND` writes a job file' });
+  }
+  checkAliases(document, source.name, lineCounter);
+  const value = valueOf(document, source.name);
+  visit(document, {
+    Scalar(key, node) {
+      const isText = typeof node.value === 'string' || key === 'key';
+      if (!isText && (node.value === null || (node.value as object).toString() !== node.source)) node.value = node.source;
+    },
+  });
+  const typed = valueOf(document, source.name);
+  if (!isRecord(value) || !isRecord(typed)) return value;
+  const [jobs, typedJobs] = [value['jobs'], typed['jobs']];
+  if (!isRecord(jobs) || !isRecord(typedJobs)) return withTypedText(value, typed);
+  return { ...value, jobs: Object.fromEntries(Object.entries(jobs).map(([key, job]) => [key, withTypedText(job, typedJobs[key])])) };
+}
+
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function withTypedText(job: unknown, typed: unknown): unknown {
+  // The arguments of a kernel are numbers.
+  if (isRecord(job) && job['kind'] === 'kernel') return job;
+  return TEXT_FIELDS.reduce((result, field) => replaced(result, typed, field.split('.')), job);
+}
+
+/** A copy of `value` that has what `other` has at the path. Copies, because aliases share objects. */
+function replaced(value: unknown, other: unknown, [key, ...rest]: readonly string[]): unknown {
+  if (key === undefined) return value === null ? null : other;
+  if (!isRecord(value) || !isRecord(other) || !(key in value)) return value;
+  return { ...value, [key]: replaced(value[key], other[key], rest) };
+}
+
+function valueOf(document: Document, name: string): unknown {
+  try {
+    return document.toJS({ maxAliasCount: -1 });
+  } catch (cause) {
+    throw new GridError('BAD_SPEC', `${name} cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
+  }
+}
+
+/** Bounds what the aliases expand to, without expanding them. The library's own limit counts uses, and so refuses harmless files. */
+function checkAliases(document: Document, name: string, lineCounter: LineCounter): void {
+  const anchors = new Map<string, { size: number }>();
+  let aliases = 0;
+  let total = 0;
+  function measure(node: unknown): void {
+    if (isPair(node)) {
+      measure(node.key);
+      measure(node.value);
+    } else if (isAlias(node)) {
+      const refuse = (problem: string, fix: string): GridError =>
+        lineError(name, lineCounter.linePos(node.range?.[0] ?? 0).line, problem, fix);
+      const anchor = anchors.get(node.source);
+      if (anchor === undefined)
+        throw refuse(`has the alias *${node.source} without an anchor`, 'put quotes around a pattern that starts with *');
+      total += anchor.size;
+      aliases += 1;
+      if (total > MAX_EXPANDED_SIZE || aliases > MAX_ALIASES) {
+        throw refuse('has an alias that makes the file too large when it is expanded', 'use fewer aliases, and do not nest them');
+      }
+    } else if (isScalar(node) || isCollection(node)) {
+      // An alias inside its own anchor would expand without end.
+      const anchor = { size: Number.POSITIVE_INFINITY };
+      if (node.anchor !== undefined) anchors.set(node.anchor, anchor);
+      const before = total;
+      total += 1 + (isScalar(node) ? (node.source?.length ?? 0) : 0);
+      if (isCollection(node)) for (const item of node.items) measure(item);
+      anchor.size = total - before;
+    }
+  }
+  measure(document.contents);
+}

@@ -1,0 +1,168 @@
+import { isAscii, isUtf8 } from 'node:buffer';
+
+import { MIB } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { sizeText } from './amounts.ts';
+
+/**
+ * The one reader of job files, CSV and JSONL. It accepts UTF-8 and UTF-16, each with or without a byte order mark, and Windows-1252; and
+ * LF, CRLF and CR as line ends. It reads its source once, so a pipe works too.
+ */
+
+export interface TextSource {
+  /** The file's name in messages. */
+  readonly name: string;
+  readonly bytes: AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+  readonly warn: (text: string) => void;
+}
+
+const MAX_LINE_BYTES = 256 * MIB;
+const HEAD_BYTES = 512;
+const [LF, CR] = [0x0a, 0x0d];
+const LINE_END = /\r\n|\r|\n/;
+const SAVE_AS_UTF8 = 'save the file as UTF-8';
+
+/** Formats that are mistaken for text files, by their first bytes. */
+const OTHER_FORMATS: readonly (readonly [hex: string, what: string, fix: string])[] = [
+  ['504b0304', 'a spreadsheet or ZIP archive, not a text file', 'export it as text, such as CSV UTF-8'],
+  ['d0cf11e0', 'an Excel or Word document, not a text file', 'export it as text, such as CSV UTF-8'],
+  ['7b5c727466', 'rich text (RTF), not plain text', 'save it as plain text'],
+  ['1f8b', 'compressed with gzip', 'decompress it first'],
+  ['fffe0000', 'UTF-32', SAVE_AS_UTF8],
+  ['0000feff', 'UTF-32', SAVE_AS_UTF8],
+];
+
+/** The error for a problem in one line of a text file. */
+export function lineError(name: string, line: number, problem: string, fix: string): GridError {
+  return new GridError('BAD_SPEC', `line ${line} of ${name} ${problem}`, { fix });
+}
+
+/**
+ * Yields all lines in batches, without their line ends. Memory use depends only on the longest line.
+ *
+ * @throws GridError BAD_SPEC if the encoding is not supported or not consistent, TOO_LARGE for a line above 256 MiB
+ */
+export async function* readLines(source: TextSource): AsyncGenerator<string[]> {
+  const decoder = new LineDecoder(source);
+  let pending: Buffer[] = [];
+  let pendingBytes = 0;
+  let endedInCr = false;
+  for await (const whole of withoutUtf16(source, decoder)) {
+    if (whole.length === 0) continue;
+    const chunk = endedInCr && whole[0] === LF ? whole.subarray(1) : whole;
+    endedInCr = whole.at(-1) === CR;
+    const cut = Math.max(chunk.lastIndexOf(LF), chunk.lastIndexOf(CR)) + 1;
+    if (cut > 0) {
+      const block = Buffer.concat([...pending, chunk.subarray(0, cut)]);
+      [pending, pendingBytes] = [[], 0];
+      yield decoder.decode(block);
+    }
+    pending.push(chunk.subarray(cut));
+    pendingBytes += chunk.length - cut;
+    if (pendingBytes > MAX_LINE_BYTES) {
+      const message = `line ${decoder.line} of ${source.name} is longer than ${sizeText(MAX_LINE_BYTES)}`;
+      throw new GridError('TOO_LARGE', message, { fix: 'write one record per line, and pass large inputs as files' });
+    }
+  }
+  const last = Buffer.concat(pending);
+  // Some DOS programs end a file with Ctrl-Z.
+  const rest = last.at(-1) === 0x1a ? last.subarray(0, -1) : last;
+  if (rest.length > 0) yield decoder.decode(Buffer.concat([rest, Buffer.of(LF)]));
+}
+
+/** The source's bytes, with the first chunk long enough to tell the encoding. */
+async function* withHead({ bytes }: TextSource): AsyncGenerator<Buffer> {
+  let head: Buffer | null = Buffer.alloc(0);
+  for await (const chunk of bytes) {
+    const buffer = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
+    const joined: Buffer = head === null ? buffer : Buffer.concat([head, buffer]);
+    head = head !== null && joined.length < HEAD_BYTES ? joined : null;
+    if (head === null) yield joined;
+  }
+  if (head !== null) yield head;
+}
+
+/** Converts UTF-16 to UTF-8, and passes other text through. */
+async function* withoutUtf16(source: TextSource, position: { readonly line: number }): AsyncGenerator<Buffer> {
+  let utf16: InstanceType<typeof TextDecoder> | null | undefined;
+  function convert(chunk?: Buffer): Buffer {
+    try {
+      return Buffer.from(utf16?.decode(chunk, { stream: chunk !== undefined }) ?? '');
+    } catch {
+      const message = `${source.name} is UTF-16 that is damaged or cut off, in line ${position.line} or later`;
+      throw new GridError('BAD_SPEC', message, { fix: SAVE_AS_UTF8 });
+    }
+  }
+  for await (const chunk of withHead(source)) {
+    if (utf16 === undefined) {
+      const encoding = utf16Of(chunk.subarray(0, HEAD_BYTES), source.name);
+      utf16 = encoding && new TextDecoder(encoding, { fatal: true });
+    }
+    yield utf16 === null ? chunk : convert(chunk);
+  }
+  yield convert();
+}
+
+function utf16Of(head: Buffer, name: string): 'utf-16le' | 'utf-16be' | null {
+  const hex = head.toString('hex', 0, 8);
+  const [, what, fix] = OTHER_FORMATS.find(([magic]) => hex.startsWith(magic)) ?? [];
+  if (fix !== undefined) throw new GridError('BAD_SPEC', `${name} is ${what}`, { fix });
+  if (hex.startsWith('fffe')) return 'utf-16le';
+  if (hex.startsWith('feff')) return 'utf-16be';
+  // Without a byte order mark: ASCII characters have a zero byte, always on the same side.
+  const zerosAt = (parity: number): number => head.filter((byte, at) => byte === 0 && at % 2 === parity).length;
+  const [even, odd] = [zerosAt(0), zerosAt(1)];
+  if (Math.max(even, odd) <= Math.max(1, head.length / 16, 4 * Math.min(even, odd))) return null;
+  return odd > even ? 'utf-16le' : 'utf-16be';
+}
+
+/** Bytes that Windows-1252 does not define, or a run of accented letters that no Western language has. */
+const NOT_WESTERN = /[\x81\x8d\x8f\x90\x9d]|[\x80-\xff]{4}/;
+
+/** Decodes blocks of whole lines. The first line that is not ASCII decides between UTF-8 and Windows-1252. */
+class LineDecoder {
+  /** The number of the next line, from 1. */
+  line = 1;
+  readonly #source: TextSource;
+  #first: { readonly isUtf8: boolean; readonly line: number } | null = null;
+
+  constructor(source: TextSource) {
+    this.#source = source;
+  }
+
+  decode(block: Buffer): string[] {
+    const isPlain = !block.includes(0) && (this.#first?.isUtf8 === true ? isUtf8(block) : isAscii(block));
+    const lines = block
+      .toString(isPlain ? 'utf8' : 'latin1')
+      .split(LINE_END)
+      .slice(0, -1);
+    return lines.map((line) => {
+      const text = isPlain ? line : this.#decodeLine(line);
+      this.line += 1;
+      // Files that were joined with `cat` have a byte order mark at the start of each.
+      return text.startsWith('\ufeff') ? text.replace(/^\ufeff+/, '') : text;
+    });
+  }
+
+  #decodeLine(latin1: string): string {
+    const { name, warn } = this.#source;
+    const refuse = (problem: string): GridError => lineError(name, this.line, problem, SAVE_AS_UTF8);
+    const bytes = Buffer.from(latin1, 'latin1');
+    if (bytes.includes(0)) throw refuse('contains a NUL byte: the file is binary, or mixes UTF-16 with another encoding');
+    if (isAscii(bytes)) return latin1;
+    const first = (this.#first ??= { isUtf8: isUtf8(bytes), line: this.line });
+    if (isUtf8(bytes) !== first.isUtf8) {
+      throw refuse(`is ${first.isUtf8 ? 'not ' : ''}UTF-8, unlike line ${first.line}: the file mixes encodings`);
+    }
+    if (first.isUtf8) return bytes.toString('utf8');
+    if (NOT_WESTERN.test(latin1)) throw refuse('is neither UTF-8 nor Windows-1252');
+    const text = new TextDecoder('windows-1252').decode(bytes);
+    if (first.line === this.line) {
+      const at = latin1.search(/[\x80-\xff]/);
+      const sample = text.slice(Math.max(0, at - 12), at + 12);
+      warn(`${name} is not UTF-8 and was read as Windows-1252. Line ${this.line} has "${sample}"; if that is wrong, ${SAVE_AS_UTF8}`);
+    }
+    return text;
+  }
+}

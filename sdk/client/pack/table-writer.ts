@@ -1,0 +1,59 @@
+import { MAX_ROW_BYTES, MAX_TABLE_BYTES, MAX_VALUE_BYTES, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
+import { MAX_SHARDS } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { counted, sizeText } from './amounts.ts';
+import type { PackedObject } from './packed-object.ts';
+import type { Packing } from './packing.ts';
+import { lineError } from './read-lines.ts';
+import type { Spool } from './spool.ts';
+
+const PASS_AS_FILES = 'put large values into files, and pass their names';
+const SPLIT = 'give each shard more work, or split the input into several jobs';
+
+/** Writes a shard table row by row to temporary storage, and enforces the limits that the coordinator would. */
+export class TableWriter {
+  count = 0;
+  readonly #packing: Packing;
+  readonly #name: string;
+  readonly #spool: Spool;
+
+  /** `name` stands for the source of the rows in messages. */
+  constructor(packing: Packing, name: string) {
+    this.#packing = packing;
+    this.#name = name;
+    this.#spool = packing.spool();
+  }
+
+  get size(): number {
+    return this.#spool.size;
+  }
+
+  add(row: TableRow): void {
+    const refuse = (problem: string, fix: string): GridError => lineError(this.#name, row.line ?? this.count + 1, problem, fix);
+    for (const value of row.values ?? []) {
+      if (Buffer.byteLength(value) > MAX_VALUE_BYTES) throw refuse(`has a value longer than ${sizeText(MAX_VALUE_BYTES)}`, PASS_AS_FILES);
+      if (value.includes('\0') || !value.isWellFormed()) {
+        throw refuse('has a value with U+0000 or half a surrogate pair, which no argument can hold', 'remove that character');
+      }
+    }
+    const bytes = Buffer.from(`${JSON.stringify(row)}\n`);
+    if (bytes.length > MAX_ROW_BYTES) throw refuse(`has more than ${sizeText(MAX_ROW_BYTES)} of values`, PASS_AS_FILES);
+    if (this.count === MAX_SHARDS) {
+      throw new GridError('TOO_LARGE', `${this.#name} has more than ${counted(MAX_SHARDS, 'row')}, the limit of one job`, { fix: SPLIT });
+    }
+    if (this.size + bytes.length > MAX_TABLE_BYTES) {
+      const message = `the rows of ${this.#name} take more than ${sizeText(MAX_TABLE_BYTES)}, the limit of one job`;
+      throw new GridError('TOO_LARGE', message, { fix: SPLIT });
+    }
+    this.#spool.write(bytes);
+    this.count += 1;
+  }
+
+  /** Adds the table and its packs to the job. `noun` is what a row stands for. */
+  async finish(noun: 'row' | 'file', columns: readonly string[], packs: readonly PackedObject[]): Promise<ShardTable> {
+    const object = await this.#packing.hash(() => this.#spool.read());
+    this.#packing.parts.push({ label: this.#name, contents: counted(this.count, noun), objects: [object, ...packs] });
+    return { object: object.ref, count: this.count, columns: [...columns], packs: packs.map(({ ref }) => ref) };
+  }
+}

@@ -1,0 +1,141 @@
+import { accessSync, constants, type Dirent, readdirSync, statSync } from 'node:fs';
+import path from 'node:path';
+
+import { comparePaths } from '#runtime/files/relative-path.ts';
+
+import { counted } from './amounts.ts';
+import { type Packing, unreadableReason } from './packing.ts';
+
+/** An input file of a shard. */
+export interface FoundFile {
+  /** Its name in the job, with `/` between the parts. */
+  readonly path: string;
+  /** Its absolute path on this machine. */
+  readonly location: string;
+  readonly size: number;
+  readonly modifiedMs: number;
+  readonly executable: boolean;
+}
+
+export interface Search {
+  /** The real path of the folder to search. */
+  readonly root: string;
+  /** What comes before each path below the root in the result: empty, or a path that ends in `/`. */
+  readonly prefix: string;
+  readonly include: readonly string[];
+  /** A folder that matches is not entered. */
+  readonly exclude: readonly string[];
+  readonly matcherOf: (patterns: readonly string[]) => (path: string) => boolean;
+  /** Takes a link to a file as that file. Links to folders are never followed. */
+  readonly followsLinks: boolean;
+  /** Absolute paths of result folders, which are not entered. */
+  readonly outFolders: readonly string[];
+}
+
+export const REASONS = {
+  hidden: 'is hidden',
+  letterCase: 'matches the pattern only in another letter case',
+  link: 'is a symbolic link',
+  special: 'is not a regular file',
+  results: 'is the folder for results',
+} as const;
+
+export function byPath(a: { readonly path: string }, b: { readonly path: string }): number {
+  return comparePaths(a.path, b.path);
+}
+
+/** Follows links. Null if it is not a regular file. @throws the file system's error if it cannot be read */
+export function fileAt(location: string, name: string): FoundFile | null {
+  const stats = statSync(location);
+  if (!stats.isFile()) return null;
+  accessSync(location, constants.R_OK);
+  return { path: name, location, size: stats.size, modifiedMs: stats.mtimeMs, executable: (stats.mode & 0o100) !== 0 };
+}
+
+/**
+ * Finds the matching regular files, in byte order of their paths. What matches and is not taken is added to `packing.leftOut`, and so are
+ * near misses: hidden files, and names that differ from a pattern only in letter case.
+ *
+ * @throws the file system's error if the root cannot be read
+ */
+export async function walkFiles(packing: Packing, search: Search): Promise<FoundFile[]> {
+  const { root, prefix, include, matcherOf } = search;
+  const files: FoundFile[] = [];
+  const isExcluded = matcherOf(search.exclude);
+  const judgeFile = judgeOf(include, matcherOf);
+  const folderPatterns = folderPatternsOf(include);
+  const judgeFolder = folderPatterns === null ? () => true as const : judgeOf(folderPatterns, matcherOf);
+  const leaveOut = (file: string, reason: string): void => void packing.leftOut.push({ path: prefix + file, reason });
+
+  async function visitFolder(file: string, location: string): Promise<void> {
+    const verdict = judgeFolder(file);
+    if (verdict === true && search.outFolders.includes(location)) leaveOut(`${file}/`, REASONS.results);
+    else if (verdict === true) await visit(`${file}/`, location);
+    else if (verdict !== false) leaveOut(`${file}/`, verdict);
+    else if (judgeFile(file) === true) leaveOut(`${file}/`, 'is a folder');
+  }
+
+  function visitFile(file: string, location: string, entry: Dirent): void {
+    const verdict = judgeFile(file);
+    const isLink = entry.isSymbolicLink();
+    if (verdict === false) {
+      if (isLink && judgeFolder(file) === true && isFolder(location)) leaveOut(file, REASONS.link);
+    } else if (verdict !== true) leaveOut(file, verdict);
+    else {
+      const found = isLink && !search.followsLinks ? null : fileAt(location, prefix + file);
+      if (found === null) leaveOut(file, isLink ? REASONS.link : REASONS.special);
+      else files.push(found);
+    }
+  }
+
+  async function visit(folder: string, place: string): Promise<void> {
+    for (const entry of readdirSync(place, { withFileTypes: true })) {
+      const file = folder + entry.name;
+      if (isExcluded(file)) continue;
+      const location = `${place}${place.endsWith(path.sep) ? '' : path.sep}${entry.name}`;
+      try {
+        if (entry.isDirectory()) await visitFolder(file, location);
+        else visitFile(file, location, entry);
+      } catch (error) {
+        leaveOut(file, unreadableReason(error));
+      }
+      if (files.length % 1000 === 0) packing.step = `finding input files: ${counted(files.length, 'file')}`;
+      await packing.pause();
+    }
+  }
+
+  await visit('', root);
+  return files.sort(byPath);
+}
+
+function isFolder(location: string): boolean {
+  try {
+    return statSync(location).isDirectory();
+  } catch {
+    return false;
+  }
+}
+
+/** Returns a test that gives true for a match, the reason for a near miss, and false otherwise. */
+function judgeOf(patterns: readonly string[], matcherOf: Search['matcherOf']): (file: string) => boolean | string {
+  const matches = matcherOf(patterns);
+  const matchesFolded = matcherOf(patterns.map((pattern) => pattern.toLowerCase()));
+  return (file) => {
+    if (matches(file)) return true;
+    const visible = file.replaceAll(/(?<=^|\/)\./g, '_.');
+    if (visible !== file && matches(visible)) return REASONS.hidden;
+    return matchesFolded(file.toLowerCase()) && REASONS.letterCase;
+  };
+}
+
+/** Patterns for the folders that can contain a match. Null if any folder can: a group with `/` in it cannot be cut into parts. */
+function folderPatternsOf(patterns: readonly string[]): string[] | null {
+  const folders: string[] = [];
+  for (const pattern of patterns) {
+    const parts = pattern.split('/');
+    if (parts.some((part) => part.includes('\\') || part.split(/[{(]/).length !== part.split(/[})]/).length)) return null;
+    const depth = parts.at(-1)?.includes('**') === true ? parts.length : parts.length - 1;
+    for (let n = 1; n <= depth; n++) folders.push(parts.slice(0, n).join('/'));
+  }
+  return folders;
+}

@@ -1,0 +1,109 @@
+import { type Dirent, readdirSync, readlinkSync, realpathSync } from 'node:fs';
+import path from 'node:path';
+
+import { GridError } from '#runtime/errors.ts';
+import type { Entry, FileEntry } from '#runtime/files/file-set.ts';
+import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
+
+import { pathBelow } from './find-inputs.ts';
+import { GitIgnore } from './git-ignore.ts';
+import { type Packing, unreadableReason } from './packing.ts';
+import { fileAt, type FoundFile, REASONS } from './walk-files.ts';
+
+/** The contents of a bundle before its files are hashed. */
+export interface Tree {
+  readonly files: FoundFile[];
+  /** Links and empty folders. */
+  readonly others: Exclude<Entry, FileEntry>[];
+}
+
+export interface TreeRules {
+  /** What comes before each path below the root: empty, or a path that ends in `/`. */
+  readonly prefix: string;
+  /** Leaves out hidden and git-ignored files and the folders for results. */
+  readonly isFiltered: boolean;
+  /** Whether the job gets this file or folder in another way. It is then skipped without a report. */
+  readonly isSentOtherwise: (location: string, name: string, entry: Dirent) => boolean;
+  /** Called as the tree grows, so that it can throw at a limit before the rest is listed. */
+  readonly check: (entries: number, bytes: number) => void;
+}
+
+/**
+ * Lists the tree below `root`, which is a real path. What is skipped is added to `packing.leftOut`.
+ *
+ * @throws the file system's error if the root cannot be read
+ */
+export async function walkTree(packing: Packing, root: string, rules: TreeRules): Promise<Tree> {
+  const { prefix, isFiltered } = rules;
+  const tree: Tree = { files: [], others: [] };
+  const count = (): number => tree.files.length + tree.others.length;
+  let bytes = 0;
+  let sentOtherwise = 0;
+
+  function filterReason(location: string, entry: Dirent, ignored: GitIgnore): string | null {
+    if (entry.name.startsWith('.')) return REASONS.hidden;
+    if (packing.options.outFolders?.includes(location) === true) return REASONS.results;
+    return ignored.ignores(location, entry.isDirectory()) ? 'is ignored by git' : null;
+  }
+
+  /** Returns the reason if the entry is not taken. */
+  async function take(name: string, location: string, entry: Dirent, ignored: GitIgnore | null): Promise<string | null> {
+    const problem = pathProblem(prefix + name);
+    if (problem !== null) return `cannot be sent: ${problem}`;
+    if (entry.isDirectory()) {
+      const before = count() + sentOtherwise;
+      await visit(`${name}/`, location, ignored);
+      if (count() + sentOtherwise === before) tree.others.push({ type: 'folder', path: prefix + name });
+    } else if (entry.isSymbolicLink()) {
+      const target = targetInside(root, name, location);
+      if (target === null) return 'is a symbolic link that leads out of the folder';
+      tree.others.push({ type: 'link', path: prefix + name, target });
+    } else {
+      const file = fileAt(location, prefix + name);
+      if (file === null) return REASONS.special;
+      tree.files.push(file);
+      bytes += file.size;
+    }
+    return null;
+  }
+
+  async function visit(folder: string, place: string, inherited: GitIgnore | null): Promise<void> {
+    const entries = readdirSync(place, { withFileTypes: true });
+    const ignored = inherited?.within(place) ?? null;
+    for (const entry of entries) {
+      const name = folder + entry.name;
+      const location = path.join(place, entry.name);
+      if (rules.isSentOtherwise(location, name, entry)) {
+        sentOtherwise += 1;
+        continue;
+      }
+      let reason: string | null;
+      try {
+        reason = (ignored && filterReason(location, entry, ignored)) ?? (await take(name, location, entry, ignored));
+      } catch (error) {
+        if (error instanceof GridError) throw error;
+        reason = unreadableReason(error);
+      }
+      if (reason !== null) packing.leftOut.push({ path: `${prefix}${name}${entry.isDirectory() ? '/' : ''}`, reason });
+      rules.check(count(), bytes);
+      await packing.pause();
+    }
+  }
+
+  await visit('', root, isFiltered ? GitIgnore.above(root) : null);
+  return tree;
+}
+
+/** The link's target as a relative path that stays below the root, or null. An absolute target below the root is made relative. */
+function targetInside(root: string, name: string, location: string): string | null {
+  const target = readlinkSync(location).split(path.sep).join('/');
+  let real: string | null = null;
+  try {
+    real = realpathSync(location);
+  } catch {
+    // A dangling link is judged by its text: the job may create the target.
+  }
+  if (real !== null && pathBelow(root, real) === null) return null;
+  if (linkProblem(name, target) === null && !path.isAbsolute(target)) return target;
+  return real && (path.relative(path.dirname(location), real).split(path.sep).join('/') || '.');
+}
