@@ -127,7 +127,9 @@ const Work = {
   view: View.optional(),
 };
 
-const Version = z.literal(1, 'expected 1, the only version of job files');
+const Version = z.literal(1, {
+  error: ({ input }) => (input === '1' ? 'expected 1 without quotes' : 'expected 1, the only version of job files'),
+});
 
 function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.RefinementCtx): void {
   fitsKind(work, context);

@@ -79,7 +79,8 @@ function parseLine(text: string, keepsNumbers: boolean, name: string, line: numb
     const fix = isDocument
       ? "JSONL has one whole value per line: convert a JSON array with `jq -c '.[]'`"
       : 'write one JSON value per line';
-    throw lineError(name, line, `is not JSON: ${error instanceof Error ? error.message : String(error)}`, fix);
+    const reason = (error instanceof Error ? error.message : String(error)).replace(/ \(line 1 column \d+\)$/, '');
+    throw lineError(name, line, `is not JSON: ${reason}`, fix);
   }
   return text.trimStart().startsWith('{') ? (value as Record<string, unknown>) : {};
 }

@@ -24,6 +24,11 @@ export async function readJobFile(source: TextSource): Promise<unknown> {
   const document = parseDocument(text, { merge: true, lineCounter, prettyErrors: false, logLevel: 'error' });
   const [problem] = document.errors;
   if (problem) {
+    const pasted = /^ *\u00a0|^ *(?:-|[\w-]+:)\u00a0/m.exec(text);
+    if (pasted) {
+      const { line } = lineCounter.linePos(pasted.index);
+      throw lineError(source.name, line, 'has a no-break space (U+00A0), as text from a web page does', 'replace each with a plain space');
+    }
     const fix = 'indent with spaces, and put quotes around text that starts with { or *, or contains ": "';
     throw lineError(source.name, lineCounter.linePos(problem.pos[0]).line, `is not valid YAML or JSON: ${problem.message}`, fix);
   }
@@ -34,8 +39,13 @@ export async function readJobFile(source: TextSource): Promise<unknown> {
   const value = valueOf(document, source.name);
   visit(document, {
     Scalar(key, node) {
-      const isText = typeof node.value === 'string' || key === 'key';
-      if (!isText && (node.value === null || (node.value as object).toString() !== node.source)) node.value = node.source;
+      const { value: parsed, source: written = '' } = node;
+      if (node.type === 'PLAIN' && /^[“”„‘’]/.test(written)) {
+        const { line } = lineCounter.linePos(node.range?.[0] ?? 0);
+        source.warn(`line ${line} of ${source.name} has typographic quotes, which are part of the value; YAML quotes are " and '`);
+      }
+      const keepsSpelling = (typeof parsed === 'number' || typeof parsed === 'boolean') && String(parsed) === written;
+      if (key !== 'key' && typeof parsed !== 'string' && !keepsSpelling) node.value = written;
     },
   });
   const typed = valueOf(document, source.name);

@@ -28,6 +28,7 @@ const OTHER_FORMATS: readonly (readonly [hex: string, what: string, fix: string]
   ['504b0304', 'a spreadsheet or ZIP archive, not a text file', 'export it as text, such as CSV UTF-8'],
   ['d0cf11e0', 'an Excel or Word document, not a text file', 'export it as text, such as CSV UTF-8'],
   ['7b5c727466', 'rich text (RTF), not plain text', 'save it as plain text'],
+  ['606060', 'a Markdown code block', 'remove the first and the last line, which start with ```'],
   ['1f8b', 'compressed with gzip', 'decompress it first'],
   ['fffe0000', 'UTF-32', SAVE_AS_UTF8],
   ['0000feff', 'UTF-32', SAVE_AS_UTF8],

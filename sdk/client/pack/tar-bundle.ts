@@ -148,7 +148,7 @@ class Archive {
     const refuse = (problem: string): GridError => this.#entryRefusal(entry.path, problem);
     const { type, size, linkpath: target = '' } = entry;
     const isFolder = type === 'Directory';
-    if (path === '' && isFolder) return void entry.resume();
+    if (path === '' && isFolder) return entry.resume();
     const problem = outputPathProblem(path) ?? (type === 'SymbolicLink' ? linkProblem(path, target) : null);
     if (problem !== null) throw refuse(problem);
     const earlier = this.#entries.get(path);

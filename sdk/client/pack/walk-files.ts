@@ -134,7 +134,7 @@ function folderPatternsOf(patterns: readonly string[]): string[] | null {
   for (const pattern of patterns) {
     const parts = pattern.split('/');
     if (parts.some((part) => part.includes('\\') || part.split(/[{(]/).length !== part.split(/[})]/).length)) return null;
-    const depth = parts.at(-1)?.includes('**') === true ? parts.length : parts.length - 1;
+    const depth = (parts.at(-1) ?? '').includes('**') ? parts.length : parts.length - 1;
     for (let n = 1; n <= depth; n++) folders.push(parts.slice(0, n).join('/'));
   }
   return folders;

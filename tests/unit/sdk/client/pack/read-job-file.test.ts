@@ -68,9 +68,16 @@ describe('a job file', () => {
   it.each([
     [/^line 4 of .*job\.yaml is not valid YAML or JSON: Tabs/, `${HEAD}shards:\n\tcount: 1`],
     [/^line 4 of .* has the alias \*\.png without an anchor/, `${HEAD}run: date\noutputs: *.png`],
+    [/^line 3 of .* has a no-break space/, `${HEAD}run:\u00a0date\nworkdir: false`],
+    [/is a Markdown code block$/, `\`\`\`yaml\n${HEAD}run: date\n\`\`\`\n`],
+    [/^expected 1 without quotes$/, 'version: "1"\nname: a\nrun: date'],
     [/job\.yaml is empty$/, '# nothing\n'],
   ])('is refused with %s', async (message, text) => {
     expect((await refusalOf(pack(text))).message).toMatch(message);
+  });
+
+  it('gets a warning for typographic quotes', async () => {
+    expect((await pack(`${HEAD}run: [echo, “a b”]`)).warnings).toEqual([expect.stringMatching(/^line 3 of .* has typographic quotes/)]);
   });
 
   it('gets a warning for an unknown placeholder, which stays as typed', async () => {

@@ -65,6 +65,6 @@ describe('a tar archive as the working directory', () => {
     const folder = await folderWith({ 'job/w.tgz': bytes });
     const error = await refusalOf(packIn(path.join(folder, 'job'), { run: 'ls', workdir: 'w.tgz' }));
     expect([error.path, error.message]).toEqual(['workdir', expect.stringContaining(message)]);
-    expect(readdirSync(folder, { recursive: true }).sort()).toEqual(['job', 'job/.job.yaml', 'job/w.tgz']);
+    expect(readdirSync(folder, { recursive: true, encoding: 'utf8' }).sort()).toEqual(['job', 'job/.job.yaml', 'job/w.tgz']);
   });
 });

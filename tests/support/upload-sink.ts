@@ -1,0 +1,59 @@
+import { createHash } from 'node:crypto';
+import { createServer, type IncomingMessage } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { json } from 'node:stream/consumers';
+
+import { onTestFinished } from 'vitest';
+
+import { type JobSpec, mapShardCount, Submission } from '#contract/jobs/job-spec.ts';
+import { ObjectRef } from '#contract/primitives.ts';
+
+export interface UploadSink {
+  /** The environment that points the CLI at it. */
+  readonly env: Record<string, string>;
+  /** `METHOD PATH` of each request. */
+  readonly requests: string[];
+  /** The size of each object that arrived, by its computed hash. */
+  readonly objects: Map<string, number>;
+  readonly specs: JobSpec[];
+}
+
+/** The upload and submission endpoints of a grid, on loopback, for tests of what the CLI sends. It keeps no bytes and runs nothing. */
+export async function uploadSink(): Promise<UploadSink> {
+  const sink: UploadSink = { env: { CORPGRID_KEY: 'cg_test' }, requests: [], objects: new Map(), specs: [] };
+
+  async function answer(request: IncomingMessage): Promise<unknown> {
+    sink.requests.push(`${request.method} ${request.url}`);
+    if (request.url === '/api/objects') {
+      const { sha256 } = ObjectRef.parse(await json(request));
+      return sink.objects.has(sha256) ? { state: 'present' } : { state: 'missing', put: { method: 'PUT', url: '/put', headers: {} } };
+    }
+    if (request.url === '/api/jobs') {
+      const { id, spec } = Submission.parse(await json(request));
+      sink.specs.push(spec);
+      return { id, name: spec.name, state: 'queued', shards: mapShardCount(spec) };
+    }
+    const hash = createHash('sha256');
+    let size = 0;
+    for await (const chunk of request as AsyncIterable<Buffer>) {
+      hash.update(chunk);
+      size += chunk.length;
+    }
+    sink.objects.set(hash.digest('hex'), size);
+    return {};
+  }
+
+  const server = createServer((request, response) => {
+    answer(request).then(
+      (body) => response.end(JSON.stringify(body)),
+      (error: unknown) => response.writeHead(500).end(JSON.stringify({ code: 'INTERNAL', message: String(error) })),
+    );
+  });
+  await new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve));
+  onTestFinished(async () => {
+    server.closeAllConnections();
+    await new Promise((resolve) => server.close(resolve));
+  });
+  sink.env['CORPGRID_URL'] = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return sink;
+}
