@@ -230,7 +230,8 @@ export function createGridClient({ url: given, key, scheduler = realHost().sched
         headers: { ...put.headers, ...('open' in source ? { 'content-length': String(ref.size) } : {}) },
         body: await bodyOf(source),
         signal: signal ?? null,
-        ...('open' in source ? { duplex: 'half' as const } : {}),
+        // Unless redirects are errors and there is no window, `fetch` keeps a copy of the whole body in memory to send it again.
+        ...('open' in source ? ({ duplex: 'half', redirect: 'error', window: null } as const) : {}),
       };
       const response = await reach(put.url, init, LONG_PATIENCE_MS);
       await response.body?.cancel();

@@ -1,7 +1,7 @@
-import { createHash } from 'node:crypto';
+import { createHash, type Hash, hash } from 'node:crypto';
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 
-import { MAX_PACKS, type ShardTable } from '#contract/jobs/shard-table.ts';
+import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { MAX_INLINE_SHARDS, MAX_SHARDS, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
@@ -134,27 +134,41 @@ export async function packFileTable(packing: Packing, files: readonly FoundFile[
     const problem = pathProblem(path);
     if (problem !== null) throw new GridError('BAD_SPEC', `${path}: ${problem}`, { fix: 'rename or move the file' });
   }
-  const packs = planPacks(files).map((members) => ({ members, hash: createHash('sha256'), size: 0 }));
-  const packOf = new Map(packs.flatMap(({ members }, index) => members.map((file) => [file, index] as const)));
+  const packs = planPacks(files).map((members, index) => ({ members, index, hash: createHash('sha256'), size: 0 }));
+  const byFirst = new Map(packs.map((pack) => [pack.members[0], pack]));
   const table = new TableWriter(packing, LABEL);
-  for (const file of files) {
-    packing.step = `reading ${LABEL}: ${table.count + 1} of ${files.length}`;
-    const row = { path: file.path, ...(placeFiles && file.executable && { executable: true }) };
-    const index = packOf.get(file) ?? -1;
-    const pack = packs[index];
-    if (pack === undefined) {
-      table.add(row);
-      continue;
-    }
-    const own = pack.members.length > 1 ? createHash('sha256') : null;
+
+  /** Adds the file to the hash of its pack, and returns its own hash. */
+  async function hashInto(ofPack: Hash, file: FoundFile, isAlone: boolean): Promise<string> {
+    let own: Hash | undefined;
     for (const chunk of chunksOf(file)) {
-      pack.hash.update(chunk);
-      own?.update(chunk);
+      ofPack.update(chunk);
       await packing.pause();
+      // A Hash object for each of many small files would take much more memory.
+      if (chunk.length === file.size) return hash('sha256', chunk);
+      if (!isAlone) (own ??= createHash('sha256')).update(chunk);
     }
-    table.add({ ...row, data: { pack: index, offset: pack.size, size: file.size, sha256: (own ?? pack.hash.copy()).digest('hex') } });
-    pack.size += file.size;
+    return (own ?? ofPack.copy()).digest('hex');
   }
-  const objects = packs.map(({ members, hash, size }) => ({ ref: { sha256: hash.digest('hex'), size }, open: () => bytesOf(members) }));
+
+  // The members of a pack are in the order of the files, so only one pack of several files is open at a time.
+  let shared: (typeof packs)[number] | undefined;
+  for (const file of files) {
+    if (table.count % 100 === 0 || file.size > CHUNK_BYTES) packing.step = `reading ${LABEL}: ${table.count + 1} of ${files.length}`;
+    const row: TableRow = placeFiles && file.executable ? { path: file.path, executable: true } : { path: file.path };
+    const pack = file.size === 0 ? undefined : (byFirst.get(file) ?? shared);
+    if (pack !== undefined) {
+      if (pack.members.length > 1) shared = pack;
+      row.data = {
+        pack: pack.index,
+        offset: pack.size,
+        size: file.size,
+        sha256: await hashInto(pack.hash, file, pack.members.length === 1),
+      };
+      pack.size += file.size;
+    }
+    table.add(row);
+  }
+  const objects = packs.map((pack) => ({ ref: { sha256: pack.hash.digest('hex'), size: pack.size }, open: () => bytesOf(pack.members) }));
   return { ...(await table.finish('file', [], objects)), ...(placeFiles && { placeFiles }) };
 }

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 
 import { resolverOf } from '#contract/jobs/placeholders.ts';
 import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
@@ -108,7 +108,7 @@ class LinePacks {
     let start = this.#starts.at(-1);
     if (start === undefined || at + bytes.length - start > packBytes) this.#starts.push((start = at));
     this.#spool.write(bytes);
-    const sha256 = createHash('sha256').update(bytes).digest('hex');
+    const sha256 = hash('sha256', bytes);
     return { pack: this.#starts.length - 1, offset: at - start, size: bytes.length, sha256 };
   }
 
