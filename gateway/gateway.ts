@@ -14,6 +14,7 @@ import { openAiError } from './dialects/openai/errors.ts';
 import { openaiRoutes } from './dialects/openai/routes.ts';
 import { resumeOpenAiStream } from './dialects/openai/stream-events.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
+import { limitBodies, MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from './http/limits.ts';
 import { readOn } from './http/read-on.ts';
 import { recheckKeyOnWrites } from './http/recheck-key.ts';
 import { authenticate, bearerOf, causeOf, sendProblem } from './http/requests.ts';
@@ -35,12 +36,6 @@ import { usageRoutes } from './rest/usage-routes.ts';
 import { openAgentSocket } from './sockets/agent-socket.ts';
 import { openJobSocket } from './sockets/job-socket.ts';
 
-/** A JSON request body at most: a submission of 20,000 input objects fits. */
-const BODY_LIMIT = 8 * 1024 * 1024;
-/** Who sends more than this says first who they are: bodies are read into memory. Enrolments, which come from strangers, are smaller. */
-const STRANGERS_LIMIT = 64 * 1024;
-/** Large bodies that lie in memory at once have so many bytes at most, whoever sent them. */
-const LARGE_BODIES_LIMIT = 1024 ** 3;
 const OBJECTS = '/objects/*';
 
 /** The pages load nothing from elsewhere, and no page of somebody else may frame them. Svelte sets styles inline. */
@@ -59,7 +54,7 @@ export interface Gateway {
 /** One HTTP server for the API, the UI, agents (WebSocket), people (socket.io) and OpenAI clients. */
 export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   const app = fastify({
-    bodyLimit: BODY_LIMIT,
+    bodyLimit: MAX_JSON_BYTES,
     genReqId: args.randomId,
     requestIdHeader: false,
     forceCloseConnections: true,
@@ -71,8 +66,8 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
     logDefect(args, error, request.method, request.url, request.id);
     await sendProblem(reply, request, await causeOf(error, args));
   });
-  readJson(app);
-  const hold = holdLargeBodies(LARGE_BODIES_LIMIT);
+  limitBodies(app);
+  const hold = holdLargeBodies(MAX_BUFFERED_BODY_BYTES);
   // With a callback: a promise for each request would cost more than the hook does.
   app.addHook('onRequest', (request, reply, done) => {
     // The database takes no such text: whatever looked it up there would fail.
@@ -139,19 +134,9 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   };
 }
 
-/** As Fastify does, but some clients name JSON as the type of no body at all, and a route that takes large files takes no JSON as large. */
-function readJson(app: FastifyInstance): void {
-  const parse = app.getDefaultJsonParser('error', 'error');
-  app.addContentTypeParser<string>('application/json', { parseAs: 'string' }, (request, body, done) => {
-    if (body === '') return done(null, undefined);
-    if (body.length > BODY_LIMIT) return done(new GridError('TOO_LARGE', `a JSON body has at most ${BODY_LIMIT} bytes`));
-    return parse(request, body, done);
-  });
-}
-
 /** A body without a length may have any. */
 function isSmall({ headers }: FastifyRequest): boolean {
-  return headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) <= STRANGERS_LIMIT;
+  return headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) <= MAX_UNAUTHENTICATED_BYTES;
 }
 
 /** What people can mend of a door that does not open; the rest is a defect. */

@@ -16,7 +16,7 @@ class NeedsMore extends Error {}
 /**
  * Reads a stored model file: its header, checked as strictly as an agent will, and the hash of each of its chunks.
  *
- * @throws GridError MODEL_FAILED when it is not a sound GGUF file, OBJECT_MISSING when it is not in the store
+ * @throws GridError BAD_MODEL when it is not a sound GGUF file, OBJECT_MISSING when it is not in the store
  */
 export async function inspectStoredModel(objects: Objects, ref: ObjectRef): Promise<{ header: GgufHeader; chunks: Uint8Array }> {
   const header = await readHeader(objects, ref, parseGgufHeader);
@@ -26,7 +26,7 @@ export async function inspectStoredModel(objects: Objects, ref: ObjectRef): Prom
 /**
  * The same for an adapter, which must fit its base.
  *
- * @throws GridError MODEL_FAILED when it is no adapter, or one for another model, OBJECT_MISSING when one of them is not in the store
+ * @throws GridError BAD_MODEL when it is no adapter, or one for another model, OBJECT_MISSING when one of them is not in the store
  */
 export async function inspectStoredAdapter(objects: Objects, ref: ObjectRef, base: ObjectRef): Promise<{ chunks: Uint8Array }> {
   const model = await readHeader(objects, base, readGgufFrame);
@@ -47,6 +47,7 @@ async function openObject(objects: Objects, sha256: string, last?: number): Prom
 }
 
 async function readHeader<T>(objects: Objects, { sha256, size }: ObjectRef, parse: (source: ByteSource) => T): Promise<T> {
+  if (size === 0) throw new GridError('BAD_MODEL', 'the model file is empty', { path: 'file' });
   for (const length of PREFIXES) {
     const parts: Uint8Array[] = [];
     for await (const chunk of await openObject(objects, sha256, Math.min(length, size) - 1)) parts.push(chunk as Uint8Array);
@@ -56,14 +57,14 @@ async function readHeader<T>(objects: Objects, { sha256, size }: ObjectRef, pars
     } catch (error) {
       if (error instanceof NeedsMore) continue;
       if (!(error instanceof BadGguf)) throw error;
-      throw new GridError('MODEL_FAILED', `this is not a GGUF file that CorpGrid would load: ${error.message}`, {
+      throw new GridError('BAD_MODEL', `this is not a GGUF file that CorpGrid would load: ${error.message}`, {
         path: error.where,
         fix: 'take a whole, unmodified model file in GGUF format',
         cause: error,
       });
     }
   }
-  throw new GridError('MODEL_FAILED', 'the header of the model file is larger than 256 MiB');
+  throw new GridError('BAD_MODEL', 'the header of the model file is larger than 256 MiB');
 }
 
 function sourceOf(prefix: Uint8Array, size: number): ByteSource {

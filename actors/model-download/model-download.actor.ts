@@ -285,7 +285,7 @@ export const modelDownloadActor = defineActor({
       log.warn({ pull: id, error }, 'a model could not be pulled');
       const listed = error instanceof GridError ? error : null;
       const reason = Refusal.is(error) ? error.message : 'the file could not be kept; the coordinator’s log says why';
-      update(id, { state: 'failed', reason, fix: listed?.fix ?? null });
+      update(id, { state: 'failed', reason, fix: listed?.fix ?? null, ...(listed !== null && { code: listed.code }) });
       trim();
     }
   },

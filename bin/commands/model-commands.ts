@@ -141,7 +141,8 @@ async function untilThere(client: GridClient, { id }: PullReport, doing: string)
     (listener) => follow(poll, ({ state }) => state === 'done' || state === 'failed', listener),
   );
   if (report.state === 'failed') {
-    throw new GridError('MODEL_FAILED', report.reason ?? 'the model could not be pulled', report.fix === null ? {} : { fix: report.fix });
+    const code = report.code === 'BAD_MODEL' ? report.code : 'MODEL_FAILED';
+    throw new GridError(code, report.reason ?? 'the model could not be pulled', report.fix === null ? {} : { fix: report.fix });
   }
   return report.name;
 }
@@ -182,7 +183,7 @@ async function addLocal(
   }
   // All this before gigabytes are read and sent for nothing. Only the grid knows whether an adapter fits its model.
   const name = nameFor(file, given);
-  if (base === undefined) readGgufHeader(file);
+  if (base === undefined) checkModelFile(file);
   if ((await client.whoami()).role !== 'admin') {
     throw new GridError('FORBIDDEN', 'bringing a model needs an admin key', { fix: 'ask an administrator of the grid' });
   }
@@ -191,6 +192,16 @@ async function addLocal(
   if (parts.length > 1) return untilThere(client, (await client.post('/api/models/parts', { ...model, parts })) as PullReport, 'joining');
   await client.postLong('/api/models', model);
   return name;
+}
+
+/** For an agent a bad file is a failure of the model. Here it is bad input. */
+function checkModelFile(file: string): void {
+  try {
+    readGgufHeader(file);
+  } catch (error) {
+    if (!(error instanceof GridError) || error.code !== 'MODEL_FAILED') throw error;
+    throw new GridError('BAD_MODEL', error.message, { fix: 'use a complete, unmodified model file in GGUF format', cause: error });
+  }
 }
 
 function nameFor(file: string, given: string | undefined): string {

@@ -16,7 +16,7 @@ export interface GgufFrame {
 }
 
 const MIB = 1024 * 1024;
-const LIMITS = {
+export const GGUF_LIMITS = {
   headerBytes: 256 * MIB,
   metadata: 65_536,
   tensors: 131_072,
@@ -67,9 +67,9 @@ function scalar(bytes: GgufBytes, type: number): GgufValue {
 
 function array(bytes: GgufBytes): GgufValue {
   const of = bytes.u32();
-  const length = bytes.u64(LIMITS.array, 'the length of an array');
+  const length = bytes.u64(GGUF_LIMITS.array, 'the length of an array');
   if (of === GGUF_TYPE.string) {
-    for (let i = 0; i < length; i++) bytes.skipString(LIMITS.string, 'a string of an array');
+    for (let i = 0; i < length; i++) bytes.skipString(GGUF_LIMITS.string, 'a string of an array');
   } else {
     const width =
       SCALAR_BYTES[of] ?? bytes.refuse(of === GGUF_TYPE.array ? 'an array of arrays is not supported' : `value type ${of} does not exist`);
@@ -82,12 +82,12 @@ function metadata(bytes: GgufBytes, count: number): Map<string, GgufValue> {
   const entries = new Map<string, GgufValue>();
   for (let i = 0; i < count; i++) {
     bytes.where = `metadata entry ${i}`;
-    const key = bytes.string(LIMITS.key, 'a key');
+    const key = bytes.string(GGUF_LIMITS.key, 'a key');
     if (!/^[\w.-]+$/.test(key)) bytes.refuse('its key has characters other than letters, digits, dot, dash and underscore');
     bytes.where = `metadata.${key}`;
     if (entries.has(key)) bytes.refuse('the key is there twice');
     const type = bytes.u32();
-    if (type === GGUF_TYPE.string) entries.set(key, bytes.string(LIMITS.string, 'a string'));
+    if (type === GGUF_TYPE.string) entries.set(key, bytes.string(GGUF_LIMITS.string, 'a string'));
     else entries.set(key, type === GGUF_TYPE.array ? array(bytes) : scalar(bytes, type));
   }
   return entries;
@@ -116,12 +116,12 @@ function tensors(bytes: GgufBytes, count: number): GgufTensor[] {
   const names = new Set<string>();
   for (let i = 0; i < count; i++) {
     bytes.where = `tensor ${i}`;
-    const name = bytes.string(LIMITS.tensorName, 'a tensor name');
+    const name = bytes.string(GGUF_LIMITS.tensorName, 'a tensor name');
     bytes.where = `tensors.${name}`;
     if (names.has(name)) bytes.refuse('the tensor is there twice');
     names.add(name);
     const count = bytes.u32();
-    if (count < 1 || count > LIMITS.dimensions) bytes.refuse(`it has ${count} dimensions, 1 to ${LIMITS.dimensions} are allowed`);
+    if (count < 1 || count > GGUF_LIMITS.dimensions) bytes.refuse(`it has ${count} dimensions, 1 to ${GGUF_LIMITS.dimensions} are allowed`);
     const dimensions = Array.from({ length: count }, () => bytes.u64(Number.MAX_SAFE_INTEGER, 'a dimension'));
     if (dimensions.includes(0)) bytes.refuse('a dimension is 0');
     const size = tensorSize(bytes, dimensions, bytes.u32());
@@ -149,18 +149,18 @@ function checkPlaces(bytes: GgufBytes, places: readonly GgufTensor[], alignment:
  * @throws BadGguf when anything in it does not hold together; `where` says where
  */
 export function readGgufFrame(source: ByteSource): GgufFrame {
-  const bytes = new GgufBytes(source, LIMITS.headerBytes);
+  const bytes = new GgufBytes(source, GGUF_LIMITS.headerBytes);
   // "GGUF", read as a little-endian number.
   if (bytes.u32() !== 0x4655_4747) bytes.refuse('it does not begin with "GGUF"');
   const version = bytes.u32();
   if (version !== 2 && version !== 3) bytes.refuse(`version ${version} is not supported, 2 and 3 are`);
-  const tensorCount = bytes.u64(LIMITS.tensors, 'the number of tensors');
-  const entries = metadata(bytes, bytes.u64(LIMITS.metadata, 'the number of metadata entries'));
+  const tensorCount = bytes.u64(GGUF_LIMITS.tensors, 'the number of tensors');
+  const entries = metadata(bytes, bytes.u64(GGUF_LIMITS.metadata, 'the number of metadata entries'));
 
   bytes.where = 'metadata.general.alignment';
   const alignment = entries.get('general.alignment') ?? 32;
-  if (typeof alignment !== 'number' || alignment < 8 || alignment > LIMITS.alignment || (alignment & (alignment - 1)) !== 0) {
-    return bytes.refuse(`it must be a power of two between 8 and ${LIMITS.alignment}`);
+  if (typeof alignment !== 'number' || alignment < 8 || alignment > GGUF_LIMITS.alignment || (alignment & (alignment - 1)) !== 0) {
+    return bytes.refuse(`it must be a power of two between 8 and ${GGUF_LIMITS.alignment}`);
   }
   const places = tensors(bytes, tensorCount);
   checkPlaces(bytes, places, alignment, source.size);

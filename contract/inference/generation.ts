@@ -21,8 +21,8 @@ const tokenList = (least: number, most: number) => z.custom<number[]>((value) =>
 const MOST_TOKENS = 10_000;
 const TokenList = tokenList(0, MOST_TOKENS);
 const Prompt = tokenList(1, 1_000_000);
-const MOST_TEXT = 1_000_000;
-const Text = z.string().max(MOST_TEXT);
+export const MAX_TEXT_LENGTH = 1_000_000;
+const Text = z.string().max(MAX_TEXT_LENGTH);
 function isTokenList(value: unknown, least: number, most: number): boolean {
   return Array.isArray(value) && value.length >= least && value.length <= most && value.every(isToken);
 }

@@ -64,6 +64,8 @@ export interface PullReport {
   readonly size: number | null;
   readonly reason: string | null;
   readonly fix: string | null;
+  /** The error code of a failed pull, if it has one. */
+  readonly code?: string;
 }
 
 export interface ModelReport {

@@ -18,7 +18,8 @@ export function holdLargeBodies(limit: number): (request: FastifyRequest, reply:
     const most = routeOptions.bodyLimit;
     const announced = headers['content-length'];
     let bytes = Math.min(Number(announced ?? most), most);
-    if (held + bytes > limit) throw new GridError('BUSY', 'too many large requests are under way', { fix: 'try again in a moment' });
+    if (held + bytes > limit)
+      throw new GridError('BUSY', `large requests in progress have reached the limit of ${limit} bytes`, { fix: 'try again in a moment' });
     held += bytes;
     if (announced === undefined) {
       // The socket is asked only here: that takes a part of what a short answer takes.

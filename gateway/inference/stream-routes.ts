@@ -14,7 +14,7 @@ const Params = z.object({ id: z.string().min(1).max(100) });
 const POSITION = /^\d{1,9}(\.\d{1,9}){0,128}$/;
 const Query = z.strictObject({ from: z.string().regex(POSITION, 'the number of an event').optional() });
 /** Of one stream at a time: clients that come back after a lost connection leave some behind. */
-const MOST_READERS = 8;
+export const MAX_STREAM_READERS = 8;
 const LAST_EVENT = /^(?<id>[\w-]{1,100}):(?<position>[\d.]+)$/;
 
 /** `GET /v1/streams/:id`: the rest of a stream that was asked to be kept, behind `Last-Event-ID` or `?from=`, the number of the last event seen. */
@@ -35,7 +35,7 @@ export function streamRoutes(scope: FastifyInstance, { args, streams }: Streamin
     const { raw } = reply;
     const readers = open.get(stream) ?? 0;
     // Each may leave much of it unread in memory.
-    if (readers >= MOST_READERS)
+    if (readers >= MAX_STREAM_READERS)
       throw new GridError('BUSY', `${readers} connections read this stream already.`, { fix: 'Close one of them.' });
     open.set(stream, readers + 1);
     writeHead(reply, { 'content-type': 'text/event-stream; charset=utf-8', 'cache-control': 'no-cache' }, null);

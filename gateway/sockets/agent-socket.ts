@@ -8,6 +8,7 @@ import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
 import { AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
+import { unlastingText } from '#contract/lasting-text.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
@@ -42,6 +43,12 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
       if (!hello.success) {
         services.log.warn({ device: session.peer, error: hello.error }, 'hello refused');
         return session.close('the hello does not fit this coordinator: run the same version of CorpGrid on both');
+      }
+      // Sessions are stored in batches, so text that PostgreSQL refuses would also fail those of other devices.
+      const field = unlastingText(hello.data.capabilities)?.join('.');
+      if (field !== undefined) {
+        services.log.warn({ device: session.peer, field }, 'hello refused');
+        return session.close('the hello contains U+0000 or invalid Unicode');
       }
       devices.opened({ session: holdSession(session), hello: hello.data });
     },

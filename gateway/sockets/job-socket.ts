@@ -12,11 +12,11 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
+import { isTooDeep, MAX_JSON_BYTES, tooDeep } from '../http/limits.ts';
 import { refreshKey } from '../http/recheck-key.ts';
 import { authenticate, bearerOf, parse, problemOf, tenantScope } from '../http/requests.ts';
 import { holdStrangers } from './hold-strangers.ts';
 
-const MAX_MESSAGE = 8 * 1024 * 1024;
 /** So often the key of each open socket is looked at again. */
 const KEY_AGAIN_MS = 5_000;
 
@@ -37,7 +37,7 @@ function noKey(): GridError {
 /** Job submission and the live feed over socket.io. The events are defined in contract/api/live.ts. */
 export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience: Audience; close(): Promise<void> } {
   const { tenants, jobs, deviceService, services, host } = args;
-  const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_MESSAGE, destroyUpgrade: false });
+  const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_JSON_BYTES, destroyUpgrade: false });
   const letIn = holdStrangers(io.engine);
 
   io.use((socket, next) => {
@@ -66,7 +66,7 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
         const reply = typeof answer === 'function' ? (value: Answer<unknown>) => void answer(value) : () => {};
         (writes ? refreshKey(tenants, key) : Promise.resolve())
           .then(() => authenticate(tenants, key))
-          .then(() => handle(payload))
+          .then(() => (isTooDeep(payload) ? Promise.reject(tooDeep()) : handle(payload)))
           .then((value) => reply({ ok: true, value }))
           .catch((error: unknown) => {
             if (!Refusal.is(error)) services.log.error({ error, event }, 'socket request failed');

@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { runningTests } from './running-tests.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
-const NAMED_TEST = /^ {2}- `(tests\/[\w./-]+\.(?:test|contract)\.ts) › (.+)`$/;
+const NAMED_TEST = /^ {2}- `(tests\/[\w./-]+\.(?:test|contract|suite)\.ts) › (.+)`$/;
 
 /** A guarantee is a list item; the items nested in it name its tests. */
 const guarantees = [...readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8').matchAll(/^- (.+)((?:\n +.+)*)/gm)].map(

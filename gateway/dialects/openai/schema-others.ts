@@ -27,7 +27,7 @@ import { ServiceTier, tierOf } from './service-tier.ts';
 
 const Tokens = z.array(Token).min(1).max(100_000);
 /** Answers of one request, for all of its prompts together: each waits for a place of its own at the model. */
-const MOST_ANSWERS = 1_024;
+export const MAX_CHOICES_PER_REQUEST = 1_024;
 
 /**
  * What names of control tokens look like: `<|im_end|>`, `<｜fim▁begin｜>`, `<fim_prefix>`, `<PRE>`, `<s>`, `[INST]`. Agents that do not read them are
@@ -89,8 +89,8 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
   const { prompt } = data;
   const prompts: readonly (string | number[])[] = typeof prompt === 'string' || isTokens(prompt) ? [prompt] : prompt;
   const answers = prompts.length * (data.n ?? 1);
-  if (answers > MOST_ANSWERS)
-    refuse('n', `${prompts.length} prompts with so many each are ${answers} answers, and one request gets ${MOST_ANSWERS}`);
+  if (answers > MAX_CHOICES_PER_REQUEST)
+    refuse('n', `${prompts.length} prompts with so many each are ${answers} answers, and one request gets ${MAX_CHOICES_PER_REQUEST}`);
   const echo = data.echo ?? false;
   if (echo && prompts.some((each) => typeof each !== 'string')) refuse('echo', 'is served for prompts that are text');
   if (echo && data.logprobs != null) refuse('echo', "is not served together with 'logprobs'");

@@ -74,11 +74,11 @@ export function combined(a: unknown, b: unknown, effort: Effort): unknown {
   const added = Object.entries(b);
   effort.spend((Object.keys(made).length + added.length) / NAMES_IN_STEP);
   for (const [key, value] of added) {
-    const known = made[key];
+    const known = Object.hasOwn(made, key) ? made[key] : undefined;
     if (known === undefined) made[key] = value;
     else if (key !== 'properties' && key !== 'additionalProperties' && !WORDS.has(key)) {
       if (jsonOf(known, effort) === jsonOf(value, effort)) continue;
-      const joined = JOINS[key]?.(known, value, effort) ?? null;
+      const joined = Object.hasOwn(JOINS, key) ? (JOINS[key]?.(known, value, effort) ?? null) : null;
       if (joined === null) return null;
       made[key] = joined;
     }

@@ -54,7 +54,7 @@ const KEYWORDS: ReadonlySet<string> = new Set(Object.values(KNOWN).flat());
 /** What else can be meant by a schema without a type, by what it speaks of. */
 const IMPLIED = ['object', 'array', 'string', 'number'] as const;
 const MOST_REPEATS = 2_000;
-const MOST_DEPTH = 64;
+export const MAX_SCHEMA_DEPTH = 64;
 
 // Bytes that spell a surrogate or something beyond Unicode are no text: each would be read as several characters. The set names what
 // may stand: with a negated one the engine refuses every first byte that might begin a surrogate, and a sixth of Hangul with it.
@@ -116,8 +116,8 @@ export class SchemaWriter {
     this.#gbnf.effort.spend(isSchema(schema) ? Math.max(1, Object.keys(schema).length / NAMES_IN_STEP) : 1);
     if (schema === true) return this.#anything();
     if (!isSchema(schema)) throw new UnsupportedSchema(place.at, 'expected a schema');
-    if (place.depth > MOST_DEPTH) {
-      this.#cannot(place, '', `more than ${MOST_DEPTH} levels`);
+    if (place.depth > MAX_SCHEMA_DEPTH) {
+      this.#cannot(place, '', `more than ${MAX_SCHEMA_DEPTH} levels`);
       return this.#anything();
     }
     if (schema['$ref'] !== undefined) return this.#reference(schema, place);
@@ -167,7 +167,9 @@ export class SchemaWriter {
 
   /** One of several types is said nothing by the keywords of the others. */
   #isOf(key: string, { type: given }: Schema, type: unknown): boolean {
-    return Array.isArray(given) ? KEYWORDS.has(key) : typeof type === 'string' && (KNOWN[type] ?? []).includes(key);
+    return Array.isArray(given)
+      ? KEYWORDS.has(key)
+      : typeof type === 'string' && Object.hasOwn(KNOWN, type) && KNOWN[type]?.includes(key) === true;
   }
 
   #oneOf(schema: Schema, place: Place): string {
@@ -244,7 +246,7 @@ export class SchemaWriter {
   /** What a schema that is only a reference stands for. */
   #target(schema: unknown): unknown {
     let found = schema;
-    for (let steps = 0; isSchema(found) && typeof found['$ref'] === 'string' && steps < MOST_DEPTH; steps++) {
+    for (let steps = 0; isSchema(found) && typeof found['$ref'] === 'string' && steps < MAX_SCHEMA_DEPTH; steps++) {
       const { $ref: pointer, ...more } = found;
       const target = this.#lookUp(pointer);
       if (target === undefined) return found;

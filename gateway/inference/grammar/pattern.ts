@@ -14,8 +14,8 @@ export type Pattern =
 export class UnreadPattern extends Error {}
 
 const LAST = 0x10_ffff;
-const MOST_LENGTH = 4_000;
-const MOST_DEPTH = 50;
+export const MAX_PATTERN_LENGTH = 4_000;
+export const MAX_PATTERN_DEPTH = 50;
 const DIGITS: readonly Range[] = [[0x30, 0x39]];
 const WORD: readonly Range[] = [[0x30, 0x39], [0x41, 0x5a], [0x5f, 0x5f], [0x61, 0x7a]]; // prettier-ignore
 const SPACE: readonly Range[] = [
@@ -41,7 +41,7 @@ export function without(ranges: readonly Range[]): Range[] {
 
 /** @throws UnreadPattern */
 export function readPattern(source: string): Pattern {
-  if (source.length > MOST_LENGTH) throw new UnreadPattern(`it has more than ${MOST_LENGTH} characters`);
+  if (source.length > MAX_PATTERN_LENGTH) throw new UnreadPattern(`it has more than ${MAX_PATTERN_LENGTH} characters`);
   return new Reader(source).whole();
 }
 
@@ -67,7 +67,7 @@ class Reader {
   }
 
   #choice(): Pattern {
-    if (++this.#depth > MOST_DEPTH) throw new UnreadPattern(`it has more than ${MOST_DEPTH} groups in each other`);
+    if (++this.#depth > MAX_PATTERN_DEPTH) throw new UnreadPattern(`it has more than ${MAX_PATTERN_DEPTH} groups in each other`);
     const parts = [this.#sequence()];
     while (this.#take('|')) parts.push(this.#sequence());
     this.#depth -= 1;

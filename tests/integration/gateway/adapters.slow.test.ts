@@ -44,11 +44,11 @@ describe('a model with an adapter', () => {
   it('is refused with a way out without its base, and when it is for another model', async () => {
     expect(await pull('fox', '--base', 'base')).toMatchObject({ code: 2, stderr: expect.stringContaining('models pull') });
     expect(await pull('base', '--json')).toMatchObject({ code: 0 });
-    expect(await pull('fox')).toMatchObject({ code: 1, stderr: expect.stringContaining('--base') });
+    expect(await pull('fox')).toMatchObject({ code: 2, stderr: expect.stringContaining('--base') });
     expect(await pull('fox', '--scale', '1')).toMatchObject({ code: 2, stderr: expect.stringContaining('--base') });
-    expect(await pull('foreign', '--base', 'base')).toMatchObject({ code: 1, stderr: expect.stringContaining('for another one') });
+    expect(await pull('foreign', '--base', 'base')).toMatchObject({ code: 2, stderr: expect.stringContaining('for another one') });
     expect(await pull('base', '--base', 'base', '--name', 'twice')).toMatchObject({
-      code: 1,
+      code: 2,
       stderr: expect.stringContaining('not an adapter'),
     });
   });

@@ -368,7 +368,7 @@ describe('the command line', () => {
 
   it('a file that is no model was sent to the grid before anybody looked at it', async () => {
     await writeFile(file('story.gguf'), 'once upon a time');
-    await expectRefusal(['models', 'pull', file('story.gguf')], 1, [/does not begin with "GGUF"/, /fix: /]);
+    await expectRefusal(['models', 'pull', file('story.gguf')], 2, [/does not begin with "GGUF"/, /fix: /]);
     await expectRefusal(['models', 'pull', file('story.gguf'), '--base', 'x', '--scale', 'much'], 2, [/--scale: "much"/, /fix: /]);
   });
 

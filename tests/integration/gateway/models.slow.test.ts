@@ -139,7 +139,7 @@ describe('models that are pulled', () => {
   it('are refused with a way out when they are none', async () => {
     const broken = await serveFile(Buffer.from('<html>not found</html>'.repeat(100)));
     const pulled = await grid.corpgrid('models', 'pull', `${broken.url}/broken.gguf`);
-    expect(pulled).toMatchObject({ code: 1, stderr: expect.stringContaining('does not begin with "GGUF"') });
+    expect(pulled).toMatchObject({ code: 2, stderr: expect.stringContaining('does not begin with "GGUF"') });
     broken.status = 404;
     expect(await grid.corpgrid('models', 'pull', `${broken.url}/gone.gguf`)).toMatchObject({
       code: 1,

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { isTooDeep, MAX_JSON_DEPTH } from '#gateway/http/limits.ts';
 import { storableText } from '#store/storable-text.ts';
 import type { BatchRow } from '#store/rows.ts';
 
@@ -70,11 +71,11 @@ export const BatchLine = z.strictObject({
 });
 export type BatchLine = z.infer<typeof BatchLine>;
 
-const MOST_LINES = 50_000;
+export const MAX_BATCH_LINES = 50_000;
 /** Blank ones count here: a file may have hundreds of millions, more than an array can hold. */
-const MOST_FILE_LINES = 2 * MOST_LINES;
+const MOST_FILE_LINES = 2 * MAX_BATCH_LINES;
 /** As many characters as a request may have bytes that comes by itself. */
-const MOST_LINE = 8 * 1024 * 1024;
+export const MAX_BATCH_LINE_BYTES = 8 * 1024 * 1024;
 /** Characters that are read in one go: so long nobody else is served. */
 const READ_AT_ONCE = 1024 * 1024;
 const MOST_ERRORS = 100;
@@ -106,8 +107,8 @@ export async function readLines(
     }
     const line = whole.trim();
     if (line === '') continue;
-    if (line.length > MOST_LINE) {
-      say(index, 'request_too_large', `A line has at most ${MOST_LINE / 1024 / 1024} MiB.`);
+    if (line.length > MAX_BATCH_LINE_BYTES) {
+      say(index, 'request_too_large', `A line has at most ${MAX_BATCH_LINE_BYTES / 1024 / 1024} MiB.`);
       continue;
     }
     let value: unknown;
@@ -115,6 +116,10 @@ export async function readLines(
       value = JSON.parse(line);
     } catch {
       say(index, 'invalid_json_line', 'This line is not parseable as valid JSON.');
+      continue;
+    }
+    if (isTooDeep(value)) {
+      say(index, 'invalid_request', `A line is nested at most ${MAX_JSON_DEPTH} levels deep.`);
       continue;
     }
     const parsed = BatchLine.safeParse(value);
@@ -132,8 +137,8 @@ export async function readLines(
       lines.push(parsed.data);
     }
   }
-  if (lines.length > MOST_LINES || raw.length > MOST_FILE_LINES)
-    say(MOST_LINES, 'too_many_tasks', `A batch has at most ${MOST_LINES} lines.`);
+  if (lines.length > MAX_BATCH_LINES || raw.length > MOST_FILE_LINES)
+    say(MAX_BATCH_LINES, 'too_many_tasks', `A batch has at most ${MAX_BATCH_LINES} lines.`);
   if (lines.length === 0 && errors.length === 0) say(0, 'empty_file', 'The input file has no lines.');
   return { lines, errors };
 }

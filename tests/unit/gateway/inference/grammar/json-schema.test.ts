@@ -182,3 +182,9 @@ describe('the grammar of an answer with tools', () => {
     for (const text of ['a <', '1 < 2', '<b>', '<tool_call>\n{"name": "add"}\n</tool_call>']) expect(textOf(text)).toBe(text);
   });
 });
+
+it('keywords and types named like members of Object.prototype caused a TypeError', () => {
+  expect(() => jsonSchemaGrammar({ type: '__proto__', properties: {} })).toThrow(UnsupportedSchema);
+  const merged: unknown = JSON.parse('{"allOf":[{"type":"string"},{"__proto__":1,"toString":2}]}');
+  expect(jsonSchemaGrammar(merged, false)).toContain('root ::=');
+});

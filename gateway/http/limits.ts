@@ -1,0 +1,47 @@
+import type { FastifyInstance } from 'fastify';
+
+import { MIB } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+
+/** Limits of requests (docs/limits.md). */
+
+/** A JSON body or a socket.io message. A submission with 20,000 inputs fits. */
+export const MAX_JSON_BYTES = 8 * MIB;
+/** Levels of arrays and objects. Code that handles a request may recurse this deep. */
+export const MAX_JSON_DEPTH = 200;
+/** A larger body is read only after its key was checked. An enrolment, which has no key, is smaller. */
+export const MAX_UNAUTHENTICATED_BYTES = 64 * 1024;
+/** All large bodies that are in memory at once. */
+export const MAX_BUFFERED_BODY_BYTES = 1024 * MIB;
+
+export function isTooDeep(value: unknown, levels = MAX_JSON_DEPTH): boolean {
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return false;
+  if (levels === 0) return true;
+  return (Array.isArray(value) ? value : Object.values(value)).some((member) => isTooDeep(member, levels - 1));
+}
+
+export function tooDeep(): GridError {
+  return new GridError('BAD_REQUEST', `the JSON is nested deeper than the limit of ${MAX_JSON_DEPTH} levels`, {
+    fix: 'flatten it; a schema can use $defs and $ref',
+  });
+}
+
+function tooLargeMessage(limit: number): string {
+  return `the request body is larger than the limit of ${limit / MIB} MiB`;
+}
+
+/** Parses JSON bodies within the limits, and makes Fastify's own refusal of a large body name its limit. */
+export function limitBodies(app: FastifyInstance): void {
+  const parse = app.getDefaultJsonParser('error', 'error');
+  app.addContentTypeParser<string>('application/json', { parseAs: 'string' }, (request, body, done) => {
+    // Some clients declare JSON and send no body.
+    if (body === '') return done(null, undefined);
+    // A route that accepts large files does not accept JSON of that size.
+    if (body.length > MAX_JSON_BYTES) return done(new GridError('TOO_LARGE', tooLargeMessage(MAX_JSON_BYTES)));
+    return parse(request, body, (error, value: unknown) => (error === null && isTooDeep(value) ? done(tooDeep()) : done(error, value)));
+  });
+  app.addHook('onError', (request, _reply, error, done) => {
+    if (error.code === 'FST_ERR_CTP_BODY_TOO_LARGE') error.message = tooLargeMessage(request.routeOptions.bodyLimit);
+    done();
+  });
+}

@@ -1,0 +1,66 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { expect, it } from 'vitest';
+
+import { GGUF_LIMITS } from '#contract/gguf/gguf-frame.ts';
+import { MAX_TEXT_LENGTH, MOST_SCHEMA, MOST_STOPS } from '#contract/inference/generation.ts';
+import { MAX_KERNEL_BYTES } from '#contract/jobs/gpu-kernel.ts';
+import { MAX_NEEDS } from '#contract/jobs/job-spec.ts';
+import { MAX_PROGRAM_BYTES } from '#contract/jobs/native-program.ts';
+import { MAX_BUNDLES, MAX_RUN_ARGUMENTS } from '#contract/jobs/process-fields.ts';
+import { MAX_COLUMNS, MAX_ROW_BYTES, MAX_TABLE_BYTES } from '#contract/jobs/shard-table.ts';
+import { MAX_INLINE_SHARDS, MAX_SHARDS, MODEL_LIMIT, OBJECT_LIMIT } from '#contract/primitives.ts';
+import { MAX_MODULE_BYTES } from '#contract/wasm/wasm-module.ts';
+import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#gateway/dialects/openai/batches/batch-object.ts';
+import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
+import { MOST_BYTES } from '#gateway/dialects/openai/last-look.ts';
+import { MAX_CHOICES_PER_REQUEST } from '#gateway/dialects/openai/schema-others.ts';
+import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_JSON_DEPTH, MAX_UNAUTHENTICATED_BYTES } from '#gateway/http/limits.ts';
+import { MAX_SCHEMA_DEPTH } from '#gateway/inference/grammar/json-schema.ts';
+import { MAX_PARSE_PATHS } from '#gateway/inference/grammar/parse-paths.ts';
+import { MAX_PATTERN_DEPTH, MAX_PATTERN_LENGTH } from '#gateway/inference/grammar/pattern.ts';
+import { MAX_STREAM_READERS } from '#gateway/inference/stream-routes.ts';
+
+const LIMITS = {
+  'JSON request body': MAX_JSON_BYTES,
+  'socket.io message': MAX_JSON_BYTES,
+  'request body without a valid key': MAX_UNAUTHENTICATED_BYTES,
+  'object: a module, an input or an output': OBJECT_LIMIT,
+  'WebAssembly module': MAX_MODULE_BYTES,
+  'native program': MAX_PROGRAM_BYTES,
+  'GPU kernel': MAX_KERNEL_BYTES,
+  'shards of a job': MAX_SHARDS,
+  'input objects listed in a spec': MAX_INLINE_SHARDS,
+  'jobs that one job needs': MAX_NEEDS,
+  'bundles of a job': MAX_BUNDLES,
+  'arguments of a command': MAX_RUN_ARGUMENTS,
+  'shard table': MAX_TABLE_BYTES,
+  'row of a shard table': MAX_ROW_BYTES,
+  'columns of a shard table': MAX_COLUMNS,
+  'model file': MODEL_LIMIT,
+  'GGUF header': GGUF_LIMITS.headerBytes,
+  'upload to `/v1/files`': FILE_LIMIT,
+  'lines of a batch': MAX_BATCH_LINES,
+  'line of a batch': MAX_BATCH_LINE_BYTES,
+  'completion request, as the model receives it': MOST_BYTES,
+  'characters of a message, prompt or document': MAX_TEXT_LENGTH,
+  'choices of a text completion, over all prompts': MAX_CHOICES_PER_REQUEST,
+  'stop sequences': MOST_STOPS,
+  'characters of a JSON schema': MOST_SCHEMA,
+  "characters of a schema's `pattern`": MAX_PATTERN_LENGTH,
+  'simultaneous parse paths of a schema': MAX_PARSE_PATHS,
+  'levels of JSON in a body, a socket.io message or a batch line': MAX_JSON_DEPTH,
+  'levels of a JSON schema': MAX_SCHEMA_DEPTH,
+  "groups of a schema's `pattern`": MAX_PATTERN_DEPTH,
+  'large request bodies in progress on one coordinator': MAX_BUFFERED_BODY_BYTES,
+  'connections that read one kept stream': MAX_STREAM_READERS,
+};
+const UNITS = ['', 'KiB', 'MiB', 'GiB', 'TiB'];
+
+it('docs/limits.md states the limits that the code has', () => {
+  const page = readFileSync(path.join(import.meta.dirname, '../../docs/limits.md'), 'utf8');
+  const rows = [...page.matchAll(/^\| \w+ \| (.+?) \| (\d[\d,]*) ?(\w*) \|/gm)];
+  const stated = rows.map(([, what, number = '', unit = '']) => [what, Number(number.replaceAll(',', '')) * 1024 ** UNITS.indexOf(unit)]);
+  expect(Object.fromEntries(stated)).toEqual(LIMITS);
+});

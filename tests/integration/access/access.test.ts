@@ -1,0 +1,17 @@
+import { afterAll, beforeAll } from 'vitest';
+
+import { accessSuite } from './access.suite.ts';
+import { badInputSuite } from './bad-input.suite.ts';
+import { linkSuite } from './link.suite.ts';
+import { type Scene, startScene } from './scene.ts';
+
+// The suites share one grid, because starting it takes longer than they do.
+let scene: Scene;
+beforeAll(async () => {
+  scene = await startScene();
+});
+afterAll(() => scene.end());
+
+accessSuite(() => scene);
+badInputSuite(() => scene, 3);
+linkSuite(() => scene, 1);

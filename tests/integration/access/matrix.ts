@@ -1,0 +1,150 @@
+import { randomUUID } from 'node:crypto';
+
+import * as the from './resources.ts';
+import { CHAT, COMPLETION, RESPONSE, submission } from './samples.ts';
+import { MODEL, type Role, type Scene } from './scene.ts';
+
+/**
+ * Who may use each HTTP route and socket.io event. The tests fail for one that has no row, send each row's request in every role, and
+ * derive bad input from it. To add a route, add one line.
+ */
+
+/** The status that a role is refused with. A role that is not listed is allowed. */
+const NO_KEY = { anonymous: 401, revoked: 401 } as const;
+export const ACCESS = {
+  public: {},
+  anyKey: NO_KEY,
+  admin: { ...NO_KEY, outsider: 403, colleague: 403, owner: 403 },
+  tenantOrAdmin: { ...NO_KEY, outsider: 404 },
+  tenantOnly: { ...NO_KEY, outsider: 404, admin: 404 },
+  keyOnly: { ...NO_KEY, outsider: 404, admin: 404, colleague: 404 },
+  /** The request names the owner's objects. */
+  objectOwner: { ...NO_KEY, outsider: 422, admin: 422 },
+  /** No key replaces the signature. */
+  signedUrl: { anonymous: 403, revoked: 403, outsider: 403, admin: 403, colleague: 403, owner: 403 },
+} as const satisfies Record<string, Partial<Record<Role, number>>>;
+
+export interface Row {
+  readonly access: keyof typeof ACCESS;
+  /** Fills the first path parameter. Further ones are 0. */
+  readonly of?: the.Resource;
+  readonly query?: Readonly<Record<string, string>>;
+  /** A valid body or socket payload, or a function that makes one. */
+  readonly body?: object | ((scene: Scene) => unknown);
+  /** The route waits on purpose before it refuses an unknown id, so the property tests keep the valid one. */
+  readonly waitsForUnknownIds?: true;
+  /** What an allowed role gets, if it is not a success. */
+  readonly status?: number;
+}
+
+const job = { access: 'tenantOrAdmin', of: the.finishedJob } as const;
+const signed = {
+  access: 'signedUrl',
+  of: ({ job: { spec } }: Scene) => `sha256/${spec.module.sha256}`,
+  query: { e: '1', n: '1', sig: 'a' },
+} as const;
+
+// prettier-ignore
+export const ROUTES: Readonly<Record<string, Row>> = {
+  'GET /healthz': { access: 'public' },
+  'GET /readyz': { access: 'public' },
+  'GET /metrics': { access: 'anyKey' },
+  'GET /api/whoami': { access: 'anyKey' },
+  'POST /api/enrol': { access: 'public', body: (scene) => the.enrolRequest(scene) },
+  'POST /api/rotate': { access: 'public', body: the.rotateRequest },
+
+  'GET /objects/*': signed,
+  'PUT /objects/*': signed,
+  'POST /api/objects': { access: 'anyKey', body: ({ job: { spec } }) => spec.module },
+  'POST /api/objects/sweep': { access: 'admin', body: { dryRun: true } },
+  'POST /api/objects/verify': { access: 'admin', body: { quarantine: false } },
+
+  'POST /api/jobs': { access: 'objectOwner', body: (scene) => ({ id: randomUUID(), spec: scene.job.spec }) },
+  'GET /api/jobs': { access: 'anyKey', query: { limit: '100' } },
+  'GET /api/jobs/:id': job,
+  'DELETE /api/jobs/:id': { ...job, of: the.cancelledJob },
+  'POST /api/jobs/:id/pause': { ...job, of: the.openJob },
+  'POST /api/jobs/:id/resume': { ...job, status: 409 },
+  'POST /api/jobs/:id/cancel': { ...job, of: the.openJob },
+  'POST /api/jobs/:id/retry': { ...job, of: the.cancelledJob, body: () => ({ id: randomUUID() }) },
+  'GET /api/jobs/:id/outputs': job,
+  'GET /api/jobs/:id/receipts': job,
+  'GET /api/jobs/:id/result': job,
+  'GET /api/jobs/:id/log': { ...job, query: { shard: '0', limit: '10', trouble: 'false' } },
+  'GET /api/jobs/:id/logs': { ...job, query: { shard: '0', stream: 'stderr', order: 'shard', after: '' } },
+  'GET /api/jobs/:id/shards': { ...job, query: { from: '0', limit: '10' } },
+  'GET /api/jobs/:id/why': job,
+  'GET /api/jobs/:id/shards/:index': job,
+  'GET /api/jobs/:id/shards/:index/why': job,
+  'GET /api/jobs/:id/shards/:index/output': job,
+  'GET /api/jobs/:id/shards/:index/receipt': job,
+  'GET /api/log': { access: 'anyKey' },
+  'GET /api/log/growth': { access: 'anyKey', query: { from: '1' } },
+  'GET /api/log/keys': { access: 'anyKey' },
+
+  'GET /api/cluster': { access: 'anyKey' },
+  'GET /api/devices': { access: 'anyKey' },
+  'GET /api/devices/:id': { access: 'anyKey', of: the.worker },
+  'GET /api/devices/:id/trust': { access: 'anyKey', of: the.worker },
+  'POST /api/devices/:id/drain': { access: 'admin', of: (scene) => the.spareDevice(scene), body: { graceSeconds: 1 }, status: 409 },
+  'POST /api/devices/:id/undrain': { access: 'admin', of: the.worker },
+  'POST /api/devices/:id/pardon': { access: 'admin', of: the.worker, body: { app: 'ab'.repeat(32) }, status: 409 },
+  'POST /api/devices/:id/revoke': { access: 'admin', of: (scene) => the.spareDevice(scene) },
+
+  'GET /api/models': { access: 'anyKey' },
+  'POST /api/models': { access: 'admin', body: ({ modelFile }) => ({ name: randomUUID(), file: modelFile, contextSize: 64 }) },
+  'POST /api/models/parts': { access: 'admin', body: ({ modelFile }) => ({ name: randomUUID(), file: modelFile, parts: [modelFile] }) },
+  'POST /api/models/pull': { access: 'admin', body: the.pullRequest },
+  'GET /api/models/pulls': { access: 'admin' },
+  'GET /api/models/pulls/:id': { access: 'admin', of: the.pull },
+  'DELETE /api/models/:name': { access: 'admin', of: the.storedModel },
+  'POST /api/models/:name/load': { access: 'admin', of: the.servedModel, body: {} },
+  'POST /api/models/:name/unload': { access: 'admin', of: the.storedModel, body: {} },
+
+  'POST /api/keys': { access: 'admin', body: { name: 'a', tenant: 'a', role: 'submitter' } },
+  'GET /api/keys': { access: 'admin' },
+  'POST /api/keys/:id/revoke': { access: 'admin', of: the.apiKey },
+  'GET /api/keys/:id/limits': { access: 'admin', of: the.apiKey },
+  'PUT /api/keys/:id/limits': { access: 'admin', of: the.apiKey, body: { requestsPerMinute: 1, tokensPerMinute: 1, monthlyTokens: 1 } },
+  'POST /api/tokens': { access: 'admin', body: { name: 'a', uses: 1, ttlSeconds: 60, owner: 'a', trusted: false } },
+  'GET /api/tokens': { access: 'admin' },
+  'POST /api/tokens/:id/revoke': { access: 'admin', of: the.token },
+  'GET /api/tenants': { access: 'admin' },
+  'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1 } },
+  'GET /api/usage': { access: 'anyKey', query: { from: '0', to: '9000000000000' } },
+  'GET /api/receipts/:id': { access: 'tenantOrAdmin', of: the.receipt },
+  'GET /api/actors': { access: 'admin' },
+  'GET /api/actors/examine': { access: 'admin', query: { path: '/jobs' } },
+
+  'OPTIONS /v1/*': { access: 'public', of: () => 'models' },
+  'GET /v1/models': { access: 'anyKey' },
+  'GET /v1/models/*': { access: 'anyKey', of: the.servedModel },
+  'POST /v1/chat/completions': { access: 'anyKey', body: CHAT },
+  'POST /v1/completions': { access: 'anyKey', body: COMPLETION },
+  'POST /v1/embeddings': { access: 'anyKey', body: { model: MODEL, input: ['a'], encoding_format: 'float' }, status: 400 },
+  'POST /v1/rerank': { access: 'anyKey', body: { model: MODEL, query: 'a', documents: ['a'], top_n: 1 }, status: 400 },
+  'POST /v1/responses': { access: 'anyKey', body: RESPONSE },
+  'GET /v1/responses/:id': { access: 'keyOnly', of: the.response, query: { stream: 'false' } },
+  'DELETE /v1/responses/:id': { access: 'keyOnly', of: the.response },
+  'GET /v1/streams/:id': { access: 'keyOnly', of: the.stream, waitsForUnknownIds: true, query: { from: '0' } },
+  'POST /v1/files': { access: 'anyKey', body: () => the.fileForm() },
+  'GET /v1/files': { access: 'anyKey', query: { limit: '100', order: 'asc', purpose: 'batch', after: 'a' } },
+  'GET /v1/files/:id': { access: 'tenantOnly', of: the.file },
+  'GET /v1/files/:id/content': { access: 'tenantOnly', of: the.file },
+  'DELETE /v1/files/:id': { access: 'tenantOnly', of: the.file },
+  'POST /v1/batches': { access: 'tenantOnly', body: the.batchRequest },
+  'GET /v1/batches': { access: 'anyKey', query: { limit: '100', after: 'a' } },
+  'GET /v1/batches/:id': { access: 'tenantOnly', of: the.batch },
+  'POST /v1/batches/:id/cancel': { access: 'tenantOnly', of: the.batch },
+};
+
+// prettier-ignore
+export const EVENTS: Readonly<Record<string, Row>> = {
+  jobs: { access: 'anyKey', body: () => ({ submittedAt: 9_000_000_000_000, id: randomUUID() }) },
+  devices: { access: 'anyKey' },
+  submit: { access: 'tenantOnly', body: submission },
+  watch: { access: 'tenantOrAdmin', body: (scene) => ({ job: scene.job.id }) },
+  unwatch: { access: 'anyKey', body: (scene) => ({ job: scene.job.id }) },
+  shard: { access: 'tenantOrAdmin', body: (scene) => ({ job: scene.job.id, index: 0 }) },
+  why: { access: 'tenantOrAdmin', body: (scene) => ({ job: scene.job.id, index: 0 }) },
+};

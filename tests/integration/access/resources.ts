@@ -1,0 +1,96 @@
+import { randomUUID } from 'node:crypto';
+
+import type { EnrolRequest } from '#contract/agent/agent-link.ts';
+import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { toHex } from '#contract/hex.ts';
+import { rotateBytes } from '#contract/receipts/former-keys.ts';
+import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
+
+import { MODEL, type Scene, TENANT } from './scene.ts';
+
+/** Creates what a route's path parameter names, as the owner or the admin, and returns its id. */
+export type Resource = (scene: Scene) => string | Promise<string>;
+
+const idOf = (created: unknown): string => (created as { id: string }).id;
+
+export const finishedJob: Resource = ({ job }) => job.id;
+export const worker: Resource = ({ device }) => device;
+export const servedModel: Resource = () => MODEL;
+
+/** It needs more machines than there are, so it stays open. */
+export const openJob: Resource = async ({ owner, job }) =>
+  idOf(await owner.submit({ id: randomUUID(), spec: { ...job.spec, trust: { quorum: 9 }, constraints: { sites: ['nowhere'] } } } as never));
+
+export const cancelledJob: Resource = async (scene) => {
+  const id = await openJob(scene);
+  await scene.owner.control(id, 'cancel');
+  return id;
+};
+
+export function fileForm(name = 'input.jsonl'): FormData {
+  const form = new FormData();
+  form.set('purpose', 'batch');
+  const line = { custom_id: 'one', method: 'POST', url: '/v1/completions', body: { model: MODEL, prompt: 'secret' } };
+  form.set('file', new Blob([JSON.stringify(line)]), name);
+  return form;
+}
+
+export const file: Resource = async ({ owner }) => idOf(await owner.postForm('/v1/files', fileForm('secret-file.jsonl')));
+
+export async function batchRequest(scene: Scene): Promise<object> {
+  return { input_file_id: await file(scene), endpoint: '/v1/completions', completion_window: '24h', metadata: { note: 'a' } };
+}
+
+export const batch: Resource = async (scene) => idOf(await scene.owner.post('/v1/batches', await batchRequest(scene)));
+export const response: Resource = async ({ owner }) => idOf(await owner.post('/v1/responses', { model: MODEL, input: 'secret' }));
+
+function completionHeader(name: string): Resource {
+  return async ({ url, keys }) => {
+    const sent = await fetch(`${url}/v1/completions`, {
+      method: 'POST',
+      headers: { authorization: `Bearer ${keys.owner}`, 'content-type': 'application/json', 'x-corpgrid-keep': '300' },
+      body: JSON.stringify({ model: MODEL, prompt: 'secret', stream: true }),
+    });
+    await sent.text();
+    return sent.headers.get(name) ?? '';
+  };
+}
+export const stream = completionHeader('x-corpgrid-stream');
+export const receipt = completionHeader('x-corpgrid-receipt');
+
+export const apiKey: Resource = async ({ admin }) => idOf(await admin.post('/api/keys', { name: 'spare', tenant: TENANT }));
+
+export const token: Resource = async ({ admin }) => {
+  const name = randomUUID();
+  await admin.post('/api/tokens', { name });
+  return idOf(((await admin.get('/api/tokens')) as { name: string }[]).find((one) => one.name === name));
+};
+
+export const storedModel: Resource = async ({ admin, modelFile }) => {
+  const name = randomUUID();
+  await admin.post('/api/models', { name, file: modelFile });
+  return name;
+};
+
+export const pull: Resource = async ({ admin }) => idOf(await admin.post('/api/models/pull', pullRequest()));
+
+/** The scene's hub is a local server. */
+export function pullRequest(): object {
+  return { source: 'hf:owner/repository/tiny.gguf', name: randomUUID(), contextSize: 64 };
+}
+
+export async function enrolRequest(scene: Scene, key: KeyPair = generateKeyPair()): Promise<EnrolRequest> {
+  const request = { token: await scene.newToken(), publicKey: key.publicKey, name: 'spare' };
+  return { ...request, proof: toHex(key.sign(enrolBytes(request))) };
+}
+
+/** Enrolled, and never connected. */
+export async function spareDevice(scene: Scene, key?: KeyPair): Promise<string> {
+  return ((await scene.admin.post('/api/enrol', await enrolRequest(scene, key))) as { device: string }).device;
+}
+
+export async function rotateRequest(scene: Scene): Promise<object> {
+  const [from, to] = [generateKeyPair(), generateKeyPair()];
+  const rotation = { device: await spareDevice(scene, from), from: from.publicKey, to: to.publicKey };
+  return { ...rotation, leave: toHex(from.sign(rotateBytes(rotation))), enter: toHex(to.sign(rotateBytes(rotation))) };
+}

@@ -1,0 +1,3 @@
+import { parsersSuite } from './parsers.suite.ts';
+
+parsersSuite(100);
