@@ -2,6 +2,7 @@ import type { Services } from '#actors/services.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { objectOfOtherBytes } from '#contract/agent/grid-fault.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
+import { shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { Lease } from '#store/claims.ts';
@@ -11,7 +12,6 @@ import { withCheckpoint } from './checkpoints.ts';
 import { deleteDamaged } from './damaged-object.ts';
 import type { MergeInput } from './merge-input.ts';
 import { type CommandTools, inputDigest, isMergeShard, rememberSigned, runCommand } from './run-command.ts';
-import { shardInputOf } from './shard-reports.ts';
 import { smallOutputs } from './small-outputs.ts';
 import { TableRows } from './table-rows.ts';
 

@@ -1,7 +1,7 @@
 import type { Services } from '#actors/services.ts';
-import type { ShardInput, ShardReport } from '#contract/api/shard-reports.ts';
-import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
-import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import type { AttemptReportRow } from '#store/attempt-reports.ts';
 import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
@@ -15,16 +15,6 @@ const MAX_CACHED_TABLES = 8;
 interface Range {
   readonly from: number;
   readonly to: number;
-}
-
-export function shardInputOf(spec: JobSpec, index: number, row: TableRow | null): ShardInput {
-  if (index >= mapShardCount(spec)) return {};
-  const values = parametersOf(spec, index, row);
-  return {
-    ...(row?.path !== undefined && { file: row.path }),
-    ...(row?.line !== undefined && { line: row.line }),
-    ...(values.size > 0 && { values: Object.fromEntries(values) }),
-  };
 }
 
 /** Reads the input, the outcome and the resource usage of shards. */

@@ -4,15 +4,18 @@ import path from 'node:path';
 import type { Command } from 'commander';
 
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, sayJob } from '#bin/terminal/job-summary.ts';
-import { withProgress } from '#bin/terminal/progress.ts';
-import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { exitFor, failureLines, resultsLines, sayJob } from '#bin/terminal/job-summary.ts';
+import { EXIT, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import type { JobSummary } from '#contract/api/live.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
 import { CONTROLLED, findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
 import { whyWaiting } from '#sdk/client/follow-job.ts';
-import { fetchResults } from '#sdk/client/results-folder.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
 
+import { download, finishRun } from './finish-run.ts';
+import { interruptible } from './interruptible.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
 export function withGrid(command: Command): Command {
@@ -26,6 +29,14 @@ function sayWhy({ pending, text, reasons, eligible, devices }: WhyPending, shard
   say(shard === undefined ? `${pending} shard${pending === 1 ? '' : 's'} pending: ${text}` : `shard ${shard}: ${text}`);
   if (reasons.length === 0) return;
   sayTable(['DEVICES', 'REASON', ''], [...reasons.map((r) => [r.devices, r.reason, r.text]), [eligible, 'eligible', `of ${devices}`]]);
+}
+
+/** Describes a job that a command has submitted or followed, with its failed shards and the way to its results. */
+export async function sayOutcome(client: GridClient, job: JobSummary): Promise<void> {
+  sayJob(job);
+  for (const line of await failureLines(job, shardReportsOf(client, job))) say(line);
+  const hasSome = job.state === 'failed' && job.counts.provisional > 0;
+  if (job.state === 'done' || hasSome) say(`  results: corpgrid results ${job.id} --out ./results${hasSome ? ' --partial' : ''}`);
 }
 
 export function jobCommands(program: Command): void {
@@ -71,29 +82,25 @@ export function jobCommands(program: Command): void {
     .action(async (id: string, options: GridOptions & { out: string; partial?: boolean }) => {
       const client = clientOf(options);
       const job = await findJob(client, id, options.partial === true ? newestCutShort : newestDone);
-      const written = await withProgress((progress) =>
-        fetchResults(client, job, path.resolve(options.out), {
-          partial: options.partial === true,
-          onOutput: (number, total) => progress.update(`fetching output ${number} of ${total}`),
-        }),
-      );
-      if (options.json) return sayJson(written);
-      if (written.missing === undefined) return say(`${written.outputs} outputs and ${written.receipts} receipts in ${written.folder}`);
-      say(`PARTIAL: ${written.outputs} outputs in ${written.folder}; ${written.missing} are missing (partial.json names them)`);
-      say('  no receipts: those are of whole jobs');
+      await interruptible(async (signal) => {
+        const written = await download(client, { id: job }, path.resolve(options.out), signal, options.partial === true);
+        if (options.json) sayJson(written);
+        else for (const line of resultsLines(written)) say(line);
+        if (written.missing !== undefined && options.partial !== true) process.exitCode = EXIT.failed;
+      });
     });
 
-  withGrid(
-    program.command('retry').argument('<id>').description('run a job that failed or was cancelled again, from its beginning, as a new job'),
-  )
+  withGrid(program.command('retry').argument('<id>').description('run a job that failed or was cancelled again, as a new job'))
+    .option('--failed', 'run only the shards that have no result; the new job inherits the others')
+    .option('--out <dir>', 'download the results to this folder when it ends')
     .option('--no-wait', 'answer as soon as the grid has it')
-    .action(async (id: string, options: GridOptions & { wait: boolean }) => {
+    .action(async (id: string, options: GridOptions & { wait: boolean; failed?: boolean; out?: string }) => {
       const client = clientOf(options);
-      const submitted = await client.retry(await findJob(client, id, newestCutShort), randomUUID());
+      const submitted = await client.retry(await findJob(client, id, newestCutShort), randomUUID(), options.failed);
+      if (options.out !== undefined) return finishRun(client, submitted, options);
       const job = options.wait ? await showJobProgress(client, submitted.id) : submitted;
       if (options.json) sayJson(job);
-      else sayJob(job);
-      if (!options.json && job.state === 'done') say(`  results: corpgrid results ${job.id} --out ./results`);
+      else await sayOutcome(client, job);
       exitFor(job);
     });
 

@@ -1,42 +1,101 @@
 import type { Command } from 'commander';
 
-import { say, sayJson } from '#bin/terminal/print.ts';
+import { LogPrinter } from '#bin/terminal/log-printer.ts';
+import { note, say, sayJson } from '#bin/terminal/print.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
+import type { LogEntry } from '#contract/api/shard-reports.ts';
+import { MAX_SHARDS } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
 import { findJob, newest } from '#sdk/client/find-one.ts';
 import { whyWaiting } from '#sdk/client/follow-job.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { followLogs, readLogs } from '#sdk/client/read-logs.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
-const MOST = 10_000;
+const MAX_EVENTS = 10_000;
 
 interface LogsOptions extends GridOptions {
   readonly shard?: string;
   readonly limit: string;
   readonly trouble?: boolean;
+  readonly stdout?: boolean;
+  readonly stderr?: boolean;
+  readonly follow?: boolean;
 }
 
 export function logsCommand(program: Command): void {
-  withGrid(program.command('logs').argument('<id>', 'a job').description('what happened to the shards of a job, oldest first'))
+  withGrid(
+    program.command('logs').argument('<id>', 'a job').description('show what the shards of a job wrote, or their events, oldest first'),
+  )
+    .option('--stdout', 'show what the program wrote to its standard output')
+    .option('--stderr', 'show what the program wrote to its standard error')
+    .option('-f, --follow', 'keep showing what it writes until the job ends; both streams unless one is chosen')
     .option('--shard <n>', 'of this shard only')
-    .option('--limit <n>', 'the newest so many', '100')
-    .option('--trouble', 'only what went wrong, with the reasons')
+    .option('--limit <n>', 'the number of newest events', '100')
+    .option('--trouble', 'only events that are failures, with their reasons')
     .action(async (id: string, options: LogsOptions) => {
-      const query = new URLSearchParams({ limit: String(parseWhole(options.limit, '--limit', 1, MOST)) });
-      if (options.shard !== undefined) query.set('shard', String(parseWhole(options.shard, '--shard', 0, 1_000_000)));
-      if (options.trouble === true) query.set('trouble', 'true');
+      const limit = parseWhole(options.limit, '--limit', 1, MAX_EVENTS);
+      const shard = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, MAX_SHARDS);
+      const showsOutput = options.stdout === true || options.stderr === true || options.follow === true;
+      if (showsOutput && options.trouble === true) {
+        throw new GridError('BAD_REQUEST', 'it selects events, not output', {
+          path: '--trouble',
+          fix: 'leave out --stdout, --stderr and --follow',
+        });
+      }
       const client = clientOf(options);
       const job = await findJob(client, id, newest);
-      const newestFirst = (await client.get(`/api/jobs/${job}/log?${query.toString()}`)) as HistoryEntry[];
-      const entries = newestFirst.toReversed();
-      if (options.json) return sayJson(entries);
-      if (options.trouble === true && entries.length === 0) return say('nothing went wrong so far');
-      for (const entry of entries) say(lineOf(entry));
-      if (options.trouble === true) return;
-      const why = await whyWaiting(client, await client.job(job));
-      if (why !== null) say(`${entries.length === 0 ? 'nothing has run so far' : 'nothing runs now'}: ${why}`);
-      else if (entries.length === 0) say('nothing happened so far');
+      await (showsOutput ? showOutput(client, job, shard, options) : showEvents(client, job, { shard, limit }, options));
     });
+}
+
+async function showOutput(client: GridClient, id: string, shard: number | undefined, options: LogsOptions): Promise<void> {
+  const job = await client.job(id);
+  if (shard !== undefined && shard >= job.shards) {
+    throw new GridError('NOT_FOUND', `job ${id} has no shard ${shard}`, {
+      path: '--shard',
+      fix: `give a number from 0 to ${job.shards - 1}`,
+    });
+  }
+  const { stdout = false, stderr = false, follow = false, json = false } = options;
+  const selection = { shard, stream: stdout === stderr ? undefined : stdout ? ('stdout' as const) : ('stderr' as const) };
+  const printer = new LogPrinter({ labelled: shard === undefined && job.shards > 1, inOrder: !follow });
+  const entries: LogEntry[] = [];
+  let count = 0;
+  await (follow ? followLogs : readLogs)(client, id, selection, async (entry) => {
+    count += 1;
+    if (json) entries.push(entry);
+    else await printer.print(entry);
+  });
+  await printer.end();
+  if (json) return sayJson(entries.map((entry) => ({ ...entry, text: Buffer.from(entry.base64, 'base64').toString('utf8') })));
+  if (count > 0) return;
+  note(`no output is recorded${job.inherited === undefined ? '' : `; the logs of inherited shards belong to job ${job.inherited.job}`}`);
+}
+
+async function showEvents(
+  client: GridClient,
+  id: string,
+  { shard, limit }: { shard: number | undefined; limit: number },
+  options: LogsOptions,
+): Promise<void> {
+  const query = new URLSearchParams({ limit: String(limit) });
+  if (shard !== undefined) query.set('shard', String(shard));
+  if (options.trouble === true) query.set('trouble', 'true');
+  const entries = ((await client.get(`/api/jobs/${id}/log?${query.toString()}`)) as HistoryEntry[]).toReversed();
+  if (options.json) return sayJson(entries);
+  const job = await client.job(id);
+  for (const entry of entries) say(lineOf(entry));
+  if (job.warning !== undefined) say(`warning: ${job.warning}`);
+  if (options.trouble === true) {
+    if (entries.length > 0 || job.warning !== undefined) return;
+    return say(job.state === 'failed' ? `the job failed: ${job.reasons[0]?.reason}` : 'nothing went wrong so far');
+  }
+  const why = await whyWaiting(client, job);
+  if (why !== null) say(`${entries.length === 0 ? 'nothing has run so far' : 'nothing runs now'}: ${why}`);
+  else if (entries.length === 0) say('nothing happened so far');
 }
 
 function lineOf({ at, shard, deviceName, event, reason }: HistoryEntry): string {

@@ -1,41 +1,34 @@
-import { open, readFile, stat } from 'node:fs/promises';
+import { readFile, stat } from 'node:fs/promises';
 
 import type { Command } from 'commander';
 
 import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
 import { PublicKey } from '#contract/primitives.ts';
 import { SignedKeyList } from '#contract/receipts/former-keys.ts';
-import { type ReceiptVerdict, verifyReceipt } from '#contract/receipts/receipt.ts';
+import { Receipt, type ReceiptVerdict, verifyReceipt } from '#contract/receipts/receipt.ts';
 import { isAnswerReceipt, verifyAnswerReceipt } from '#contract/receipts/verify-answer.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
-import { checkOutput, receiptsIn, unprovenOutputs } from '#sdk/client/results-folder.ts';
+import { ResultsCheck } from '#sdk/client/results/check-results.ts';
+import { JsonTooLarge, MAX_WHOLE_JSON_BYTES, readJsonArray } from '#sdk/client/results/json-array-file.ts';
+import { receiptsIn } from '#sdk/client/results/results-folder.ts';
 
-const RECEIPT_LIMIT = 256 * 1024 * 1024;
-
-/** Receipts of a file: one, or a list of them as `results` writes it. */
-async function readReceipts(file: string): Promise<unknown[]> {
-  const handle = await open(file).catch((cause: unknown) => {
-    throw new GridError('BAD_REQUEST', `cannot read ${file}`, { path: 'receipt', fix: 'give a file that `corpgrid results` wrote', cause });
-  });
+/** The receipts of a file: one, or a list of them as `results` writes it. */
+async function* readReceipts(file: string): AsyncGenerator<unknown> {
+  const refusal = { path: 'receipt', fix: 'give a file that `corpgrid results` wrote' };
+  let count = 0;
   try {
-    if ((await handle.stat()).size > RECEIPT_LIMIT)
-      throw new GridError('TOO_LARGE', `${file} is larger than ${RECEIPT_LIMIT} bytes`, { path: 'receipt' });
-    const parsed: unknown = JSON.parse(await handle.readFile('utf8'));
-    const list: unknown[] = Array.isArray(parsed) ? parsed : [parsed];
-    if (list.length === 0) throw new GridError('BAD_REQUEST', `${file} holds no receipt`, { path: 'receipt' });
-    return list;
+    for await (const receipt of readJsonArray(file)) {
+      count += 1;
+      yield receipt;
+    }
   } catch (cause) {
-    if (!(cause instanceof SyntaxError)) throw cause;
-    throw new GridError('BAD_REQUEST', `${file} is not JSON: ${cause.message}`, {
-      path: 'receipt',
-      fix: 'give a file that `corpgrid results` wrote',
-      cause,
-    });
-  } finally {
-    await handle.close();
+    if (cause instanceof JsonTooLarge) throw new GridError('TOO_LARGE', `${file} is larger than ${MAX_WHOLE_JSON_BYTES} bytes`, refusal);
+    const message = cause instanceof SyntaxError ? `${file} is not JSON: ${cause.message}` : `cannot read ${file}`;
+    throw new GridError('BAD_REQUEST', message, { ...refusal, cause });
   }
+  if (count === 0) throw new GridError('BAD_REQUEST', `${file} holds no receipt`, { path: 'receipt' });
 }
 
 async function readAnswer(file: string): Promise<string> {
@@ -81,19 +74,24 @@ export function verifyCommand(program: Command): void {
         (there) => there.isDirectory(),
         () => false,
       );
-      const receipts = await readReceipts(isFolder ? receiptsIn(given) : given);
+      const files = isFolder ? await ResultsCheck.of(given) : null;
       const formerKeys = options.keys === undefined ? undefined : await readKeys(options.keys);
       const tools = { sha256, verify, ...(gridKey === undefined ? {} : { gridKey }), ...(formerKeys === undefined ? {} : { formerKeys }) };
       const inHand = options.answer === undefined ? {} : { text: await readAnswer(options.answer) };
       const verdicts: ReceiptVerdict[] = [];
-      for (const receipt of receipts) {
+      let shards: number | undefined;
+      for await (const receipt of readReceipts(isFolder ? receiptsIn(given) : given)) {
+        shards ??= Receipt.safeParse(receipt).data?.manifest.shards;
         const verdict = isAnswerReceipt(receipt) ? verifyAnswerReceipt(receipt, tools, inHand) : verifyReceipt(receipt, tools);
-        const output = isFolder ? await checkOutput(given, receipt) : null;
+        const output = (await files?.output(receipt)) ?? null;
         verdicts.push(output === null ? verdict : { ...verdict, ok: verdict.ok && output.ok, checks: [...verdict.checks, output] });
       }
-      const unproven = isFolder ? await unprovenOutputs(given, receipts) : [];
+      const unproven = (await files?.unproven()) ?? [];
       const bad = verdicts.filter((v) => !v.ok).length;
       const warnings = [...new Set(verdicts.flatMap((v) => v.warnings))];
+      if (isFolder && shards !== undefined && verdicts.length < shards) {
+        warnings.push(`the job has ${shards} shards, and ${shards - verdicts.length} of them have no receipt here`);
+      }
       if (options.json) {
         sayJson({ receipts: verdicts.length, valid: verdicts.length - bad, invalid: bad, unproven, warnings, verdicts });
       } else {

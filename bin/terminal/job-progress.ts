@@ -1,8 +1,10 @@
 import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
-import { followJob, isOver, type JobProgress } from '#sdk/client/follow-job.ts';
+import { GridError } from '#runtime/errors.ts';
+import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
-import { showFollowing } from './progress.ts';
+import { note, onOneLine } from './print.ts';
+import { withProgress } from './progress.ts';
 
 /** "agreed" would be wrong for a shard that one trusted device decided alone. */
 export function decidedWord(job: JobSummary): string {
@@ -15,14 +17,53 @@ export function progressLine(job: JobSummary, why: string | null): string {
   // The remaining shards of a failed or cancelled job neither run nor wait.
   const [started, untouched] = isOver(job) && state !== 'done' ? ['stopped', 'not run'] : ['running', 'waiting'];
   const failed = counts.failed > 0 ? `${counts.failed} failed, ` : '';
-  const line = `${name}: ${state}, ${decided}, ${failed}${counts.leased + counts.voting} ${started}, ${counts.pending + counts.blocked} ${untouched}`;
-  return why === null ? line : `${line}: ${why}`;
+  const line = `${onOneLine(name)}: ${state}, ${decided}, ${failed}${counts.leased + counts.voting} ${started}, ${counts.pending + counts.blocked} ${untouched}`;
+  const progress = progressNote(job);
+  return why === null ? `${line}${progress === null ? '' : `; ${progress}`}` : `${line}: ${why}`;
 }
 
-/** Follows a job to its end and shows its progress on stderr. */
-export function showJobProgress(client: GridClient, id: string): Promise<JobSummary> {
-  return showFollowing<JobProgress, JobSummary>(
-    ({ job, why }) => progressLine(job, why),
-    (listener) => followJob(client, id, listener),
-  );
+function duration(seconds: number): string {
+  if (seconds < 90) return `${seconds} s`;
+  return seconds < 90 * 60 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
+}
+
+/** The share of a running job that is done and the time left; null until there is any. */
+export function progressNote({ progress }: JobSummary): string | null {
+  if (progress === undefined || progress.fraction === 0) return null;
+  return `${Math.floor(progress.fraction * 100)}% done${progress.secondsLeft === null ? '' : `, about ${duration(progress.secondsLeft)} left`}`;
+}
+
+export interface ProgressOptions {
+  readonly signal?: AbortSignal;
+  /** Shows only why the job waits, because something else writes to the terminal while it runs. */
+  readonly onlyWaiting?: boolean;
+}
+
+/** Follows a job to its end, and shows its progress and its warning on stderr. */
+export function showJobProgress(
+  client: GridClient,
+  id: string,
+  { signal, onlyWaiting = false }: ProgressOptions = {},
+): Promise<JobSummary> {
+  return withProgress(async (progress) => {
+    let warning: string | undefined;
+    const listener: Parameters<typeof followJob>[2] = {
+      onProgress({ job, why }) {
+        if (job.warning !== warning && !isOver(job)) {
+          progress.end();
+          note(`warning: ${(warning = job.warning)}`);
+        }
+        if (onlyWaiting && why === null) progress.end();
+        else progress.update(progressLine(job, why));
+      },
+      onUnreachable: () => progress.update('the grid does not answer, trying again ...'),
+    };
+    try {
+      return await followJob(client, id, listener, signal);
+    } catch (cause) {
+      if (!(cause instanceof GridError) || cause.status < 500) throw cause;
+      const fix = `the job was submitted and continues when the grid is back: \`corpgrid jobs ${id}\` shows it`;
+      throw new GridError(cause.code, cause.message, { fix, cause });
+    }
+  });
 }

@@ -1,6 +1,8 @@
 import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
+import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
-import { decidedWord } from './job-progress.ts';
+import { decidedWord, progressNote } from './job-progress.ts';
 import { EXIT, onOneLine, say } from './print.ts';
 
 /** A job is a success when it is done; any other end is a failure of the work. */
@@ -8,14 +10,71 @@ export function exitFor(summary: JobSummary): void {
   if (summary.state === 'failed' || summary.state === 'cancelled') process.exitCode = EXIT.failed;
 }
 
-export function sayJob(job: JobSummary, waiting: string | null = null): void {
+/** The lines that describe a job. `waiting` says why no shard is running. */
+export function jobLines(job: JobSummary, waiting: string | null = null): string[] {
   const settled = job.counts.sealed + job.counts.provisional;
-  const trusted = restsOnTrusted(job);
-  say(`${onOneLine(job.name)} (${job.id})`);
-  say(
-    `  ${job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${job.votes} votes, ${job.maxError === undefined ? `quorum ${job.quorum}` : `error at most ${job.maxError}`}${job.verified ? '' : ' (unverified: nobody checked the results)'}`,
-  );
-  if (trusted) say('  where fewer devices than the quorum agreed, one that the grid trusts decided');
-  if (waiting !== null) return say(`  ${waiting}`);
-  for (const { reason, shards } of job.reasons) say(`  ${shards > 1 ? `${shards} shards: ` : ''}${reason}`);
+  const rule = job.maxError === undefined ? `quorum ${job.quorum}` : `error at most ${job.maxError}`;
+  const unverified = job.verified ? '' : ' (unverified: nobody checked the results)';
+  const reasons = job.reasons.map(({ reason, shards }) => `${shards > 1 && job.state !== 'failed' ? `${shards} shards: ` : ''}${reason}`);
+  const details = [
+    `${job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${job.votes} votes, ${rule}${unverified}`,
+    progressNote(job) ?? [],
+    job.inherited === undefined ? [] : `${job.inherited.shards} results are inherited from job ${job.inherited.job}`,
+    restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, one that the grid trusts decided' : [],
+    job.warning === undefined ? [] : `warning: ${job.warning}`,
+    waiting ?? reasons,
+  ];
+  return [`${onOneLine(job.name)} (${job.id})`, ...details.flat().map((line) => `  ${line}`)];
+}
+
+export function sayJob(job: JobSummary, waiting: string | null = null): void {
+  for (const line of jobLines(job, waiting)) say(line);
+}
+
+const MAX_NAMED_FAILURES = 20;
+
+/** Names the failed shards of a job by their inputs, and the commands that help. `pages` are the reports of all its shards. */
+export async function failureLines(job: JobSummary, pages: AsyncIterable<readonly ShardReport[]>): Promise<string[]> {
+  const count = job.counts.failed;
+  if (job.state !== 'failed' || count === 0) return [];
+  const failed: ShardReport[] = [];
+  for await (const page of pages) {
+    failed.push(...page.filter(({ state }) => state === 'failed'));
+    if (failed.length >= Math.min(count, MAX_NAMED_FAILURES)) break;
+  }
+  const named = failed.slice(0, MAX_NAMED_FAILURES).map(({ shard, input, deviceName, reason }) => {
+    const label = inputLabel(input);
+    return onOneLine(`  shard ${shard}${label === '' ? '' : ` (${label})`} on ${deviceName}: ${reason}`);
+  });
+  const [first] = failed;
+  return [
+    // The reason of the job already names a single one.
+    ...(count === 1 ? [] : [`${count} failed shards:`, ...named]),
+    ...(count > named.length && count > 1 ? [`  and ${count - named.length} more; shards.json in the results lists all`] : []),
+    ...(first === undefined ? [] : [`  logs:  corpgrid logs ${job.id} --stdout --stderr --shard ${first.shard}`]),
+    `  retry: corpgrid retry ${job.id} --failed`,
+  ];
+}
+
+/** The lines that describe a download. */
+export function resultsLines({ folder, outputs, receipts, missing, files, relocated = 0, empty = 0, replaced }: FetchedResults): string[] {
+  const what = files === undefined ? `${outputs} outputs` : `${files} output files of ${outputs} shards`;
+  const lines =
+    missing === undefined || receipts > 0
+      ? [
+          `${what} and ${receipts} receipts in ${folder}`,
+          missing === undefined ? [] : `  ${missing} shards have no result; shards.json names them`,
+        ]
+      : [
+          `PARTIAL: ${what} in ${folder}; ${missing} are missing (partial.json names them)`,
+          '  no receipts: the job was stopped before it could be sealed',
+        ];
+  return [
+    ...lines,
+    relocated === 0
+      ? []
+      : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,
+    empty === 0 ? [] : `  warning: in ${empty} shards no new or changed file matched the declared outputs`,
+    replaced === undefined ? [] : `  they replace the results of job ${replaced}, which \`corpgrid results\` can download again`,
+  ].flat();
 }

@@ -55,6 +55,11 @@ export function say(text: string): void {
   process.stdout.write(`${shown(text)}\n`);
 }
 
+/** A line for the user that is not part of the command's result. */
+export function note(text: string): void {
+  process.stderr.write(`${shown(text)}\n`);
+}
+
 /** One JSON document, and nothing else on stdout. */
 export function sayJson(value: unknown): void {
   // JSON lets these through, and terminals heed some of them.

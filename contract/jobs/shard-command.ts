@@ -1,5 +1,6 @@
 import { escapeGlob } from '#runtime/files/glob.ts';
 
+import type { ShardInput } from '../api/shard-reports.ts';
 import { indexAt } from './index-ranges.ts';
 import { type JobSpec, mapShardCount } from './job-spec.ts';
 import { combinationOf } from './parameter-grid.ts';
@@ -102,4 +103,15 @@ export function unknownPlaceholders(spec: Template): { readonly unknown: string[
   const resolve = resolverOf(known);
   const written = new Set(templatesOf(spec).flatMap(placeholdersIn));
   return { unknown: [...written].filter((name) => /^\p{L}[\p{L}\p{N}_-]*$/u.test(name) && resolve(name) === undefined), known };
+}
+
+/** What a shard works on, as reports name it. */
+export function shardInputOf(spec: JobSpec, index: number, row: TableRow | null): ShardInput {
+  if (index >= mapShardCount(spec)) return {};
+  const values = parametersOf(spec, index, row);
+  return {
+    ...(row?.path !== undefined && { file: row.path }),
+    ...(row?.line !== undefined && { line: row.line }),
+    ...(values.size > 0 && { values: Object.fromEntries(values) }),
+  };
 }

@@ -5,6 +5,9 @@ import type { GridClient } from './grid-client.ts';
 
 /** A new job waits briefly anyway, so the reason is requested only after this time. */
 const EXPLAIN_AFTER_MS = 2_000;
+const EXPLAIN_EVERY_MS = 1_000;
+/** The end of a short job is noticed this soon. */
+const POLL_MS = 200;
 
 export interface JobProgress {
   readonly job: JobSummary;
@@ -29,12 +32,21 @@ export async function whyWaiting(client: Pick<GridClient, 'why'>, job: JobSummar
 }
 
 /** Waits until a job is done, failed or cancelled, and returns its last summary. Errors are those of `follow`. */
-export async function followJob(client: GridClient, id: string, listener?: FollowListener<JobProgress>): Promise<JobSummary> {
+export async function followJob(
+  client: GridClient,
+  id: string,
+  listener?: FollowListener<JobProgress>,
+  signal?: AbortSignal,
+): Promise<JobSummary> {
   let waitingSince = Number.POSITIVE_INFINITY;
+  let explained: { readonly why: string | null; readonly at: number } | null = null;
   const poll = async (): Promise<JobProgress> => {
     const job = await client.job(id);
     waitingSince = isWaiting(job) ? Math.min(waitingSince, Date.now()) : Number.POSITIVE_INFINITY;
-    return { job, why: Date.now() - waitingSince >= EXPLAIN_AFTER_MS ? await whyWaiting(client, job) : null };
+    if (Date.now() - waitingSince < EXPLAIN_AFTER_MS) explained = null;
+    else if (explained === null || Date.now() - explained.at >= EXPLAIN_EVERY_MS)
+      explained = { why: await whyWaiting(client, job), at: Date.now() };
+    return { job, why: explained?.why ?? null };
   };
-  return (await follow(poll, ({ job }) => isOver(job), listener)).job;
+  return (await follow(poll, ({ job }) => isOver(job), listener, { longestPollMs: POLL_MS, signal })).job;
 }

@@ -14,14 +14,26 @@ export interface FollowListener<T> {
   readonly onUnreachable?: () => void;
 }
 
+export interface FollowOptions {
+  readonly longestPollMs?: number;
+  /** Ends the polling, which then throws the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+}
+
 /**
  * Polls long-running work until it is over, and returns its last state. A restart of the coordinator does not end the polling.
  *
  * @throws what `poll` throws; a server error only after a minute without a successful poll
  */
-export async function follow<T>(poll: () => Promise<T>, isOver: (state: T) => boolean, listener: FollowListener<T> = {}): Promise<T> {
+export async function follow<T>(
+  poll: () => Promise<T>,
+  isOver: (state: T) => boolean,
+  listener: FollowListener<T> = {},
+  { longestPollMs = LONGEST_POLL_MS, signal }: FollowOptions = {},
+): Promise<T> {
   let lostAt: number | null = null;
-  for (let pause = FIRST_POLL_MS; ; pause = Math.min(pause * 1.5, LONGEST_POLL_MS)) {
+  for (let pause = FIRST_POLL_MS; ; pause = Math.min(pause * 1.5, longestPollMs)) {
+    signal?.throwIfAborted();
     try {
       const state = await poll();
       lostAt = null;

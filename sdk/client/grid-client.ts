@@ -5,6 +5,7 @@ import { z } from 'zod';
 
 import type { ClusterReport } from '#contract/api/cluster-report.ts';
 import type { DeviceSummary, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { SignedRequest, type ObjectRef } from '#contract/primitives.ts';
@@ -45,14 +46,16 @@ export interface GridClient {
   /** Makes sure that the grid has the object; answers whether it had to be sent. `signal` breaks it off. */
   upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal): Promise<boolean>;
   submit(submission: Submission): Promise<JobSummary>;
-  /** Runs a job that failed or was cancelled again, as the job `again`. */
-  retry(id: string, again: string): Promise<JobSummary>;
+  /** Runs a job that failed or was cancelled again, as the job `again`. With `failedOnly` it keeps the accepted shards. */
+  retry(id: string, again: string, failedOnly?: boolean): Promise<JobSummary>;
   jobs(limit?: number): Promise<JobSummary[]>;
   job(id: string): Promise<JobSummary>;
   shard(id: string, index: number): Promise<ShardDetail>;
   why(id: string, index?: number): Promise<WhyPending>;
   control(id: string, action: 'pause' | 'resume' | 'cancel'): Promise<JobSummary>;
   outputs(id: string): Promise<{ index: number; ref: ObjectRef }[]>;
+  /** One page of reports, starting at the shard `from`. */
+  shardReports(id: string, from: number): Promise<ShardReport[]>;
   output(id: string, index: number): Promise<Response>;
   receipts(id: string): Promise<Receipt[]>;
   devices(): Promise<DeviceSummary[]>;
@@ -126,12 +129,16 @@ function brokenOff(cause: unknown): GridError {
 }
 
 /** The bytes of an answer as they come. @throws GridError UNREACHABLE when they end too early */
-export async function* bytesOf(response: Response): AsyncGenerator<Uint8Array> {
+export async function* bytesOf(response: Response, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
   try {
-    for await (const chunk of response.body ?? []) yield chunk;
+    for await (const chunk of response.body ?? []) {
+      if (signal?.aborted === true) break;
+      yield chunk;
+    }
   } catch (error) {
     throw brokenOff(error);
   }
+  signal?.throwIfAborted();
 }
 
 async function jsonOf<T>(response: Response): Promise<T> {
@@ -238,13 +245,15 @@ export function createGridClient({ url: given, key, scheduler = realHost().sched
       return true;
     },
     submit: (submission) => post('/api/jobs', submission),
-    retry: (id, again) => post(`/api/jobs/${encodeURIComponent(id)}/retry`, { id: again }),
+    retry: (id, again, failedOnly = false) =>
+      post(`/api/jobs/${encodeURIComponent(id)}/retry`, { id: again, ...(failedOnly && { failed: true }) }),
     jobs: (limit = 100) => get(`/api/jobs?limit=${limit}`),
     job: (id) => get(`/api/jobs/${encodeURIComponent(id)}`),
     shard: (id, index) => get(`/api/jobs/${encodeURIComponent(id)}/shards/${index}`),
     why: (id, index) => get(`/api/jobs/${encodeURIComponent(id)}/${index === undefined ? '' : `shards/${index}/`}why`),
     control: (id, action) => post(`/api/jobs/${encodeURIComponent(id)}/${action}`),
     outputs: (id) => get(`/api/jobs/${encodeURIComponent(id)}/outputs`),
+    shardReports: (id, from) => get(`/api/jobs/${encodeURIComponent(id)}/shards?from=${from}`),
     output: (id, index) => send(`/api/jobs/${encodeURIComponent(id)}/shards/${index}/output`),
     receipts: (id) => get(`/api/jobs/${encodeURIComponent(id)}/receipts`),
     devices: () => get('/api/devices'),

@@ -2,6 +2,7 @@ import { storeAnswersContract } from './store-answers.contract.ts';
 import { storeAccessContract } from './store-access.contract.ts';
 import { storeCheckpointsContract } from './store-checkpoints.contract.ts';
 import { storeClaimContract } from './store-claim.contract.ts';
+import { storeCommandsContract } from './store-commands.contract.ts';
 import { storeCommitContract } from './store-commit.contract.ts';
 import { storeJobsContract } from './store-jobs.contract.ts';
 import { storeModelsContract } from './store-models.contract.ts';
@@ -24,6 +25,7 @@ export function storeContract(open: OpenStore): void {
   storeTrustContract(open);
   storeModelsContract(open);
   storeCheckpointsContract(open);
+  storeCommandsContract(open);
   storeObjectsContract(open);
   storeHistoryContract(open);
   storeOpenWorkContract(open);

@@ -29,9 +29,10 @@ export function memoryObjects(): Objects & { keep(bytes: Uint8Array): { sha256: 
       for await (const part of source) parts.push(part);
       return save(Buffer.concat(parts));
     },
-    async open(sha256) {
+    async open(sha256, range) {
       const bytes = stored.get(sha256);
-      return bytes === undefined ? null : { size: bytes.length, stream: Readable.from([bytes]) };
+      const part = bytes?.subarray(range?.first, range?.last === undefined ? undefined : range.last + 1);
+      return bytes === undefined ? null : { size: bytes.length, stream: Readable.from([part]) };
     },
     async head(sha256) {
       const bytes = stored.get(sha256);

@@ -26,6 +26,7 @@ export interface OwnCapabilities {
   readonly site?: string;
   readonly sandbox?: SandboxGrade;
   readonly features?: string[];
+  readonly kinds?: ('wasm' | 'process' | 'inference')[];
 }
 
 const CAPABILITIES = {
@@ -54,7 +55,7 @@ function helloOf(
     cores: number;
     memoryBytes: number;
     slots: number;
-    kinds: ('wasm' | 'inference')[];
+    kinds: NonNullable<OwnCapabilities['kinds']>;
     gpus: [];
     models: [];
     features: string[];

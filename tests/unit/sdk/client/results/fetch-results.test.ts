@@ -4,8 +4,12 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { exitCodeOf } from '#bin/terminal/print.ts';
+import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
-import { checkOutput, fetchResults, receiptsIn } from '#sdk/client/results-folder.ts';
+import { ResultsCheck } from '#sdk/client/results/check-results.ts';
+import { fetchResults } from '#sdk/client/results/fetch-results.ts';
+import { receiptsIn } from '#sdk/client/results/results-folder.ts';
 import { inventDevice, inventJob, type InventedJob, outputOf, receiptOf } from '#tests/support/invented-jobs.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
@@ -17,6 +21,7 @@ const picture = doneJob('picture', 3);
 const { id } = picture.summary;
 const receiptsOf = (job: InventedJob) => Array.from(job.states, (_, index) => receiptOf(job, index));
 const receipts = receiptsOf(picture);
+const refOf = (bytes: Uint8Array) => ({ sha256: sha256Hex(bytes), size: bytes.length });
 
 /** A grid that has this job, with other answers where `broken` has some. */
 async function gridWith(broken: Readonly<Record<string, Reply>> = {}, job = picture): Promise<ReturnType<typeof createGridClient>> {
@@ -27,7 +32,13 @@ async function gridWith(broken: Readonly<Record<string, Reply>> = {}, job = pict
   ]);
   const { url } = await scriptedHttp({
     [of]: json(job.summary),
-    [`${of}/outputs`]: json(receiptsOf(job).map((receipt, index) => ({ index, ref: receipt?.leaf.output }))),
+    [`${of}/shards?from=0`]: json(
+      Array.from(job.states, (state, shard) => ({
+        shard,
+        input: {},
+        output: SHARD_STATES[state] === 'failed' ? null : refOf(outputOf(job, shard)),
+      })),
+    ),
     [`${of}/receipts`]: json(receiptsOf(job)),
     ...Object.fromEntries(outputs),
     ...broken,
@@ -43,11 +54,12 @@ const cut: Reply = (response) => {
 it('holds every output and the receipts, which prove those and no others', async () => {
   const folder = path.join(await temporaryFolder('results'), 'new');
   expect(await fetchResults(await gridWith(), id, folder)).toEqual({ folder, outputs: 3, receipts: 3 });
-  expect((await readdir(folder)).sort()).toEqual(['receipts.json', 'shard-000000', 'shard-000001', 'shard-000002']);
+  expect((await readdir(folder)).sort()).toEqual(['receipts.json', 'shard-000000', 'shard-000001', 'shard-000002', 'shards.json']);
   expect(JSON.parse(await readFile(receiptsIn(folder), 'utf8'))).toEqual(receipts);
   await writeFile(path.join(folder, 'shard-000002'), 'forged');
   await rm(path.join(folder, 'shard-000001'));
-  expect(await Promise.all(receipts.map((receipt) => checkOutput(folder, receipt)))).toMatchObject([
+  const check = await ResultsCheck.of(folder);
+  expect(await Promise.all(receipts.map((receipt) => check.output(receipt)))).toMatchObject([
     { ok: true },
     { ok: false, detail: 'the folder has no file of this shard' },
     { ok: false, detail: 'shard-000002 is not the output that was agreed on' },
@@ -73,7 +85,7 @@ it('what a larger job had left there passed for a part of the next one, and `ver
   await fetchResults(await gridWith(), id, folder);
   const outputs = ['shard-000000', 'shard-000001', 'shard-000002'];
   // No receipt ever told of the others: they are somebody's own.
-  expect((await readdir(folder)).sort()).toEqual(['notes', 'receipts.json', 'result', ...outputs, 'shard-000009']);
+  expect((await readdir(folder)).sort()).toEqual(['notes', 'receipts.json', 'result', ...outputs, 'shard-000009', 'shards.json']);
 
   const verified = await runCorpgrid(['verify', folder, '--json']);
   expect(verified.code).toBe(1);
@@ -98,7 +110,7 @@ it('a connection that broke in the middle left half an output under its final na
   const error: unknown = await fetchResults(client, id, folder).catch((thrown: unknown) => thrown);
   expect(error).toMatchObject({ code: 'UNREACHABLE', message: expect.stringContaining('the connection broke') as string });
   expect(exitCodeOf(error)).toBe(3);
-  expect(await readdir(folder)).toEqual(['shard-000000']);
+  expect(await readdir(folder)).toEqual([]);
 });
 
 it('an answer that was cut off, or was no JSON, was shown as a defect of the command', async () => {
@@ -125,14 +137,22 @@ it('the good outputs of a job that failed were lost: `--partial` fetches them, a
     devices: [inventDevice(0), inventDevice(1)],
   });
   const of = `/api/jobs/${failed.summary.id}`;
-  const ref = { sha256: '0'.repeat(64), size: 1 };
-  const client = await gridWith({ [`${of}/outputs`]: json([{ index: 2, ref }]) }, failed);
+  const client = await gridWith(
+    { [`${of}/receipts`]: (response) => void response.writeHead(404).end('{"code":"NOT_FOUND","message":"none"}') },
+    failed,
+  );
   await expect(fetchResults(client, failed.summary.id, folder)).rejects.toMatchObject({
     code: 'CONFLICT',
     fix: expect.stringMatching(/retry.*--partial/),
   });
-  expect(await fetchResults(client, failed.summary.id, folder, { partial: true })).toEqual({ folder, outputs: 1, receipts: 0, missing: 3 });
-  expect((await readdir(folder)).sort()).toEqual(['partial.json', 'shard-000002']);
+  expect(await fetchResults(client, failed.summary.id, folder, { partial: true })).toEqual({
+    folder,
+    outputs: 1,
+    receipts: 0,
+    missing: 3,
+    replaced: id,
+  });
+  expect((await readdir(folder)).sort()).toEqual(['partial.json', 'shard-000002', 'shards.json']);
   expect(JSON.parse(await readFile(path.join(folder, 'partial.json'), 'utf8'))).toMatchObject({
     state: 'failed',
     outputs: ['shard-000002'],
@@ -140,5 +160,5 @@ it('the good outputs of a job that failed were lost: `--partial` fetches them, a
   });
   const small = doneJob('small', 1);
   await fetchResults(await gridWith({}, small), small.summary.id, folder);
-  expect((await readdir(folder)).sort()).toEqual(['receipts.json', 'shard-000000']);
+  expect((await readdir(folder)).sort()).toEqual(['receipts.json', 'shard-000000', 'shards.json']);
 });

@@ -1,0 +1,88 @@
+import { createHash } from 'node:crypto';
+import { readdir, stat } from 'node:fs/promises';
+import path from 'node:path';
+
+import { Receipt, type ReceiptCheck } from '#contract/receipts/receipt.ts';
+import { FileSetError } from '#runtime/files/file-set.ts';
+import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
+
+import { cutFile } from '../upload-parts.ts';
+import { type SavedFile, savedShardsIn, shardName, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
+
+const outputCheck = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'output-file', ok, detail });
+
+/** Checks the files of a results folder against receipts. shards.json is not signed: it only says which files to hash. */
+export class ResultsCheck {
+  readonly #folder: string;
+  readonly #declared: ReadonlyMap<number, readonly SavedFile[]>;
+  /** Paths that a receipt has claimed, whether or not their contents matched. */
+  readonly #claimed = new Set<string>();
+
+  private constructor(folder: string, declared: ReadonlyMap<number, readonly SavedFile[]>) {
+    this.#folder = folder;
+    this.#declared = declared;
+  }
+
+  static async of(folder: string): Promise<ResultsCheck> {
+    const declared = new Map<number, readonly SavedFile[]>();
+    try {
+      for await (const { shard, files } of savedShardsIn(folder)) if (files !== undefined) declared.set(shard, files);
+    } catch {
+      // Released clients wrote no such file. Without it, the check of each declared output fails.
+    }
+    return new ResultsCheck(folder, declared);
+  }
+
+  /** Whether the shard's files have the bytes that its receipt proves. Null: the document is no receipt of a shard. */
+  async output(document: unknown): Promise<ReceiptCheck | null> {
+    const receipt = Receipt.safeParse(document).data;
+    if (receipt === undefined) return null;
+    const files = this.#declared.get(receipt.leaf.shard);
+    return files === undefined ? this.#stdout(receipt) : this.#files(receipt, files);
+  }
+
+  /** Files that look like outputs and that none of the checked receipts covers. */
+  async unproven(): Promise<string[]> {
+    const entries = await readdir(this.#folder, { withFileTypes: true });
+    const stdouts = entries.flatMap((entry) => (!entry.isDirectory() && STDOUT_NAME.test(entry.name) ? entry.name : []));
+    const declared = [...this.#declared.values()].flat().map(({ savedAs }) => savedAs);
+    return [...new Set([...stdouts, ...declared])].filter((name) => !this.#claimed.has(name)).sort();
+  }
+
+  async #stdout(receipt: Receipt): Promise<ReceiptCheck> {
+    const { output } = receipt.leaf;
+    const name = stdoutNameOf(receipt);
+    this.#claimed.add(name);
+    const file = path.join(this.#folder, name);
+    const there = await stat(file).catch(() => null);
+    if (there === null || there.isDirectory()) return outputCheck(false, 'the folder has no file of this shard');
+    const isProven = there.size === output.size && (await cutFile(file, there.size)).file.sha256 === output.sha256;
+    return outputCheck(isProven, `${name} ${isProven ? 'is' : 'is not'} the output that was agreed on`);
+  }
+
+  async #files({ leaf }: Receipt, files: readonly SavedFile[]): Promise<ReceiptCheck> {
+    for (const { savedAs } of files) this.#claimed.add(savedAs);
+    for (const { path: name, savedAs, size } of files) {
+      if (savedAs !== name && savedAs !== `${shardName(leaf.shard)}/${name}`)
+        return outputCheck(false, `${savedAs} is not the place of ${name}`);
+      const there = await stat(path.join(this.#folder, savedAs)).catch(() => null);
+      if (there === null) return outputCheck(false, `${savedAs} is missing`);
+      if (!there.isFile() || there.size !== size) return outputCheck(false, `${savedAs} is not the output that was agreed on`);
+    }
+    const places = new Map(files.map((file) => [file.path, file.savedAs]));
+    const entries = files.map(({ savedAs: _savedAs, ...file }) => ({ type: 'file', ...file }) as const);
+    const hash = createHash('sha256');
+    let reading = 'shards.json';
+    try {
+      for await (const chunk of fileSetBytes(entries, (entry) => path.join(this.#folder, (reading = places.get(entry.path) ?? ''))))
+        hash.update(chunk);
+    } catch (error) {
+      return outputCheck(false, `${reading} ${error instanceof FileSetError ? 'is not the output that was agreed on' : 'cannot be read'}`);
+    }
+    const isProven = hash.digest('hex') === leaf.output.sha256;
+    return outputCheck(
+      isProven,
+      `the files that shards.json lists for shard ${leaf.shard} ${isProven ? 'are' : 'are not'} the outputs that were agreed on`,
+    );
+  }
+}

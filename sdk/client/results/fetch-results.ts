@@ -1,0 +1,94 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { bytesOf, type GridClient } from '../grid-client.ts';
+import { type ResultSource, type SavedResults, saveResults } from './save-results.ts';
+import type { OpenOutput } from './shard-output.ts';
+
+export interface FetchedResults extends Partial<Pick<SavedResults, 'files' | 'relocated' | 'empty'>> {
+  readonly folder: string;
+  /** Shards with a result. */
+  readonly outputs: number;
+  readonly receipts: number;
+  /** Shards without a result; left out if the job is done. */
+  readonly missing?: number;
+  /** Another job whose results the folder held before. */
+  readonly replaced?: string;
+}
+
+export interface FetchOptions {
+  /** Also accept a job that was stopped by a failure or cancelled, and download the outputs that it has. */
+  readonly partial?: boolean;
+  /** Called before each download. `number` counts from 1. */
+  readonly onOutput?: (number: number, total: number) => void;
+  readonly signal?: AbortSignal;
+}
+
+/** The reports of all shards of a job, a page at a time. */
+export async function* shardReportsOf(client: GridClient, job: Pick<JobSummary, 'id' | 'shards'>): AsyncGenerator<readonly ShardReport[]> {
+  for (let from = 0; from < job.shards; from += MAX_SHARD_REPORTS) yield await client.shardReports(job.id, from);
+}
+
+export function outputOpener(client: GridClient, job: string, signal?: AbortSignal): OpenOutput {
+  return async (shard) => bytesOf(await client.output(job, shard), signal);
+}
+
+/** Whether the job has receipts: it is done, or it ran to its end past failed shards. */
+async function isSealed(client: GridClient, job: JobSummary): Promise<boolean> {
+  const { pending, leased, voting, provisional } = job.counts;
+  if (job.state !== 'failed' || pending + leased + voting > 0 || provisional === 0) return job.state === 'done';
+  try {
+    await (await client.open(`/api/jobs/${job.id}/receipts`)).body?.cancel();
+    return true;
+  } catch (error) {
+    if (error instanceof GridError && error.code === 'NOT_FOUND') return false;
+    throw error;
+  }
+}
+
+/**
+ * Downloads the results of a job into a folder; `saveResults` says what happens to the files that are there.
+ *
+ * @throws GridError CONFLICT while the job has no final results, UNREACHABLE, and BAD_REQUEST if the folder cannot be written
+ */
+export async function fetchResults(client: GridClient, id: string, folder: string, options: FetchOptions = {}): Promise<FetchedResults> {
+  const job = await client.job(id);
+  const hasEnded = job.state === 'failed' || job.state === 'cancelled';
+  const hasReceipts = await isSealed(client, job);
+  if (!hasReceipts && !(options.partial === true && hasEnded)) {
+    throw new GridError('CONFLICT', `job ${id} is ${job.state}: results are final once it is done`, {
+      fix: hasEnded
+        ? '`corpgrid retry ID --failed` runs what is missing; `--partial` fetches the outputs that it has'
+        : '`corpgrid jobs ID` shows its progress',
+    });
+  }
+  const { signal } = options;
+  async function* receipts(): AsyncGenerator<Uint8Array> {
+    yield* bytesOf(await client.open(`/api/jobs/${job.id}/receipts`), signal);
+  }
+  const source: ResultSource = {
+    job: job.id,
+    mergeShard: job.hasMerge ? job.shards - 1 : null,
+    pages: shardReportsOf(client, job),
+    open: outputOpener(client, job.id, signal),
+    record(outputs, missing) {
+      if (hasReceipts) return { name: 'receipts', contents: receipts() };
+      const partial = { job: job.id, name: job.name, state: job.state, reasons: job.reasons, outputs, missing };
+      return { name: 'partial', contents: `${JSON.stringify(partial, null, 1)}\n` };
+    },
+  };
+  const total = job.counts.provisional + job.counts.sealed;
+  const { outputs, missing, replaced, ...files } = await saveResults(folder, source, {
+    signal,
+    onOutput: (number) => options.onOutput?.(number, total),
+  });
+  return {
+    folder,
+    outputs,
+    receipts: hasReceipts ? outputs : 0,
+    ...(hasEnded && { missing }),
+    ...(job.hasOutputs && files),
+    ...(replaced !== null && { replaced }),
+  };
+}

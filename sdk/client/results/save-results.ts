@@ -1,0 +1,189 @@
+import { lstat, mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import { GridError } from '#runtime/errors.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+
+import { type EarlierResults, inTheWay, readEarlierResults, removeEarlierResults } from './earlier-results.ts';
+import { jsonArrayLines } from './json-array-file.ts';
+import { FreePlaces, outputPlacer, STAGING_PREFIX } from './place-outputs.ts';
+import { RECORDS, type SavedFile, stdoutName } from './results-folder.ts';
+import { isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
+
+const PARALLEL_DOWNLOADS = 8;
+
+export interface ResultSource {
+  readonly job: string;
+  /** The index of the merge shard, or null. */
+  readonly mergeShard: number | null;
+  /** All shards in their order, a page at a time. */
+  readonly pages: AsyncIterable<readonly ShardReport[]> | Iterable<readonly ShardReport[]>;
+  readonly open: OpenOutput;
+  /** The contents of receipts.json or partial.json, once the names of the standard outputs and the shards without a result are known. */
+  readonly record?: (
+    stdouts: readonly string[],
+    missing: readonly number[],
+  ) => { name: 'receipts' | 'partial'; contents: AsyncIterable<Uint8Array> | string };
+}
+
+export interface SaveOptions {
+  /** Called before each shard's download. `number` counts from 1. */
+  readonly onOutput?: ((number: number) => void) | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface SavedResults {
+  /** Shards with a result, and without one. */
+  readonly outputs: number;
+  readonly missing: number;
+  /** Declared output files, those of them that are below a folder of their shard, and shards whose patterns matched nothing. */
+  readonly files: number;
+  readonly relocated: number;
+  readonly empty: number;
+  /** Another job whose results the folder held before. */
+  readonly replaced: string | null;
+}
+
+interface Staged {
+  /** The element of shards.json, without what was written. */
+  readonly entry: Omit<ShardReport, 'outputBase64' | 'outputPatterns' | 'progress'>;
+  readonly stdout?: { readonly name: string; readonly staged: string };
+  readonly files?: (Omit<SavedFile, 'savedAs'> & { readonly staged: string; savedAs?: string })[];
+}
+
+/**
+ * Writes a job's results into a folder, in place of those that an earlier call wrote there. Everything is downloaded and verified before
+ * the folder changes. No file of the user's is replaced or deleted, and no link in the folder is followed.
+ *
+ * @throws GridError BAD_REQUEST if the folder cannot be written; what the source throws
+ */
+export async function saveResults(folder: string, source: ResultSource, options: SaveOptions = {}): Promise<SavedResults> {
+  try {
+    await mkdir(folder, { recursive: true });
+    const earlier = await readEarlierResults(folder);
+    const staging = await mkdtemp(path.join(folder, STAGING_PREFIX));
+    try {
+      return await install({ folder, staging, earlier }, source, await download(staging, source, options));
+    } finally {
+      await rm(staging, { recursive: true, force: true });
+    }
+  } catch (cause) {
+    if (Refusal.is(cause) || !(cause instanceof Error && 'syscall' in cause)) throw cause;
+    throw new GridError('BAD_REQUEST', `cannot write to ${folder}: ${cause.message}`, {
+      path: '--out',
+      fix: 'name a folder that you may write to and that has enough free space',
+      cause,
+    });
+  }
+}
+
+async function download(staging: string, { pages, open, mergeShard }: ResultSource, { onOutput, signal }: SaveOptions): Promise<Staged[]> {
+  let [names, started] = [0, 0];
+  const stage = (): string => path.join(staging, String((names += 1)));
+  const failures: unknown[] = [];
+
+  async function stageShard(report: ShardReport): Promise<Staged> {
+    const { outputBase64: _bytes, outputPatterns, progress: _progress, ...entry } = report;
+    if (!isAccepted(report) || failures.length > 0) return { entry };
+    signal?.throwIfAborted();
+    onOutput?.((started += 1));
+    if (outputPatterns !== undefined) return { entry, files: await stageFiles(report, open, stage) };
+    const staged = stage();
+    await writeFile(staged, outputBytes(report, open), { flag: 'wx' });
+    return { entry, stdout: { name: stdoutName(report.shard, report.shard === mergeShard), staged } };
+  }
+
+  const shards: Staged[] = [];
+  for await (const page of pages) {
+    // All downloads end before a failure is thrown, so none writes into the staging folder while it is being removed.
+    const staged = await mapBounded(page, PARALLEL_DOWNLOADS, (report) =>
+      stageShard(report).catch((error: unknown) => void failures.push(error)),
+    );
+    if (failures.length > 0) throw failures[0];
+    shards.push(...staged.filter((shard) => shard !== undefined));
+  }
+  return shards;
+}
+
+interface Places {
+  readonly folder: string;
+  readonly staging: string;
+  readonly earlier: EarlierResults;
+}
+
+async function install({ folder, staging, earlier }: Places, source: ResultSource, shards: readonly Staged[]): Promise<SavedResults> {
+  const moves = await planMoves(folder, earlier, shards);
+  const missing = shards.flatMap(({ entry }) => (entry.output === null ? entry.shard : []));
+  const record = source.record?.(
+    shards.flatMap(({ stdout }) => stdout?.name ?? []),
+    missing,
+  );
+  if (record !== undefined) await writeFile(path.join(staging, RECORDS[record.name]), record.contents);
+  await writeFile(path.join(staging, RECORDS.shards), inBlocks(jsonArrayLines(elementsOf(source.job, shards))));
+
+  await removeEarlierResults(folder, earlier);
+  for (const name of [RECORDS.receipts, RECORDS.partial]) await rm(path.join(folder, name), { force: true });
+  // The list goes first: after an interruption, the next download knows which files are its own.
+  await rename(path.join(staging, RECORDS.shards), path.join(folder, RECORDS.shards));
+  const made = new Set([folder]);
+  for (const { staged, name } of moves) {
+    const target = path.join(folder, name);
+    if (!made.has(path.dirname(target))) await mkdir(path.dirname(target), { recursive: true });
+    made.add(path.dirname(target));
+    // Names that differ only in letter case can be one file here.
+    if ((await lstat(target).catch(() => null)) !== null) throw inTheWay(folder, name);
+    await rename(staged, target);
+  }
+  if (record !== undefined) await rename(path.join(staging, RECORDS[record.name]), path.join(folder, RECORDS[record.name]));
+
+  const files = shards.flatMap((shard) => shard.files ?? []);
+  return {
+    outputs: shards.length - missing.length,
+    missing: missing.length,
+    files: files.length,
+    relocated: files.filter((file) => file.savedAs !== file.path).length,
+    empty: shards.filter((shard) => shard.files?.length === 0).length,
+    replaced: earlier.job !== source.job && earlier.files.size > 0 ? earlier.job : null,
+  };
+}
+
+/** Chooses the place of every staged file, and sets `savedAs`. */
+async function planMoves(folder: string, earlier: EarlierResults, shards: readonly Staged[]): Promise<{ staged: string; name: string }[]> {
+  const free = new FreePlaces(folder, earlier.files);
+  const place = outputPlacer(
+    shards.flatMap(({ files = [] }) => files.map((file) => file.path)),
+    free,
+  );
+  const moves: { staged: string; name: string }[] = [];
+  for (const { entry, stdout, files = [] } of shards) {
+    if (stdout !== undefined && !(await free.has(stdout.name))) throw inTheWay(folder, stdout.name);
+    if (stdout !== undefined) moves.push(stdout);
+    for (const file of files) {
+      file.savedAs = await place(entry.shard, file.path);
+      if (file.savedAs !== file.path && !(await free.has(file.savedAs))) throw inTheWay(folder, file.savedAs);
+      moves.push({ staged: file.staged, name: file.savedAs });
+    }
+  }
+  return moves;
+}
+
+function* elementsOf(job: string, shards: readonly Staged[]): Generator<unknown> {
+  for (const { entry, stdout, files } of shards) {
+    const saved = files?.map(({ path: name, savedAs, size, sha256, executable }) => ({ path: name, savedAs, size, sha256, executable }));
+    yield { ...entry, stdout: stdout?.name, files: saved, job };
+  }
+}
+
+/** One write per line would cost more than the lines do. */
+function* inBlocks(texts: Iterable<string>): Generator<string> {
+  let block = '';
+  for (const text of texts) {
+    block += text;
+    if (block.length < 256 * 1024) continue;
+    yield block;
+    block = '';
+  }
+  yield block;
+}

@@ -1,0 +1,80 @@
+import { createHash } from 'node:crypto';
+import { writeFile } from 'node:fs/promises';
+
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
+import { globMatcher, literalOf } from '#runtime/files/glob.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+
+/** Opens the output of a shard that is too large to be in its report. */
+export type OpenOutput = (shard: number) => Promise<AsyncIterable<Uint8Array>>;
+
+export type AcceptedShard = ShardReport & { readonly output: ObjectRef };
+
+export function isAccepted(report: ShardReport): report is AcceptedShard {
+  return report.output !== null;
+}
+
+/** The bytes of a shard's output. @throws GridError HASH_MISMATCH at their end if they are not the accepted ones */
+export async function* outputBytes({ shard, output, outputBase64 }: AcceptedShard, open: OpenOutput): AsyncGenerator<Uint8Array> {
+  const hash = createHash('sha256');
+  let size = 0;
+  for await (const chunk of outputBase64 === undefined ? await open(shard) : [Buffer.from(outputBase64, 'base64')]) {
+    size += chunk.length;
+    if (size > output.size) break;
+    hash.update(chunk);
+    yield chunk;
+  }
+  if (size === output.size && hash.digest('hex') === output.sha256) return;
+  throw new GridError('HASH_MISMATCH', `the output of shard ${shard} does not have the SHA-256 that its devices signed`, {
+    fix: 'download it again; if it stays damaged, run `corpgrid objects verify` and submit the job again',
+  });
+}
+
+const WINDOWS_REFUSES = /[<>:"|?*]|[. ](\/|$)|(^|\/)(con|prn|aux|nul|com\d|lpt\d)(\.|\/|$)/i;
+
+/** The device chose the names, so each must be safe here and must be one that the job declared. */
+function nameProblem(names: readonly string[], patterns: readonly string[]): string | null {
+  const matches = globMatcher(patterns);
+  const takesAll = patterns.some((pattern) => literalOf(pattern) === '');
+  for (const name of names) {
+    if (!takesAll && ![name, ...parentsOf(name)].some(matches)) return `${JSON.stringify(name)} matches none of the declared outputs`;
+    if (process.platform === 'win32' && WINDOWS_REFUSES.test(name)) return `Windows does not allow the name ${JSON.stringify(name)}`;
+  }
+  return null;
+}
+
+/**
+ * Writes each declared output of a shard to a new file, whose place `stage` chooses. The names from the device are not used as paths.
+ *
+ * @throws GridError BAD_BUNDLE if the output is not a valid set of the declared files
+ */
+export async function stageFiles(
+  report: AcceptedShard,
+  open: OpenOutput,
+  stage: () => string,
+): Promise<(FileEntry & { readonly staged: string })[]> {
+  try {
+    return await readFileSet(outputBytes(report, open), async (reader) => {
+      const files = reader.entries.filter((entry) => entry.type === 'file').map((entry) => ({ ...entry, staged: stage() }));
+      const problem =
+        outputsProblem(reader, report.output.size) ??
+        nameProblem(
+          files.map(({ path }) => path),
+          report.outputPatterns ?? [],
+        );
+      if (problem !== null) throw new FileSetError(problem);
+      for (const file of files) await writeFile(file.staged, reader.contents(file), { flag: 'wx', mode: file.executable ? 0o777 : 0o666 });
+      await reader.finish();
+      return files;
+    });
+  } catch (cause) {
+    if (!(cause instanceof FileSetError)) throw cause;
+    throw new GridError('BAD_BUNDLE', `the outputs of shard ${report.shard} from ${report.deviceName} were refused: ${cause.message}`, {
+      fix: 'the device or the store may be faulty: run `corpgrid objects verify`, and submit the job again with --quorum 2',
+      cause,
+    });
+  }
+}

@@ -1,0 +1,220 @@
+import { expect, it } from 'vitest';
+
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { ATTEMPT_REPORTS, type Fault } from '#contract/agent/attempt-report.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+import { verify } from '#runtime/identity/verify.ts';
+import { type Stage, withSystem } from '#tests/support/actors.ts';
+import { entriesOf, fileSetOf, uncheckedFileSet } from '#tests/support/file-sets.ts';
+import type { Answer, SimulatedDevice } from '#tests/support/simulated-device.ts';
+import { simulatedGrid } from '#tests/support/simulated-grid.ts';
+
+const [JOB, RETRY, THIRD] = [1, 2, 3].map((n) => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e9${n}`) as [string, string, string];
+const BY = { tenant: 'default', name: 'test', role: 'submitter' } as const;
+const CURRENT = { kinds: ['process' as const], features: ['batches', ATTEMPT_REPORTS, PROCESS_TREE] };
+const RELEASED = { kinds: ['process' as const], features: ['batches'] };
+
+const says = (text: string): ReturnType<Answer> => ({ output: Buffer.from(text) });
+
+function fails({ fence, job, shard }: RunCommand, device: SimulatedDevice, fault: Fault = 'program'): null {
+  device.send({ type: 'attemptFailed', fence, job, shard, reason: `${fault} fault`, fault });
+  return null;
+}
+
+async function sceneOf(stage: Stage) {
+  const grid = await simulatedGrid(stage);
+  const { jobService } = grid;
+  /** Lets virtual time pass for a question to an actor. */
+  const asked = async <T>(question: Promise<T>): Promise<T> => (await Promise.all([question, stage.host.settle()]))[0];
+  return {
+    ...grid,
+    asked,
+    script: grid.objects.keep(Buffer.from('#!/bin/sh\n')),
+    async run(fields: Record<string, unknown>, ms = 20_000) {
+      const spec = JobSpec.parse({ version: 1, name: 'test', shards: { count: 1 }, limits: { memoryMiB: 1 }, ...fields });
+      await jobService.submit({ id: JOB, spec }, BY);
+      await stage.host.advance(ms);
+      return asked(jobService.summary(JOB, null));
+    },
+    async receiptsOf(id: string) {
+      const receipts = (await Array.fromAsync(await jobService.receipts(id, null, null))).flat();
+      for (const receipt of receipts) expect(verifyReceipt(receipt, { sha256, verify }).checks.filter(({ ok }) => !ok)).toEqual([]);
+      return receipts;
+    },
+  };
+}
+
+function scenario(title: string, play: (grid: Awaited<ReturnType<typeof sceneOf>>, stage: Stage) => Promise<void>): void {
+  it(title, () =>
+    withSystem(async (stage) => {
+      const grid = await sceneOf(stage);
+      await play(grid, stage);
+      await grid.close();
+    }),
+  );
+}
+
+scenario('a command continues past failed shards, and retries inherit results whose receipts verify', async (grid, stage) => {
+  const broken = new Set(['11', '13']);
+  const ran: string[] = [];
+  await grid.addDevice(
+    'only',
+    (command, device) => {
+      const index = command.process?.argv?.[1] ?? '';
+      ran.push(index);
+      return broken.has(index) ? fails(command, device) : says(`ok ${index}`);
+    },
+    CURRENT,
+  );
+  const failed = await grid.run({ run: ['work', '{index}'], shards: { array: '10-15' } });
+  expect(failed).toMatchObject({ state: 'failed', counts: { provisional: 4, failed: 2 } });
+  expect(failed.reasons).toEqual([{ reason: '2 of 6 shards failed; shard 1: program fault (input: index=11)', shards: 2 }]);
+  expect(ran.splice(0)).toHaveLength(6);
+  expect((await grid.receiptsOf(JOB)).map(({ leaf }) => leaf.shard)).toEqual([0, 2, 4, 5]);
+
+  for (const [from, to, mended] of [
+    [JOB, RETRY, '11'],
+    [RETRY, THIRD, '13'],
+  ] as const) {
+    broken.delete(mended);
+    await grid.jobService.retry(from, to, BY, true);
+    await stage.host.advance(10_000);
+  }
+  expect(ran.sort()).toEqual(['11', '13', '13']);
+  expect(await grid.jobService.summary(THIRD, null)).toMatchObject({ state: 'done', inherited: { job: RETRY, shards: 5 } });
+  const receipts = await grid.receiptsOf(THIRD);
+  expect(receipts.map(({ leaf }) => leaf.inheritedFrom)).toEqual([JOB, RETRY, JOB, undefined, JOB, JOB]);
+  const forged = { ...receipts[0], leaf: { ...receipts[0]?.leaf, inheritedFrom: RETRY } };
+  expect(verifyReceipt(forged, { sha256, verify }).ok).toBe(false);
+  const reports = await grid.jobService.shardReports(THIRD, { from: 0, to: 6 }, null);
+  expect(reports.map(({ outputBase64 = '' }) => atob(outputBase64))).toEqual([10, 11, 12, 13, 14, 15].map((n) => `ok ${n}`));
+  await expect(grid.jobService.remove(JOB, null)).rejects.toMatchObject({ code: 'CONFLICT', fix: `delete job ${RETRY} first` });
+});
+
+scenario('a module can opt in, and its merge shard runs once a retry has completed the others', async (grid, stage) => {
+  let isBroken = true;
+  const answer: Answer = (command, device) => (isBroken && command.shard === 1 ? fails(command, device) : says(`${command.input.length}`));
+  for (const name of ['a', 'b']) await grid.addDevice(name, answer, CURRENT);
+  const { script: module } = grid;
+  const failed = await grid.run({
+    kind: 'process',
+    module,
+    merge: { module },
+    shards: { count: 3 },
+    onFailure: 'continue',
+    maxFailures: 2,
+  });
+  expect(failed).toMatchObject({ state: 'failed', counts: { provisional: 2, failed: 1, blocked: 1 } });
+  expect(await grid.receiptsOf(JOB)).toHaveLength(2);
+  isBroken = false;
+  await grid.jobService.retry(JOB, RETRY, BY, true);
+  await stage.host.advance(10_000);
+  expect(await grid.receiptsOf(RETRY)).toHaveLength(4);
+  expect(Buffer.from((await grid.jobService.output(RETRY, 3, null)).bytes ?? []).toString()).toBe('3');
+});
+
+scenario('a job that stops at its first failure has no receipts, and its retry keeps the accepted shards', async (grid, stage) => {
+  let isBroken = true;
+  await grid.addDevice('only', (command, device) => (isBroken && command.shard === 2 ? fails(command, device) : says('ok')), CURRENT);
+  const failed = await grid.run({ run: 'work', shards: { count: 9 }, onFailure: 'stop', maxParallel: 1 });
+  expect(failed).toMatchObject({ state: 'failed', counts: { provisional: 2, failed: 1 } });
+  await expect(grid.receiptsOf(JOB)).rejects.toMatchObject({ code: 'NOT_FOUND' });
+  isBroken = false;
+  expect(await grid.jobService.retry(JOB, RETRY, BY, true)).toMatchObject({ inherited: { shards: 2 } });
+  await stage.host.advance(2_500);
+  expect(await grid.receiptsOf(RETRY)).toHaveLength(9);
+});
+
+scenario('failing inputs do not pause the machine for the other shards', async (grid) => {
+  await grid.addDevice('only', (command, device) => fails(command, device), CURRENT);
+  expect(await grid.run({ run: 'work', shards: { count: 40 } }, 6_000)).toMatchObject({ state: 'failed', counts: { failed: 40 } });
+});
+
+scenario('a fault of the machine does not use up the only attempt', async (grid) => {
+  let faults = 4;
+  await grid.addDevice('only', (command, device) => (faults-- > 0 ? fails(command, device, 'machine') : says('ok')), CURRENT);
+  expect(await grid.run({ run: 'work' })).toMatchObject({ state: 'done' });
+});
+
+scenario('a released agent gets no command, and gets a released job in the form that it knows', async (grid, stage) => {
+  const commands: RunCommand[] = [];
+  await grid.addDevice('old', (command) => (commands.push(command), says('ok')), RELEASED);
+  expect(await grid.run({ run: 'work' }, 3_000)).toMatchObject({ state: 'running', counts: { pending: 1 } });
+  expect((await grid.asked(grid.jobService.why(JOB, null, null))).text).toContain('too old');
+  await grid.submit(RETRY, 1, 1, { changes: { kind: 'process', module: grid.script } });
+  await stage.host.advance(3_000);
+  expect(commands.map(({ job, process, reports }) => [job, process, reports])).toEqual([[RETRY, undefined, undefined]]);
+});
+
+scenario('votes from the old and the new sandbox do not count against each other', async (grid) => {
+  await grid.addDevice('old', () => says('sum=0'), { ...RELEASED, owner: 'old' });
+  for (const name of ['a', 'b', 'c']) await grid.addDevice(name, () => says('sum=24'), { ...CURRENT, owner: name, trusted: name === 'c' });
+  const summary = await grid.run({ kind: 'process', module: grid.script, shards: { count: 30 }, trust: { maxError: 0.01 } }, 60_000);
+  expect(summary).toMatchObject({ state: 'done' });
+  expect(summary.warning).toBeUndefined();
+  const [old] = await grid.store.standings({ device: 'dev-old0000000' });
+  expect(old?.results).toBeGreaterThan(0);
+  expect(old).toMatchObject({ strikes: 0, quarantine: null });
+});
+
+const NOT_DETERMINISTIC = expect.stringMatching(/differ between machines.*not deterministic.*quorum: 1/) as string;
+const random: Answer = (_command, device) => says(device.id);
+
+scenario('a command whose replicas disagree fails with the fix', async (grid) => {
+  for (const name of ['a', 'b']) await grid.addDevice(name, random, CURRENT);
+  expect(await grid.run({ run: 'work', quorum: 2 })).toMatchObject({ state: 'failed', reasons: [{ reason: NOT_DETERMINISTIC }] });
+});
+
+scenario('a module whose replicas disagree waits with a warning', async (grid) => {
+  for (const name of ['a', 'b']) await grid.addDevice(name, random, CURRENT);
+  expect(await grid.run({ kind: 'process', module: grid.script })).toMatchObject({ state: 'running', warning: NOT_DETERMINISTIC });
+});
+
+scenario('a trusted device does not settle a disagreement without a word', async (grid) => {
+  for (const name of ['a', 'b']) await grid.addDevice(name, random, { ...CURRENT, trusted: name === 'a' });
+  expect(await grid.run({ run: 'work', quorum: 2 })).toMatchObject({ state: 'done', warning: NOT_DETERMINISTIC });
+});
+
+scenario('the coordinator refuses outputs with unsafe names', async (grid, stage) => {
+  await grid.addDevice('bad', () => ({ output: uncheckedFileSet([{ ...entriesOf({ a: 'x' })[0], path: '../a' }], 'x') }), CURRENT);
+  expect(await grid.run({ run: 'work', outputs: ['*'] }, 3_000)).toMatchObject({ state: 'running' });
+  expect(grid.devices[0]?.settled).toMatchObject([{ outcome: 'refused', reason: expect.stringContaining('contains ".."') }]);
+  await grid.addDevice('good', () => ({ output: fileSetOf({ a: 'x' }) }), CURRENT);
+  await stage.host.advance(3_000);
+  expect(await grid.jobService.summary(JOB, null)).toMatchObject({ state: 'done', hasOutputs: true });
+});
+
+scenario('logs and progress arrive while a shard runs, from its own device only, and after it was cancelled', async (grid, stage) => {
+  const commands: RunCommand[] = [];
+  const device = await grid.addDevice('only', (command) => (commands.push(command), null), CURRENT);
+  await grid.run({ run: 'work', shards: { count: 2 } }, 9_900);
+  const stranger = await grid.addDevice('other', () => null, CURRENT);
+  await stage.host.advance(100);
+  const [{ fence, shard }] = commands as [RunCommand];
+  const log = (offset: number, text: string) => ({
+    type: 'attemptReport' as const,
+    fence,
+    logs: [{ stream: 'stderr' as const, offset, bytes: Buffer.from(text) }],
+  });
+  const text = async () =>
+    (await grid.jobService.logs(JOB, { index: shard, streams: ['stderr'], order: 'shard', after: '' }, null)).entries
+      .map(({ base64 }) => atob(base64))
+      .join('');
+  device.send({ ...log(0, 'one\n'), progress: 0.5 });
+  device.send(log(2, 'rewritten'));
+  stranger.send(log(4, 'forged'));
+  await stage.host.advance(200);
+  expect(await text()).toBe('one\n');
+  expect((await grid.asked(grid.jobService.summary(JOB, null))).progress).toEqual({ fraction: 0.25, secondsLeft: 31 });
+  await grid.asked(grid.jobService.control(JOB, 'cancel', null));
+  await stage.host.advance(200);
+  device.send({ ...log(4, 'last\n'), usage: { exitCode: null, seconds: 10, peakMemoryBytes: 7 } });
+  await stage.host.advance(200);
+  expect(await text()).toBe('one\nlast\n');
+  expect(await grid.jobService.shardReports(JOB, { from: shard, to: shard + 1 }, null)).toMatchObject([
+    { deviceName: 'only', seconds: 10 },
+  ]);
+});

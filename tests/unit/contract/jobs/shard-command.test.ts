@@ -1,0 +1,131 @@
+import { execFileSync, spawnSync } from 'node:child_process';
+import { readdir } from 'node:fs/promises';
+
+import { describe, expect, it } from 'vitest';
+
+import { indexAt, indexCount, IndexRanges } from '#contract/jobs/index-ranges.ts';
+import { JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
+import { shardCommandOf, unknownPlaceholders } from '#contract/jobs/shard-command.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+const OBJECT = { sha256: '0'.repeat(64), size: 1 };
+const job = (fields: Record<string, unknown>): JobSpec => JobSpec.parse({ version: 1, name: 'test', shards: { count: 1 }, ...fields });
+const table = (fields: Record<string, unknown>) => ({ table: { object: OBJECT, count: 3, ...fields } });
+
+describe('a value in shell text', () => {
+  const VALUE = `a  b; touch hacked $(touch hacked) \`touch hacked\` "'\\ * $HOME {v}\nEOF\n-n`;
+  const commandOf = (shell: string, script: string, value: string) =>
+    shardCommandOf(job({ run: ['env', shell, '-ec', script], shards: table({ columns: ['v'] }) }), 0, { values: [value] });
+
+  const SCRIPTS: readonly [script: string, expected: string][] = [
+    [`printf '<%s>' {v}`, `<${VALUE}>`],
+    [`printf '<%s>' x{v}y "x{v}y" 'x{v}y'`, `<x${VALUE}y>`.repeat(3)],
+    [`printf '<%s>' "$(printf '<%s>' {v} "{v}")"`, `<<${VALUE}><${VALUE}>>`],
+    ['printf \'<%s>\' "`printf %s {v}`"', `<${VALUE}>`],
+    [`# it's a comment\nprintf '<%s>' "it's" \\' {v}`, `<it's><'><${VALUE}>`],
+    [`cat <<EOF\n'{v}' "{v}"\nEOF\nprintf '<%s>' {v}`, `'${VALUE}' "${VALUE}"\n<${VALUE}>`],
+    [`cat <<-'EOF'\n\t$x \\ \`{v}\`\n\tEOF`, `$x \\ \`${VALUE}\`\n`],
+    [`v=own; printf '<%s>' \${v} \\{v} '{print $1}'`, '<own><{v}><{print $1}>'],
+    [`case a in a) printf '<%s>' {v};; esac; (printf '<%s>' '{v}')`, `<${VALUE}>`.repeat(2)],
+  ];
+
+  it.each(['sh', 'bash'].flatMap((shell) => SCRIPTS.map(([script, expected]) => ({ shell, script, expected }))))(
+    'stays data in $shell: $script',
+    async ({ shell, script, expected }) => {
+      const cwd = await temporaryFolder('shell');
+      const { argv, env } = commandOf(shell, script, VALUE);
+      expect(execFileSync('/usr/bin/env', argv, { cwd, env, encoding: 'utf8' })).toBe(expected);
+      expect(await readdir(cwd)).toEqual([]);
+    },
+  );
+
+  it('works in arithmetic only as an integer, because bash would evaluate anything else', async () => {
+    const cwd = await temporaryFolder('shell');
+    const run = (value: string) => {
+      const { argv, env } = commandOf('bash', 'echo $(( ({v} + 1) * 2 )) {v}', value);
+      return spawnSync('/usr/bin/env', argv, { cwd, env, encoding: 'utf8' });
+    };
+    expect(run('20').stdout).toBe('42 20\n');
+    expect(run('x[$(touch hacked)]').status).not.toBe(0);
+    expect(await readdir(cwd)).toEqual([]);
+  });
+});
+
+it('fills in a file, in arguments, variables and output patterns', () => {
+  const spec = job({
+    run: ['convert', '{file}', '{stem}.png', '{name}', '{shard}/{shards}'],
+    env: { IN: '{name}' },
+    outputs: ['{stem}.*'],
+    shards: table({ placeFiles: true }),
+  });
+  expect(shardCommandOf(spec, 2, { path: '-in/a [1].tar.gz' })).toEqual({
+    argv: ['convert', './-in/a [1].tar.gz', 'a [1].tar.png', 'a [1].tar.gz', '2/3'],
+    env: {
+      IN: 'a [1].tar.gz',
+      CORPGRID_SHARD: '2',
+      CORPGRID_SHARDS: '3',
+      CORPGRID_FILE: './-in/a [1].tar.gz',
+      CORPGRID_NAME: 'a [1].tar.gz',
+      CORPGRID_STEM: 'a [1].tar',
+    },
+    outputs: ['a \\[1\\].tar.*'],
+  });
+});
+
+it('finds columns whatever their letter case, and gives each its own variable', () => {
+  const spec = job({
+    run: ['echo', '{rate}', '{Unit Price}', '{a-b}', '{a_b}'],
+    shards: table({ columns: ['Rate', 'Unit Price', 'a-b', 'a_b'] }),
+  });
+  const { argv, env } = shardCommandOf(spec, 0, { values: ['3.10', '007', '{rate}', ''] });
+  expect(argv).toEqual(['echo', '3.10', '007', '{rate}', '']);
+  expect(env).toMatchObject({
+    CORPGRID_PARAM_RATE: '3.10',
+    CORPGRID_PARAM_UNIT_PRICE: '007',
+    CORPGRID_PARAM_A_B: '{rate}',
+    CORPGRID_PARAM_A_B_: '',
+  });
+});
+
+it('names unknown placeholders, and leaves them as they were typed', () => {
+  const spec = job({ run: ['awk', '{print}', '{idnex}', '{index}', '${HOME}', '{}', '{a: 1}'], shards: { array: '5' } });
+  expect(unknownPlaceholders(spec)).toEqual({ unknown: ['print', 'idnex'], known: ['shard', 'shards', 'index'] });
+  expect(shardCommandOf(spec, 0, null).argv).toEqual(['awk', '{print}', '{idnex}', '5', '${HOME}', '{}', '{a: 1}']);
+});
+
+it('expands index ranges with steps and padding', () => {
+  const text = '0-2, 15,20-40:10,008-010';
+  expect(Array.from({ length: indexCount(text) }, (_, n) => indexAt(text, n)).join()).toBe('0,1,2,15,20,30,40,008,009,010');
+  const problems = ['9-0', '1-5:0', 'a', '', '0-1000000'].map((bad) => IndexRanges.safeParse(bad).error?.issues[0]?.message);
+  expect(problems).toEqual(
+    ['ends before', 'step', 'not an index', 'not an index', 'the limit is 1000000'].map((part) => expect.stringContaining(part)),
+  );
+});
+
+it('gives `run` the defaults of real programs, and keeps those of a module', () => {
+  expect(job({ run: 'true', limits: { memoryMiB: 100 } })).toMatchObject({
+    kind: 'process',
+    quorum: 1,
+    maxFailures: 1,
+    limits: { memoryMiB: 100, timeoutSeconds: 86_400, outputMiB: 4096 },
+  });
+  const released = job({ kind: 'process', module: OBJECT });
+  expect(released).toMatchObject({ quorum: 2, maxFailures: 5, limits: { memoryMiB: 256, timeoutSeconds: 300, outputMiB: 64 } });
+  const newer = [{ env: { A: 'b' } }, { checkpoint: {} }, { limits: { outputMiB: 2048 } }].map((more) =>
+    job({ kind: 'process', module: OBJECT, ...more }),
+  );
+  expect([released, ...newer].map(needsProcessTree)).toEqual([false, true, true, true]);
+});
+
+it.each([
+  ['module', { kind: 'process' }],
+  ['run', { run: 'true', module: OBJECT }],
+  ['run', { run: 'true', kind: 'wasm' }],
+  ['env', { kind: 'wasm', module: OBJECT, env: { A: 'b' } }],
+  ['outputs', { run: 'true', outputs: ['../x'] }],
+  ['limits', { kind: 'wasm', module: OBJECT, limits: { outputMiB: 2048 } }],
+  [undefined, { run: 'true', retryOf: '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e91' }],
+])('refuses a spec at %s: %j', (field, fields) => {
+  const { error } = JobSpec.safeParse({ version: 1, name: 'test', shards: { count: 1 }, ...fields });
+  expect(error?.issues.map(({ path }) => path[0])).toContain(field);
+});
