@@ -11,6 +11,9 @@ import type { ByteRange, ObjectReader, Objects } from './objects.ts';
 /** An object up to this size is checked before any of it is returned, so that an HTTP route can still answer with an error. */
 export const MAX_BUFFERED_BYTES = 4 * 1024 ** 2;
 
+/** Shards read their small files as ranges of one pack, and check them themselves. Hashing the pack for each would take quadratic time. */
+const ALWAYS_CHECKED_BYTES = 64 * 1024;
+
 /** The stored bytes do not have the object's hash. For clients the object is missing: the fix is the same. */
 export class DamagedObject extends GridError {
   constructor(sha256: string) {
@@ -48,7 +51,8 @@ interface VerifiedOpen {
 
 /**
  * `Objects.open` with a check of the hash. The stream of a large object withholds its last chunk until the hash matches, so a damaged
- * object is never delivered in full. A proper part of a large object cannot be checked, and is returned as stored.
+ * object is never delivered in full. A proper part of a large object, or a small part of any but a
+ * small one, is returned as stored: its reader knows the hash of that part.
  *
  * @throws DamagedObject from this call for a small object, and from the stream for a large one
  */
@@ -61,7 +65,9 @@ export async function openVerified(
     const stored = await objects.head(sha256);
     if (stored === null) return null;
     const { start, end } = boundsOf(range, stored.size);
-    if (stored.size > MAX_BUFFERED_BYTES && end - start + 1 < stored.size) return objects.open(sha256, range);
+    const length = end - start + 1;
+    const maxChecked = Math.min(MAX_BUFFERED_BYTES, Math.max(ALWAYS_CHECKED_BYTES, 4 * length));
+    if (stored.size > maxChecked && length < stored.size) return objects.open(sha256, range);
   }
   const opened = await objects.open(sha256);
   if (opened === null) return null;

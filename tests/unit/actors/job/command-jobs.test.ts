@@ -190,7 +190,7 @@ scenario('the coordinator refuses outputs with unsafe names', async (grid, stage
 scenario('logs and progress arrive while a shard runs, from its own device only, and after it was cancelled', async (grid, stage) => {
   const commands: RunCommand[] = [];
   const device = await grid.addDevice('only', (command) => (commands.push(command), null), CURRENT);
-  await grid.run({ run: 'work', shards: { count: 2 } }, 9_900);
+  await grid.run({ run: 'work', shards: { count: 2 } }, 2_000);
   const stranger = await grid.addDevice('other', () => null, CURRENT);
   await stage.host.advance(100);
   const [{ fence, shard }] = commands as [RunCommand];
@@ -208,7 +208,7 @@ scenario('logs and progress arrive while a shard runs, from its own device only,
   stranger.send(log(4, 'forged'));
   await stage.host.advance(200);
   expect(await text()).toBe('one\n');
-  expect((await grid.asked(grid.jobService.summary(JOB, null))).progress).toEqual({ fraction: 0.25, secondsLeft: 31 });
+  expect((await grid.asked(grid.jobService.summary(JOB, null))).progress).toEqual({ fraction: 0.25, secondsLeft: 7 });
   await grid.asked(grid.jobService.control(JOB, 'cancel', null));
   await stage.host.advance(200);
   device.send({ ...log(4, 'last\n'), usage: { exitCode: null, seconds: 10, peakMemoryBytes: 7 } });

@@ -34,7 +34,7 @@ describe('a value in shell text', () => {
     async ({ shell, script, expected }) => {
       const cwd = await temporaryFolder('shell');
       const { argv, env } = commandOf(shell, script, VALUE);
-      expect(execFileSync('/usr/bin/env', argv, { cwd, env, encoding: 'utf8' })).toBe(expected);
+      expect(execFileSync('/usr/bin/env', argv, { cwd, env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] })).toBe(expected);
       expect(await readdir(cwd)).toEqual([]);
     },
   );
@@ -43,7 +43,7 @@ describe('a value in shell text', () => {
     const cwd = await temporaryFolder('shell');
     const run = (value: string) => {
       const { argv, env } = commandOf('bash', 'echo $(( ({v} + 1) * 2 )) {v}', value);
-      return spawnSync('/usr/bin/env', argv, { cwd, env, encoding: 'utf8' });
+      return spawnSync('/usr/bin/env', argv, { cwd, env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] });
     };
     expect(run('20').stdout).toBe('42 20\n');
     expect(run('x[$(touch hacked)]').status).not.toBe(0);
