@@ -1,9 +1,9 @@
-import { mkdir, open } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cache.ts';
 import { requireRoom } from '#agent/bundle/disk-room.ts';
-import { appendObject } from '#agent/bundle/fetch-object.ts';
+import { downloadTo } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { Layer, ProcessRequest } from '#agent/drivers/driver.ts';
 import type { ProcessOrder } from '#contract/agent/agent-link.ts';
@@ -60,7 +60,6 @@ async function ownTree({ file, fileSet }: ProcessOrder, { folder, transfer }: Pr
   await requireRoom(body.size, () => diskOf(folder));
   const location = path.join(target, name);
   await mkdir(path.dirname(location), { recursive: true, mode: 0o755 });
-  const handle = await open(location, 'wx', executable ? 0o755 : 0o644);
-  await appendObject(body, handle, transfer).finally(() => handle.close());
+  await downloadTo(location, body, transfer, executable ? 0o755 : 0o644);
   return { folder: target, entries: [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable }] };
 }

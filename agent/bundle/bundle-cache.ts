@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { mkdir, open, readdir, rename, rm, stat, utimes, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Body } from '#contract/primitives.ts';
@@ -9,7 +9,7 @@ import { extractFileSet, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { requireRoom } from './disk-room.ts';
-import { appendObject } from './fetch-object.ts';
+import { downloadTo } from './fetch-object.ts';
 import type { Transfer } from './transfer.ts';
 
 /** An extracted file set. */
@@ -42,9 +42,8 @@ const TOUCH_EVERY_MS = 60_000;
 export async function fetchTree(body: Body, target: string, transfer: Transfer): Promise<Tree> {
   await requireRoom(2 * body.size, () => diskOf(path.dirname(target)));
   const packed = `${target}.download`;
-  const handle = await open(packed, 'wx', 0o600);
   try {
-    await appendObject(body, handle, transfer).finally(() => handle.close());
+    await downloadTo(packed, body, transfer);
     await mkdir(target, { mode: 0o755 });
     return { folder: target, entries: await extractFileSet(createReadStream(packed, { highWaterMark: 512 * 1024 }), target) };
   } finally {

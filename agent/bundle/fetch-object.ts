@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { stat, type FileHandle } from 'node:fs/promises';
+import { open, stat, type FileHandle } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
 import type { Body, SignedRequest } from '#contract/primitives.ts';
@@ -33,6 +33,16 @@ export async function appendObject(body: Body, file: FileHandle, transfer: Trans
   else await download(body.get, `object ${body.sha256}`, { transfer, received: () => size, take });
   if (size !== body.size || hash.digest('hex') !== body.sha256) {
     throw new TransferError(`object ${body.sha256} has other bytes than promised (${size} of ${body.size})`);
+  }
+}
+
+/** Downloads an object into a new file. After a failure the caller removes the file. */
+export async function downloadTo(file: string, body: Body, transfer: Transfer, mode = 0o600): Promise<void> {
+  const handle = await open(file, 'wx', mode);
+  try {
+    await appendObject(body, handle, transfer);
+  } finally {
+    await handle.close();
   }
 }
 

@@ -41,7 +41,7 @@ function partsOf(pattern: string): string[] {
 
 /** `reached[n]` says whether the tokens so far can match the first n items. */
 function matches<Item>(tokens: readonly Token<Item>[], items: readonly Item[], starTakes: (item: Item) => boolean): boolean {
-  let reached = [true, ...items.map(() => false)];
+  let reached: boolean[] = [true, ...items.map(() => false)];
   for (const token of tokens) {
     const next = [token === STAR && reached[0] === true];
     for (const [n, item] of items.entries()) {
