@@ -19,6 +19,21 @@ const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
   { name: 'bubblewrap', command: 'bwrap', args: ['--version'], without: 'the sandbox of attempts (tests/unit/agent)' },
+  { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
+  {
+    name: 'workloads',
+    command: '/bin/sh',
+    args: ['-c', 'for name in make gcc python3 ffmpeg convert; do test -x /usr/bin/$name || exit; done'],
+    without: 'make, gcc, Python, ffmpeg and ImageMagick as jobs',
+    files: ['tests/unit/agent/drivers/process/real-programs.slow.test.ts'],
+  },
+  {
+    name: 'qemu',
+    command: '/bin/sh',
+    args: ['-c', 'qemu-system-x86_64 --version && test "$(uname -m)" = x86_64 && test -x "$CORPGRID_TEST_GUEST/bin/busybox"'],
+    without: 'a real cgroup, in a virtual machine with the kernel that CORPGRID_TEST_GUEST names (docs/testing.md)',
+    files: ['tests/integration/cgroup-guest.slow.test.ts'],
+  },
   { name: 'script', command: 'script', args: ['--version'], without: 'Ctrl-C in a real terminal (tests/integration)' },
   {
     name: 'redis-server',

@@ -33,6 +33,7 @@ export interface TreeOptions {
   readonly scheduler: Pick<Scheduler, 'after'>;
   /** The sandbox keeps its files in a new folder below this one. */
   readonly parentFolder: string;
+  /** Of all processes and /dev/shm together. */
   readonly memoryBytes: number;
   /** Processes and threads together. The kernel refuses to start more than one beyond this number. */
   readonly tasks: number;

@@ -8,8 +8,11 @@ import type { ProgramOutput } from './program-output.ts';
 import { repeat } from './repeat.ts';
 import type { ScratchMeter } from './scratch-meter.ts';
 
-const INTERVAL_MS = 100;
+/** Each sample wakes the agent, which costs a short CPU-bound command a measurable share of its time. */
+const INTERVAL_MS = 200;
+const FOLLOW_INTERVAL_MS = 100;
 const MIN_INTERVAL_MS = 15;
+const MIN_STEADY_INTERVAL_MS = 50;
 const MAX_INTERVAL_MS = 1000;
 /** About as fast as one core can fill new memory. While a program grows, the next sample comes before it could reach its limit. */
 const GROWTH_BYTES_PER_MS = 4 * MIB;
@@ -43,7 +46,8 @@ export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, sc
     const isGrowing = memoryBytes > lastBytes + MIB;
     lastBytes = memoryBytes;
     peakBytes = Math.max(peakBytes, memoryBytes);
-    return isGrowing ? untilFullMs(memoryBytes) : Math.min(MAX_INTERVAL_MS, Math.max(INTERVAL_MS, (clock.now() - since) * REST));
+    if (isGrowing) return untilFullMs(memoryBytes);
+    return Math.min(MAX_INTERVAL_MS, Math.max(MIN_STEADY_INTERVAL_MS, untilFullMs(0), (clock.now() - since) * REST));
   }
 
   async function checkScratch(): Promise<number> {
@@ -54,14 +58,14 @@ export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, sc
 
   async function followOutput(): Promise<number> {
     await output.follow();
-    return INTERVAL_MS;
+    return FOLLOW_INTERVAL_MS;
   }
 
   const failed = (): void => tree.kill();
   const checks = [
     repeat(scheduler, untilFullMs(0), checkProcesses, failed),
     repeat(scheduler, INTERVAL_MS, checkScratch, failed),
-    ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, INTERVAL_MS, followOutput, failed)]),
+    ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, FOLLOW_INTERVAL_MS, followOutput, failed)]),
   ];
   return {
     async stop() {

@@ -174,7 +174,7 @@ function control({ child, supervisor, ended, cgroup, folder }: Started, { schedu
   }
 
   function exceededBy(used: { readonly memoryBytes: number; readonly tasks: number }): CommandEnd['exceeded'] {
-    if (cgroup === undefined ? used.memoryBytes > memoryBytes : cgroup.exceededMemory()) return 'memory';
+    if (used.memoryBytes > memoryBytes || cgroup?.exceededMemory() === true) return 'memory';
     return used.tasks > tasks || cgroup?.exceededTasks() === true ? 'tasks' : null;
   }
 

@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { RunningProcess } from '#agent/drivers/driver.ts';
 import { commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
+import { expectedEnd, LIMIT_CASES } from '#tests/support/limit-cases.ts';
 import { stateOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -74,6 +75,14 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
   ])('blames the program, not the machine, for %j', async (command, reason) => {
     expect(await reasonOf({ run: command })).toEqual(reason);
   });
+
+  // watch-limits.slow.test.ts runs all cases, as an ordinary user.
+  it.each(LIMIT_CASES.filter(([name]) => /^(a shell that|processes that take|one file|a command whose output is)/.test(name)))(
+    'names the limit for %s',
+    async (_name, command, reason) => {
+      expect(await run(command)).toMatchObject(expectedEnd(reason));
+    },
+  );
 
   it('keeps a reason to one printable line, and the whole of stderr in the log', async () => {
     const { result, stderr } = await run({ run: 'seq 200 >&2; printf "\\033[2J%04000d\\n" 7 >&2; exit 1' });

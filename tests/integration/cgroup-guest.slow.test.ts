@@ -1,0 +1,35 @@
+import { expect, it } from 'vitest';
+
+import { expectedEnd, LIMIT_CASES } from '#tests/support/limit-cases.ts';
+import { runInGuest } from '#tests/support/linux-guest.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+/** Delegates as systemd does: to a user by ownership, and to root by an extended attribute. */
+const SCRIPT = `
+cd /sys/fs/cgroup && echo '+memory +pids +cpu' >cgroup.subtree_control && mkdir user root
+chown 1000:1000 user user/cgroup.procs user/cgroup.subtree_control user/cgroup.threads
+perl -e 'my @texts = qw(root trusted.delegate 1); syscall(188, @texts, 1, 0) == 0 or die $!'
+mkdir /small && /busybox mount -t tmpfs -o size=16m,mode=1777 small /small
+cd /src
+agent='node --no-warnings tests/support/cgroup-guest-process.ts'
+sh -c "echo 0 >/sys/fs/cgroup/user/cgroup.procs && exec setpriv --reuid 1000 --regid 1000 --clear-groups $agent"
+sh -c "echo 0 >/sys/fs/cgroup/root/cgroup.procs && exec $agent"
+`;
+
+it('a delegated cgroup of a real kernel gives the grade "strong", and limits, freezes and ends jobs', async () => {
+  const text = await runInGuest(process.env['CORPGRID_TEST_GUEST'] ?? '', await temporaryFolder('guest'), SCRIPT);
+  const found = Object.fromEntries(Array.from(text.matchAll(/^@(\S+) (.*)$/gm), ([, name, json]) => [name, JSON.parse(json ?? '')]));
+  const forBoth = ['user', 'root'].flatMap((user) => [
+    [`${user}.found`, { sandbox: { grade: 'strong', takesPrograms: true } }],
+    [`${user}.suspended`, { steps: 1, whilePaused: true, afterwards: false, result: { reason: 'stopped' } }],
+    [`${user}.left`, []],
+  ]);
+  expect(found, text).toMatchObject({
+    ...Object.fromEntries(forBoth),
+    ...Object.fromEntries(LIMIT_CASES.map(([name, , reason]) => [`user.${name.replaceAll(' ', '-')}`, expectedEnd(reason)])),
+    'user.memfd': expectedEnd('the program exceeded its memory limit of 32 MiB: raise it with --memory or limits.memoryMiB'),
+    'user.ipc': { output: '1\n' },
+    'user.disk': { result: { reason: 'the disk of this machine is full', machineFailed: true } },
+    'user.spawned': true,
+  });
+});
