@@ -18,6 +18,7 @@ import { link } from './link.ts';
 import { memoryLedger } from './memory-ledger.ts';
 import { placement } from './placement.ts';
 import { prefix } from './prefix.ts';
+import { soak } from './soak.ts';
 import { start } from './start.ts';
 import { trust } from './trust.ts';
 
@@ -41,6 +42,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   'memory-ledger': memoryLedger,
   placement,
   prefix,
+  soak,
   start,
   trust,
 };

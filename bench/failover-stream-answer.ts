@@ -45,17 +45,18 @@ interface Chunk {
 export interface Door {
   readonly url: string;
   readonly key: string;
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** Asks, reads to the end, and tells `heard` of each arrival: the tokens so far, or where they are not told the characters, and the device that answers. */
 export async function stream(
-  { url, key }: Door,
+  { url, key, headers }: Door,
   body: object,
   heard: (tokens: number, device: string) => void = () => undefined,
 ): Promise<Streamed> {
   const response = await fetch(`${url}/v1/chat/completions`, {
     method: 'POST',
-    headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json' },
+    headers: { ...headers, authorization: `Bearer ${key}`, 'content-type': 'application/json' },
     body: JSON.stringify({ ...body, stream: true, stream_options: { include_usage: true } }),
   });
   const device = response.headers.get('x-corpgrid-device') ?? '';

@@ -74,13 +74,16 @@ export async function startFleet(names: readonly string[]): Promise<Fleet> {
     await writeFile(path.join(battery, 'status'), source === 'mains' ? 'Full\n' : 'Discharging\n');
   }
 
-  for (const name of names) {
+  // Together: most of a start is the time that an agent takes to load its code and its model.
+  const starts = names.map(async (name) => {
     const root = path.join(grid.folder, `${name}-system`);
     await power(root, 'mains');
     const proxy = await startProxy(grid.url);
-    machines.push({ name, root, proxy, agent: await startAgent(name, proxy, root) });
-  }
-  for (const { agent } of machines) await untilLoaded(grid, agent.device, MODEL);
+    const agent = await startAgent(name, proxy, root);
+    machines.push({ name, root, proxy, agent });
+    await untilLoaded(grid, agent.device, MODEL);
+  });
+  await Promise.all(starts);
 
   async function strike(device: string, fault: Fault): Promise<() => Promise<void>> {
     const machine = machines.find(({ agent }) => agent.device === device);

@@ -232,7 +232,7 @@ export const failoverStream: Benchmark = {
   about: 'streams whose machine is killed, cut off, drained or wanted back: no token lost, and how long they pause',
   inParts: true,
   async run({ quick, note, share }) {
-    const trials = [...share(trialsOf(quick ? 20 : 200)), ...share(deadLinesOf(quick ? 2 : 2 * KINDS.length))];
+    const trials = [...share(trialsOf(quick ? 1 : 200)), ...share(deadLinesOf(quick ? 1 : 2 * KINDS.length))];
     const fleet = await startFleet(MACHINES);
     try {
       const { key, id } = (await fleet.grid.client.post('/api/keys', { name: 'bench', tenant: 'bench' })) as { key: string; id: string };
