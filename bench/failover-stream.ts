@@ -266,7 +266,12 @@ export const failoverStream: Benchmark = {
         gapP95Ms: rounded(quantile(gaps, 0.95)),
         gapWorstMs: rounded(quantile(gaps, 1)),
         gapBesideReadingP95Ms: rounded(quantile(pauses, 0.95)),
-        ...Object.fromEntries(FAULTS.map((fault) => [`${fault}: gap p95 ms`, rounded(p95(outcomes, fault))])),
+        ...Object.fromEntries(
+          FAULTS.filter((fault) => kills.some((kill) => kill.fault === fault)).map((fault) => [
+            `${fault}: gap p95 ms`,
+            rounded(p95(outcomes, fault)),
+          ]),
+        ),
         ...deadLineFigures(outcomes.filter(({ fault }) => fault === 'line dead')),
       };
       return {

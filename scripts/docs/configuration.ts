@@ -32,7 +32,8 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       meaning: 'A PostgreSQL 15 or newer, instead of the embedded one. A self-signed certificate needs `?sslmode=no-verify`',
     },
     REDIS_URL: {
-      meaning: 'A Redis in which several coordinators track which devices are connected. It holds nothing that must be durable',
+      meaning:
+        'A Redis in which several coordinators track which devices are connected. It holds nothing that must be durable. It may name [Sentinels](../operations.md#postgresql-redis-and-s3)',
     },
     S3_ENDPOINT: { meaning: 'An S3 service for objects, instead of the data folder. Agents and clients must be able to reach it' },
     S3_BUCKET: { meaning: 'The bucket. It must be the same for all coordinators' },

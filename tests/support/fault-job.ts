@@ -55,7 +55,7 @@ async function specOf({ side, tile, samples, quorum = 2 }: Picture): Promise<Job
 
 export async function submitPicture(client: GridClient, picture: Picture, id: string = randomUUID()): Promise<string> {
   const spec = await specOf(picture);
-  await client.upload(spec.module, { file: MODULE });
+  if (spec.module !== undefined) await client.upload(spec.module, { file: MODULE });
   return (await client.submit({ id, spec })).id;
 }
 
