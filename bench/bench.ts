@@ -5,6 +5,7 @@ import { array } from './array.ts';
 import { audit } from './audit.ts';
 import { type Benchmark, type BenchmarkOptions, type Findings, missedOf, partOf } from './benchmark.ts';
 import { bridge } from './bridge.ts';
+import { commands } from './commands.ts';
 import { dispatch } from './dispatch.ts';
 import { failover } from './failover.ts';
 import { fairModels } from './fair-models.ts';
@@ -29,6 +30,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   array,
   audit,
   bridge,
+  commands,
   dispatch,
   failover,
   'fair-models': fairModels,

@@ -1,0 +1,159 @@
+import { spawnSync } from 'node:child_process';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { availableParallelism } from 'node:os';
+import path from 'node:path';
+
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+
+import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from './benchmark.ts';
+import { measure, measureCorpgrid } from './commands/measure.ts';
+import { roundTrip, submitFiles, submitRows } from './commands/sizes.ts';
+
+const WORD_COUNT = path.join(import.meta.dirname, '..', 'examples', 'word-count', 'word-count.wasm');
+const SLOTS = availableParallelism();
+
+interface Scene {
+  readonly grid: Grid;
+  readonly cwd: string;
+  readonly quick: boolean;
+}
+
+type Part = Partial<Findings>;
+
+const shell = (script: string, cwd: string) => measure('/bin/sh', ['-c', script], { cwd });
+
+async function trivialCommands({ grid, cwd, quick }: Scene): Promise<Part> {
+  const count = quick ? 400 : 2_000;
+  const xargs = await shell(`seq ${count} | xargs -P ${SLOTS} -n 1 /bin/echo`, cwd);
+  const ours = await measureCorpgrid(grid, ['run', '--no-workdir', '--array', `1-${count}`, '--', '/bin/echo', '{index}'], { cwd });
+  const expected = Array.from({ length: count }, (_, n) => `${n + 1}\n`).join('');
+  if (ours.stdout !== expected) throw new Error('the commands printed something else than their indexes in order');
+  const figures = {
+    trivialPerSecond: count / ours.seconds,
+    trivialCpuMs: ours.cpuMs / count,
+    xargsTrivialPerSecond: count / xargs.seconds,
+  };
+  const ratios = { trivialOfXargs: xargs.seconds / ours.seconds };
+  if (spawnSync('parallel', ['--version']).status !== 0)
+    return { figures, ratios, absent: { 'GNU parallel': 'install the Debian package parallel' } };
+  const parallel = await shell(`seq ${count} | parallel --will-cite -j ${SLOTS} /bin/echo`, cwd);
+  return {
+    figures: { ...figures, parallelTrivialPerSecond: count / parallel.seconds },
+    ratios: { ...ratios, trivialOfParallel: parallel.seconds / ours.seconds },
+    targets: { trivialOfParallel: { atLeast: 1 } },
+  };
+}
+
+async function busyCommands({ grid, cwd, quick }: Scene): Promise<Part> {
+  const loop = (rounds: number): string => `BEGIN { for (i = 0; i < ${rounds}; i++) s += i; print s }`;
+  const trial = await measure('/usr/bin/awk', [loop(1e7)], { cwd });
+  const program = loop(Math.round(1e7 / trial.seconds));
+  const count = SLOTS * (quick ? 5 : 60);
+  const xargs = await shell(`seq ${count} | xargs -P ${SLOTS} -I X /usr/bin/awk '${program}'`, cwd);
+  const ours = await measureCorpgrid(grid, ['run', '--no-workdir', '--array', `1-${count}`, '--', '/usr/bin/awk', program], { cwd });
+  return {
+    figures: { busySeconds: ours.seconds, xargsBusySeconds: xargs.seconds },
+    ratios: { busyOfXargs: xargs.seconds / ours.seconds },
+    // Five rounds cannot hide the start of the CLI.
+    targets: quick ? {} : { busyOfXargs: { atLeast: 0.95 } },
+  };
+}
+
+async function trivialModules({ grid, cwd, quick }: Scene): Promise<Part> {
+  const count = quick ? 400 : 2_000;
+  const job = { version: 1, name: 'modules', module: WORD_COUNT, args: ['map'], quorum: 1, shards: { count } };
+  await writeFile(path.join(cwd, 'job.json'), JSON.stringify(job));
+  const submitted = await measureCorpgrid(grid, ['submit', 'job.json'], { cwd });
+  const fetched = await measureCorpgrid(grid, ['results', 'modules', '--out', 'modules'], { cwd });
+  return {
+    figures: { wasmCpuMs: (submitted.cpuMs + fetched.cpuMs) / count, wasmPerSecond: count / (submitted.seconds + fetched.seconds) },
+    targets: quick ? {} : { wasmCpuMs: { atMost: 15 } },
+  };
+}
+
+/** The program prints the time. The first lines may wait for the start of `logs`, and are not counted. */
+async function logDelay({ grid, cwd }: Scene): Promise<Part> {
+  const script = 'for n in $(seq 20); do date +%s%3N >&2; sleep 0.23; done';
+  await measureCorpgrid(grid, ['run', '--no-workdir', '--no-wait', '--name', 'clock', '--', 'sh', '-c', script], { cwd });
+  const delays: number[] = [];
+  let firstSeenAt: number | undefined;
+  await measureCorpgrid(grid, ['logs', 'clock', '--stderr', '--follow'], {
+    cwd,
+    onStdout(text) {
+      const since = (firstSeenAt ??= Date.now());
+      delays.push(
+        ...text
+          .split('\n')
+          .map(Number)
+          .flatMap((at) => (at >= since ? Date.now() - at : [])),
+      );
+    },
+  });
+  if (delays.length < 5) throw new Error(`only ${delays.length} lines arrived while the program ran`);
+  return { figures: { longestLogDelayMs: Math.max(...delays) }, targets: { longestLogDelayMs: { atMost: 1_000 } } };
+}
+
+async function largeSubmissions({ grid, cwd, quick }: Scene): Promise<Part> {
+  const count = quick ? 10_000 : 100_000;
+  const [fewRows, rows] = [await submitRows(grid, cwd, count / 10), await submitRows(grid, cwd, count)];
+  const [fewFiles, files] = [await submitFiles(grid, cwd, count / 10), await submitFiles(grid, cwd, count)];
+  return {
+    figures: {
+      rowsSeconds: rows.seconds,
+      rowsPeakMB: rows.peakMiB * 1.048576,
+      filesSeconds: files.seconds,
+      filesPeakMB: files.peakMiB * 1.048576,
+    },
+    ratios: { tenTimesRows: rows.seconds / fewRows.seconds, tenTimesFiles: files.seconds / fewFiles.seconds },
+    targets: {
+      rowsSeconds: { atMost: 60 },
+      filesSeconds: { atMost: 60 },
+      rowsPeakMB: { atMost: 300 },
+      filesPeakMB: { atMost: 300 },
+      tenTimesRows: { atMost: 12 },
+      tenTimesFiles: { atMost: 12 },
+    },
+  };
+}
+
+async function largeFiles({ grid, cwd, quick }: Scene): Promise<Part> {
+  const sizeMiB = quick ? 200 : 2_048;
+  const [small, large] = [await roundTrip(grid, cwd, Math.round(sizeMiB / 10)), await roundTrip(grid, cwd, sizeMiB)];
+  return {
+    figures: { largeFileSeconds: large.seconds, largeFilePeakMiB: large.peakMiB },
+    ratios: { tenTimesBytes: large.seconds / small.seconds, tenTimesBytesMemory: large.peakMiB / small.peakMiB },
+    targets: { tenTimesBytes: { atMost: 12 }, tenTimesBytesMemory: { atMost: 1.25 } },
+  };
+}
+
+const PARTS = [largeFiles, trivialCommands, busyCommands, trivialModules, logDelay, largeSubmissions];
+
+async function run({ quick, note, share }: BenchmarkOptions): Promise<Findings> {
+  const grid = await startGrid();
+  try {
+    await grid.startAgent('bench', { slots: SLOTS });
+    const cwd = path.join(grid.folder, 'user');
+    await mkdir(cwd);
+    const parts: Part[] = [];
+    for (const part of share(PARTS)) {
+      note(`${part.name} on ${SLOTS} slots`);
+      parts.push(await part({ grid, cwd, quick }));
+    }
+    const numbers = (name: 'figures' | 'ratios'): Record<string, number> =>
+      Object.fromEntries(parts.flatMap((part) => Object.entries(part[name] ?? {})).map(([key, value]) => [key, rounded(value)]));
+    return {
+      figures: numbers('figures'),
+      ratios: numbers('ratios'),
+      targets: Object.fromEntries(parts.flatMap(({ targets = {} }) => Object.entries(targets))),
+      absent: Object.fromEntries(parts.flatMap(({ absent = {} }) => Object.entries(absent))),
+    };
+  } finally {
+    await grid.end();
+  }
+}
+
+export const commands: Benchmark = {
+  about: 'commands from the start of the CLI to downloaded results, beside GNU parallel and xargs; large submissions and files',
+  inParts: true,
+  run,
+};
