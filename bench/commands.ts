@@ -61,7 +61,7 @@ async function busyCommands({ grid, cwd, quick }: Scene): Promise<Part> {
 
 async function trivialModules({ grid, cwd, quick }: Scene): Promise<Part> {
   const count = quick ? 400 : 2_000;
-  const job = { version: 1, name: 'modules', module: WORD_COUNT, args: ['map'], quorum: 1, shards: { count } };
+  const job = { version: 1, name: 'modules', module: WORD_COUNT, args: ['count'], quorum: 1, shards: { count } };
   await writeFile(path.join(cwd, 'job.json'), JSON.stringify(job));
   const submitted = await measureCorpgrid(grid, ['submit', 'job.json'], { cwd });
   const fetched = await measureCorpgrid(grid, ['results', 'modules', '--out', 'modules'], { cwd });

@@ -18,14 +18,20 @@ const outside = (name: string): string => `tests/integration/outside/${name}.slo
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
-  { name: 'bubblewrap', command: 'bwrap', args: ['--version'], without: 'the sandbox of attempts (tests/unit/agent)' },
+  {
+    name: 'bubblewrap',
+    command: 'bwrap',
+    args: ['--version'],
+    without: 'the sandbox of attempts (tests/unit/agent)',
+    files: ['tests/integration/commands.test.ts', 'tests/integration/commands.slow.test.ts'],
+  },
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
   {
     name: 'workloads',
     command: '/bin/sh',
     args: ['-c', 'for name in make gcc python3 ffmpeg convert; do test -x /usr/bin/$name || exit; done'],
     without: 'make, gcc, Python, ffmpeg and ImageMagick as jobs',
-    files: ['tests/unit/agent/drivers/process/real-programs.slow.test.ts'],
+    files: ['tests/unit/agent/drivers/process/real-programs.slow.test.ts', 'tests/integration/commands.slow.test.ts'],
   },
   {
     name: 'qemu',

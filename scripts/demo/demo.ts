@@ -11,10 +11,11 @@ import { chatWith, type ChatReport } from './chat.ts';
 import { differenceFromTiles } from './render-check.ts';
 import { runJob, type JobReport } from './run-job.ts';
 import { createSteps } from './steps.ts';
+import { runSweep, type SweepReport } from './sweep.ts';
 import { firstDifference, wordTableByPipeline } from './word-count-check.ts';
 
 /**
- * The main job on real input: a coordinator and three agents as processes, a word count over every Markdown file below a
+ * The main job on real input: a coordinator and three agents as processes, a Python sweep, a word count over every Markdown file below a
  * folder, a path-traced picture and a chat, each checked by something that shares no code with it. Exit 0 when all holds.
  */
 
@@ -27,6 +28,7 @@ interface Report {
   readonly url: string;
   readonly agents: number;
   readonly jobs: { readonly wordCount: JobReport; readonly render: JobReport };
+  readonly sweep: SweepReport;
   readonly chat: ChatReport;
 }
 
@@ -97,9 +99,14 @@ async function play(grid: Grid): Promise<boolean> {
     for (const name of AGENTS) await grid.startAgent(name, { slots: 1, models: [model] });
     note(grid.agents.map((a) => `${a.name} is ${a.device}`).join(', '));
   });
+  const sweep = await step('sweep: run a Python script for each row of a CSV file', async (note) => {
+    const report = await runSweep(grid);
+    note(report.detail);
+    return report;
+  });
   const wordCountReport = await wordCount(grid);
   const renderReport = await render(grid);
-  const chat = await step('chat: stream a completion through the OpenAI door', async (note) => {
+  const chat = await step('chat: stream a completion through the OpenAI API', async (note) => {
     const report = await chatWith(grid, 'tiny');
     note(`${report.completionTokens} tokens at ${report.tokensPerSecond} per second from ${report.device}`);
     return report;
@@ -107,9 +114,10 @@ async function play(grid: Grid): Promise<boolean> {
   const jobs = { wordCount: wordCountReport, render: renderReport };
   const ok =
     Object.values(jobs).every((j) => j.check === 'passed' && j.fewestVotes >= 2 && j.receiptsVerified === j.shards) &&
+    sweep.check !== 'failed' &&
     chat.check === 'passed';
   const seconds = Math.round((performance.now() - started) / 100) / 10;
-  const report: Report = { ok, seconds, url: grid.url, agents: grid.agents.length, jobs, chat };
+  const report: Report = { ok, seconds, url: grid.url, agents: grid.agents.length, jobs, sweep, chat };
   if (values.json === true) process.stdout.write(`${JSON.stringify(report, null, 2)}\n`);
   out.write(ok ? `\nAll checks passed in ${seconds} s.\n` : '\nA check FAILED; the lines above say which.\n');
   return ok;

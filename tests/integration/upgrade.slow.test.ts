@@ -81,7 +81,8 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
     await json(program, 'results', oldJob.id, '--out', which);
     const [before, after] = [await filesIn('before'), await filesIn(which)];
     expect(after['result']).toBe(WORDS);
-    expect({ ...after, 'receipts.json': '' }).toEqual({ ...before, 'receipts.json': '' });
+    const records = { 'receipts.json': '', 'shards.json': '' };
+    expect({ ...after, ...records }).toEqual({ ...before, ...records });
     for (const folder of ['before', which])
       expect(await json(program, 'verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
   });
@@ -104,6 +105,15 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
     await json(released, 'results', job.id, '--out', 'mixed');
     expect((await filesIn('mixed'))['result']).toBe(WORDS);
     expect(await json(released, 'verify', 'mixed', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
+  });
+
+  it('gives the released agent the files of a shard table and no command, and replaces the results of the released CLI', async () => {
+    const job = await json<JobSummary>(CORPGRID, 'submit', 'job.json', '--quorum', '2');
+    await json(CORPGRID, 'results', job.id, '--out', 'mixed');
+    expect((await filesIn('mixed'))['result']).toBe(WORDS);
+    expect(await json(released, 'verify', 'mixed', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
+    const command = await json<JobSummary>(CORPGRID, 'run', '--no-workdir', '--array', '1-4', '--', 'echo', '{index}');
+    expect((await grid.client.shardReports(command.id, 0)).map(({ deviceName }) => deviceName)).toEqual(['new', 'new', 'new', 'new']);
   });
 
   it('keeps the identity of an agent that is upgraded on its old state folder', async () => {

@@ -1,0 +1,62 @@
+import { readFile, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { afterAll, beforeAll, expect, it } from 'vitest';
+
+import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { readFiles } from '#tests/support/file-sets.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { userFolder } from '#tests/support/user-folder.ts';
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+  await grid.startAgent('desk', { slots: 2 });
+});
+afterAll(() => endWithoutLeak(grid));
+
+it('runs a script on each file, delivers the good shards of a failed job with receipts, and retries only the bad one', async () => {
+  const { folder, corpgrid } = await userFolder(grid, {
+    'in/a.txt': 'pear\nfig\npear\n',
+    "in/it's $(here); too.txt": 'kiwi\n',
+    'in/empty.txt': '',
+    'top.sh':
+      'test -s "$1" || { echo "partial row"; echo "no rows in $1" >&2; exit 3; }\nsort "$1" | uniq -c | sort -rn | head -1 | tr -d " "\n',
+  });
+  const run = await corpgrid(
+    'run',
+    '--name',
+    'top',
+    '--each',
+    'in/*.txt',
+    '--output',
+    'top/*',
+    '--',
+    'sh',
+    '-c',
+    'mkdir top && sh top.sh {file} > top/{stem}',
+  );
+  expect(run, run.stderr).toMatchObject({
+    code: 1,
+    stdout: '',
+    stderr: expect.stringMatching(/1 of 3 shards failed.*no rows in.*input: in\/empty\.txt/),
+  });
+  const results = path.join(folder, 'results');
+  expect(await readFiles(results)).toEqual({ 'top/a': '2pear\n', "top/it's $(here); too": '1kiwi\n' });
+  expect(JSON.parse(await readFile(path.join(results, 'shards.json'), 'utf8'))).toMatchObject([
+    { shard: 0, input: { file: 'in/a.txt' }, exitCode: 0, deviceName: 'desk', seconds: expect.any(Number) },
+    { shard: 1, input: { file: 'in/empty.txt' }, exitCode: 3, state: 'failed' },
+    { shard: 2 },
+  ]);
+  expect((await corpgrid('logs', 'top', '--stderr', '--shard', '1')).stdout).toBe('no rows in in/empty.txt\n');
+  expect(await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('2 of 2 receipts'),
+  });
+  await writeFile(path.join(results, 'top/a'), '9pear\n');
+  expect(await corpgrid('verify', 'results')).toMatchObject({ code: 1, stdout: expect.stringContaining('top/a is not the output') });
+
+  const retried = JSON.parse((await corpgrid('retry', 'top', '--failed', '--json', '--out', 'again')).stdout) as unknown;
+  expect(retried).toMatchObject({ state: 'failed', votes: 0, inherited: { shards: 2 }, results: { files: 2, receipts: 2 } });
+  expect((await corpgrid('verify', 'again', '--grid-key', grid.gridKey)).code).toBe(0);
+});
