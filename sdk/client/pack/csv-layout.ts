@@ -94,7 +94,11 @@ function findHeader(rows: readonly Row[], wanted: readonly string[]): { readonly
     return matches > 1 || rows.slice(0, at).every(({ filled }) => filled === 1 || filled < row.filled) ? matches : 0;
   });
   const matches = Math.max(0, ...matchesOf);
-  if (matches > 0) return { at: matchesOf.indexOf(matches), matches };
+  if (matches > 0) {
+    // A title may consist of one column's name.
+    const widths = candidates.map(({ filled }, at) => (matchesOf[at] === matches ? Math.min(filled, 2) : 0));
+    return { at: widths.indexOf(Math.max(...widths)), matches };
+  }
 
   const byExtent = [...Map.groupBy(rows, ({ extent }) => extent)];
   const [[usual] = [0]] = byExtent.toSorted(([a, ofA], [b, ofB]) => ofB.length - ofA.length || b - a);

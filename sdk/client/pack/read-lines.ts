@@ -118,8 +118,8 @@ function utf16Of(head: Buffer, name: string): 'utf-16le' | 'utf-16be' | null {
   return odd > even ? 'utf-16le' : 'utf-16be';
 }
 
-/** Bytes that Windows-1252 does not define, or a run of accented letters that no Western language has. */
-const NOT_WESTERN = /[\x81\x8d\x8f\x90\x9d]|[\x80-\xff]{4}/;
+/** Bytes that Windows-1252 does not define, or a run of four non-ASCII characters other than quotes, dashes and spaces. */
+const NOT_WESTERN = /[\x81\x8d\x8f\x90\x9d]|[\x80-\x83\x86-\x8c\xa1-\xaa\xac-\xba\xbc-\xff]{4}/;
 
 /** Decodes blocks of whole lines. The first line that is not ASCII decides between UTF-8 and Windows-1252. */
 class LineDecoder {

@@ -14,13 +14,16 @@ import { type UploadSink, uploadSink } from '#tests/support/upload-sink.ts';
 const ROWS = 100_000;
 const GIB = 1024 ** 3;
 const NUMBERS = Array.from({ length: ROWS }, (_, n) => String(n).padStart(6, '0'));
+const REPORT_PEAK = "data:text/javascript,process.on('exit',()=>console.error('peak='+process.resourceUsage().maxRSS))";
 
 /** Submits with a heap that is too small to hold large input, and checks that every object of the spec arrived. */
 async function submit(folder: string, ...flags: string[]): Promise<UploadSink> {
   const sink = await uploadSink();
-  const env = { ...sink.env, NODE_OPTIONS: '--max-old-space-size=128' };
+  const env = { ...sink.env, NODE_OPTIONS: `--max-old-space-size=128 --import=${REPORT_PEAK}` };
   const ended = await runCorpgrid(['run', '--no-wait', '--json', ...flags, '--', 'echo', '{id}'], env, folder);
   expect(ended).toMatchObject({ code: 0 });
+  // `fetch` once kept each upload in memory, outside the heap.
+  expect(1024 * Number(/^peak=(\d+)$/m.exec(ended.stderr)?.[1])).toBeLessThan(GIB / 2);
   const { shards, bundles = [] } = sink.specs[0] ?? {};
   const table = shards !== undefined && 'table' in shards ? [shards.table.object, ...shards.table.packs] : [];
   for (const { sha256, size } of [...table, ...bundles.map(({ object }) => object)]) expect(sink.objects.get(sha256)).toBe(size);

@@ -60,6 +60,10 @@ describe('a CSV file', () => {
     expect(await valuesOf(await pack('name\nDoe, Jo\nRoe, Al\n', ['{name}']))).toEqual([['name'], ['Doe, Jo'], ['Roe, Al']]);
   });
 
+  it('may have a title that is the name of a column', async () => {
+    expect(await valuesOf(await pack('Rate\nrate,mode\n0.10,fast\n007,slow\n', ['{rate}']))).toEqual(CLEAN);
+  });
+
   it('loses no rows above a value that equals an unknown placeholder', async () => {
     const job = await pack('action,file\ncopy,a\nprint,b\nmove,c\n', ['{print}']);
     expect([tableOf(job).columns, tableOf(job).count]).toEqual([['action', 'file'], 3]);

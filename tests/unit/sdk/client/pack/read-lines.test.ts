@@ -37,8 +37,8 @@ describe('the text reader', () => {
   });
 
   it('reads Windows-1252, and shows the first guess', async () => {
-    expect(await read(latin1('city\nZ\xfcrich\n\x93\x805\x94\n'))).toEqual({
-      lines: ['city', 'Zürich', '“€5”'],
+    expect(await read(latin1('city\nZ\xfcrich\n\x93\x805\x94\ncr\xe9\xe9\xa0\xbb'))).toEqual({
+      lines: ['city', 'Zürich', '“€5”', 'créé\u00a0»'],
       warnings: ['a.txt is not UTF-8 and was read as Windows-1252. Line 2 has "Zürich"; if that is wrong, save the file as UTF-8'],
     });
   });
