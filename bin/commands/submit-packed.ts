@@ -1,4 +1,4 @@
-import { EXIT, shown } from '#bin/terminal/print.ts';
+import { EXIT, note, onOneLine } from '#bin/terminal/print.ts';
 import { createProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -11,11 +11,6 @@ import { submitPacked, type Uploaded } from '#sdk/client/submit-job.ts';
 
 /** Work that ends sooner shows no progress line. */
 const QUIET_MS = 300;
-
-/** Prints one line on stderr. File names may contain line breaks. */
-export function note(text: string): void {
-  process.stderr.write(`${shown(text).replaceAll('\n', '\\n')}\n`);
-}
 
 /** Runs one step with a progress line. Ctrl-C ends the process at once: temporary files have no names, so none is left behind. */
 async function step<T>(work: (update: (text: string) => void, end: () => void) => Promise<T>): Promise<T> {
@@ -42,7 +37,7 @@ export async function showPacking<Jobs extends readonly PackedJob[]>(
 ): Promise<Jobs> {
   const jobs = await step(pack);
   const lines = jobs.flatMap((job) => [...leftOutLines(job.leftOut), ...job.warnings.map((text) => `warning: ${text}`)]);
-  for (const line of new Set(lines)) note(line);
+  for (const line of new Set(lines)) note(onOneLine(line));
   return jobs;
 }
 
@@ -53,7 +48,7 @@ export function showSubmission(client: GridClient, jobs: readonly PackedJob[]): 
       onBytes: (done, total) => update(`uploading ${sizeText(done)} of ${sizeText(total)}`),
       onUploaded({ parts }) {
         end();
-        for (const line of new Set(parts.map(partLine))) note(line);
+        for (const line of new Set(parts.map(partLine))) note(onOneLine(line));
       },
     }),
   );

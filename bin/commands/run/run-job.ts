@@ -2,11 +2,10 @@ import { randomUUID } from 'node:crypto';
 import { accessSync, constants, existsSync, lstatSync, statSync } from 'node:fs';
 import path from 'node:path';
 
+import { DEFAULT_OUT, finishRun } from '#bin/commands/finish-run.ts';
 import { clientOf } from '#bin/commands/settings.ts';
-import { note, showPacking, showSubmission } from '#bin/commands/submit-packed.ts';
-import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, sayJob } from '#bin/terminal/job-summary.ts';
-import { sayJson } from '#bin/terminal/print.ts';
+import { showPacking, showSubmission } from '#bin/commands/submit-packed.ts';
+import { note, sayJson } from '#bin/terminal/print.ts';
 import { GridError } from '#runtime/errors.ts';
 import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
@@ -26,19 +25,21 @@ export async function runJob(operands: readonly string[], typed: readonly string
     return json ? sayJson(written) : void process.stdout.write(stringify(written, { lineWidth: 0 }));
   }
   const wait = options.wait !== false;
-  const out = path.resolve(options.out ?? 'results');
+  if (options.local === true && !wait) throw badFlag('--no-wait', 'cannot be combined with --local', 'leave one of the two out');
+  const out = path.resolve(options.out ?? DEFAULT_OUT);
   if (wait && (options.out !== undefined || options.output !== undefined)) checkWritable(out);
   noteExpansion(options.each ?? [], typed);
   const pack = (): Promise<readonly [PackedJob]> =>
     showPacking(async (onProgress) => [await packJob(job, '.', randomUUID(), { outFolders: [out], fromFlags: true, onProgress })] as const);
   try {
-    const client = clientOf(options);
-    for (const submitted of await showSubmission(client, await pack())) {
-      const summary = wait ? await showJobProgress(client, submitted.id) : submitted;
-      if (json) sayJson(summary);
-      else sayJob(summary);
-      exitFor(summary);
+    if (options.local === true) {
+      const { runLocally } = await import('#bin/commands/run-locally.ts');
+      const [packed] = await pack();
+      return await runLocally(packed, { out: options.out, json }).finally(() => packed.close());
     }
+    const client = clientOf(options);
+    for (const submitted of await showSubmission(client, await pack()))
+      await finishRun(client, submitted, { out: options.out, json, wait });
   } catch (error) {
     throw namingFlags(error);
   }

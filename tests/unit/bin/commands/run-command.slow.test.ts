@@ -89,6 +89,7 @@ describe('`run`', () => {
     ['the command comes after --', ['ls', '-l']],
     ['unexpected before --: b.txt', ['--output', 'a.txt', 'b.txt', '--', 'ls']],
     ['can be given only once', ['--csv', 'a.csv', '--csv', 'b.csv', '--', 'ls']],
+    ['--no-wait: cannot be combined with --local', ['--local', '--no-wait', '--', 'ls']],
     ['--out: ', ['--out', 'a.txt/sub', '--', 'ls']],
     ['a.txt is not a folder', ['--out', 'a.txt', '--', 'ls']],
     ['--input: gone does not exist\n  fix: check the path', ['--input', 'gone', '--', 'ls']],
