@@ -7,11 +7,11 @@ type TimerOwner = Pick<Runner, 'kernel' | 'post'> & { readonly path: string };
 interface ActorTimerOptions {
   readonly ms: number;
   readonly repeats: boolean;
-  /** Called when it will not call back any more. */
+  /** Called when the timer will not fire again. */
   forget(timer: ActorTimer): void;
 }
 
-/** A callback in an actor's turn, once or again and again. A repeating one that is still waiting for its turn does not wait twice. */
+/** A one-shot or repeating callback that runs in an actor's turn. A repeating timer that is still queued is not queued again. */
 export class ActorTimer extends WheelTimer implements Timer, Turn {
   readonly activity = 'timer';
   readonly #cell: TimerOwner;
@@ -55,7 +55,7 @@ export class ActorTimer extends WheelTimer implements Timer, Turn {
     return this.#callback();
   }
 
-  /** On the beat of the first one, without the beats that were missed. */
+  /** Keeps the phase of the first tick, and skips missed ticks. */
   #rearm(): void {
     const { ms } = this.#options;
     const late = this.#cell.kernel.host.clock.now() - this.due;

@@ -18,18 +18,18 @@ import type { Watch } from './watch.ts';
 
 const DEFAULT_CAPACITY = 1024;
 const DEFAULT_SHUTDOWN_MS = 5_000;
-/** So long after somebody looked its messages are recorded. */
+/** How long messages are recorded after the actor was examined. */
 const RECORDED_MS = 60_000;
 const BY_ITSELF: Ending = { reason: 'stopped' };
-/** What becomes of an actor that nobody has to decide about. */
+/** The verdict for an actor whose end needs no decision by a supervisor. */
 const ENDS: Verdict = { outcome: 'stop', restartsInPeriod: 0 };
 
-/** An actor: its identity and its life. How it takes messages is in `Runner`. */
+/** An actor's identity and lifecycle. `Runner` implements its message handling. */
 export class Cell extends Runner {
   readonly parent: Cell | null;
   spec: AnyChildSpec;
   readonly ref: ActorRef;
-  /** For its parent's supervisor only: its neighbours in start order. */
+  /** For the parent's supervisor only: the neighbours in start order. */
   older: Cell | null = null;
   younger: Cell | null = null;
   phase: Phase = 'starting';
@@ -54,14 +54,14 @@ export class Cell extends Runner {
     return new Cell(this.kernel, this, spec);
   }
 
-  /** Put together when asked for: most actors never are. */
+  /** Computed on demand, because most paths are never needed. */
   get path(): string {
     const { parent } = this;
     if (parent === null) return '/';
     return parent.parent === null ? `/${this.name}` : `${parent.path}/${this.name}`;
   }
 
-  /** Its id, or the name that it is given when somebody asks for it. */
+  /** The id, or a name that is generated on first use. */
   private get name(): string {
     return this.spec.id ?? (this.more.name ??= this.parent?.children.nextName() ?? '');
   }
@@ -79,17 +79,17 @@ export class Cell extends Runner {
     return this.#extras?.lastError;
   }
 
-  /** How many wait for its end. */
+  /** The number of watchers. */
   get watcherCount(): number {
     return this.#extras?.watchers?.size ?? 0;
   }
 
-  /** How it ended, if it has ended for good. */
+  /** How the actor ended, if it has ended permanently. */
   get termination(): Termination | null {
     return this.phase === 'stopped' ? { path: this.path, ...this.ending } : null;
   }
 
-  /** Looks after its children; made with the first one. */
+  /** The supervisor of its children, created with the first child. */
   get children(): Supervisor<Cell> {
     return (this.more.supervisor ??= new Supervisor<Cell>(this));
   }
@@ -99,23 +99,23 @@ export class Cell extends Runner {
     return supervisor !== null && supervisor !== undefined && !supervisor.isEmpty;
   }
 
-  /** Its children's failures are its business, not part of its own end. */
+  /** Whether it handles its children's failures, which it does not while it is ending. */
   get isSupervising(): boolean {
     return this.phase === 'running' || this.phase === 'starting';
   }
 
-  /** Its code is on the stack or has not settled yet. */
+  /** Whether its code is on the stack or has not settled yet. */
   get isBusy(): boolean {
     return this.isRunning || (this.isSuspended && (this.phase === 'running' || this.phase === 'starting'));
   }
 
-  /** The message in hand, if any. */
+  /** The message being handled, if any. */
   get inHand(): string | undefined {
     const code = this.codeInHand;
     return code === NONE ? undefined : this.nameOf(code);
   }
 
-  /** The message that its last turn handled, or has in hand still; none when its system lane was last. */
+  /** The message that its last turn handled or is still handling; undefined if the system lane ran last. */
   get latestMessage(): string | undefined {
     const { cell, handled } = this.kernel.inLane;
     if (cell === this && handled === this.handled && !this.isInHand) return undefined;
@@ -140,7 +140,7 @@ export class Cell extends Runner {
     return this.#extras?.restartsAt ?? null;
   }
 
-  /** For its supervisor. */
+  /** Called by its supervisor. */
   restartsIn(ms: number): void {
     this.more.restartsAt = this.kernel.host.clock.now() + ms;
   }
@@ -179,8 +179,8 @@ export class Cell extends Runner {
   }
 
   /**
-   * Ends the incarnation: the handler in hand may finish (at most `shutdownMs`), then the children end, then the cleanups run.
-   * Messages keep queueing. Settles when nothing of it is left.
+   * Ends the incarnation: the current handler may finish (within `shutdownMs`), then the children stop, then the cleanups run. Messages
+   * keep queueing. Resolves when the incarnation has ended.
    */
   halt(): Promise<void> {
     if (this.phase === 'failed') this.tearDown();
@@ -197,7 +197,7 @@ export class Cell extends Runner {
     return this.phase === 'waiting' || this.phase === 'stopped' ? Promise.resolve() : this.untilSettled();
   }
 
-  /** Ends the actor for good and admits nothing more from now on. Settles when nothing of it is left. */
+  /** Stops the actor permanently and refuses further messages. Resolves when it has stopped. */
   stop(ending: Ending): Promise<void> {
     if (!this.isClosed) this.more.ending = ending;
     this.close();
@@ -205,7 +205,7 @@ export class Cell extends Runner {
     return this.halt();
   }
 
-  /** Starts the next incarnation of a waiting actor. Settles when it runs, or is down again. */
+  /** Starts the next incarnation of a waiting actor. Resolves when that runs or has failed. */
   restart(): Promise<void> {
     this.more.restarts++;
     this.more.restartsAt = null;
@@ -214,13 +214,13 @@ export class Cell extends Runner {
     return this.untilSettled();
   }
 
-  /** The normal end by its own wish, after what is in hand. */
+  /** Stops normally at the actor's own request, after the current handler. */
   leave(): void {
     if (this.spec.restart !== 'permanent') this.close();
     if (!this.isHalting) this.haltNext();
   }
 
-  /** Its children fail more often than it may restart them: the failure is its own now. */
+  /** Crashes this actor because its children exceeded its restart limit. */
   escalate(error: unknown): void {
     if (this.parent === null) {
       this.report(error, 'supervision', ENDS);
@@ -240,13 +240,13 @@ export class Cell extends Runner {
     return this.isSupervising ? this.#incarnation : null;
   }
 
-  /** The incarnation there is, or the one whose start is due. */
+  /** The current incarnation, or the one that is about to start. */
   get lifeOrNext(): Incarnation | null {
     if (this.phase === 'starting') this.#incarnation ??= new Incarnation(this);
     return this.life;
   }
 
-  /** Whether that is the incarnation there is: an old one is inert. */
+  /** Whether this is the current incarnation. An old one does nothing. */
   isCurrent(incarnation: Incarnation): boolean {
     return incarnation === this.life;
   }
@@ -269,7 +269,7 @@ export class Cell extends Runner {
     return this.spec.actor.protocol;
   }
 
-  /** While somebody looks, its handlers are called by way of the recorder. */
+  /** While the actor is being examined, its handlers are called through the recorder. */
   private wrap(): void {
     const recorder = this.#extras?.recorder;
     if (recorder === null || recorder === undefined) return;
@@ -284,7 +284,7 @@ export class Cell extends Runner {
     this.divert(null);
   }
 
-  /** What the sender gave, of what a message brings to its handler. */
+  /** Extracts the sender's payload from a message body. */
   protected payloadOf(_kind: number, body: unknown): unknown {
     return body;
   }
@@ -299,12 +299,12 @@ export class Cell extends Runner {
     this.fail({ error }, activity);
   }
 
-  /** How many messages wait, those that are set aside among them. */
+  /** The number of queued messages, including stashed ones. */
   get waiting(): number {
     return this.depth + (this.#extras?.stash?.length ?? 0);
   }
 
-  /** For the handler in hand. @throws SetAside, which the handler lets pass */
+  /** Stashes the current message. @throws SetAside, which the handler must not catch */
   stash(): never {
     if (this.codeInHand === NONE) throw new TypeError(`${this.path}: only the handler of a message can set it aside`);
     if ((this.#extras?.stash?.length ?? 0) >= this.capacity) throw new StashFull(this.path, this.capacity);
@@ -315,7 +315,7 @@ export class Cell extends Runner {
     (this.more.stash ??= []).push({ code, body });
   }
 
-  /** Those that were set aside come next, in their old order. */
+  /** Puts the stashed messages at the front of the mailbox, in their original order. */
   unstash(): void {
     const stash = this.#extras?.stash;
     if (stash === null || stash === undefined) return;
@@ -325,10 +325,10 @@ export class Cell extends Runner {
 
   protected override refuse(code: number, body: unknown, reason: 'full' | 'closed'): void {
     this.kernel.retired.refused++;
-    this.bury(code, body, reason);
+    this.recordDeadLetter(code, body, reason);
   }
 
-  /** It crashed, or is permanent and ended by itself (no failure). One that is to end anyway just ends. */
+  /** Handles a crash, or (with `undefined`) a permanent actor that stopped itself. An actor that is already stopping just stops. */
   private fail(failure: { readonly error: unknown } | undefined, activity: Activity): void {
     const code = this.codeInHand;
     const body = this.slotBody;
@@ -336,7 +336,7 @@ export class Cell extends Runner {
     const expected = this.isExpected;
     this.cutOff();
     this.phase = 'failed';
-    if (code !== NONE) this.bury(code, body, 'crashed', failure?.error);
+    if (code !== NONE) this.recordDeadLetter(code, body, 'crashed', failure?.error);
     const supervisor = this.parent?.children;
     const verdict: Verdict = expected || supervisor === undefined ? ENDS : supervisor.judge(this, failure !== undefined);
     if (failure !== undefined) this.report(failure.error, activity, verdict, code);
@@ -345,12 +345,12 @@ export class Cell extends Runner {
     else supervisor?.carryOut(this, verdict, failure);
   }
 
-  /** The handler in hand did not settle in time for the end. */
+  /** Abandons a handler that did not settle within the shutdown timeout. */
   private abandon(): void {
     const code = this.codeInHand;
     const body = this.slotBody;
     this.tearDown();
-    if (code !== NONE) this.bury(code, body, 'abandoned');
+    if (code !== NONE) this.recordDeadLetter(code, body, 'abandoned');
   }
 
   private tearDown(): void {
@@ -386,7 +386,7 @@ export class Cell extends Runner {
     }
   }
 
-  /** Nothing of the incarnation is left. */
+  /** Called when the incarnation has ended completely. */
   private down(): void {
     if (this.#extras !== null) this.#extras.supervisor = null;
     this.phase = 'waiting';
@@ -397,12 +397,12 @@ export class Cell extends Runner {
   private finish(): void {
     this.forgetRecords();
     this.phase = 'stopped';
-    // Its ref outlives it, if only in a table that a Map has outgrown: V8 would move all that its arguments reach to the old space.
+    // Refs outlive the actor, if only in an outgrown table of a Map, and V8 would promote everything that the arguments reach.
     if (this.spec.args !== undefined) this.spec = { ...this.spec, args: undefined };
     while (this.takeOut()) {
       const { slotCode, slotBody } = this;
       this.letGo();
-      this.bury(slotCode, slotBody, 'stopped');
+      this.recordDeadLetter(slotCode, slotBody, 'stopped');
     }
     this.kernel.retired.handled += this.handled;
     this.parent?.children.remove(this);
@@ -415,12 +415,12 @@ export class Cell extends Runner {
     this.release();
   }
 
-  /** Why it ends, if it is closed: it ends for good then. */
+  /** Why the actor ends permanently, once it is closed. */
   private get ending(): Ending {
     return this.#extras?.ending ?? BY_ITSELF;
   }
 
-  /** Its supervisor does not have to decide about this end: somebody has. */
+  /** Whether this end was requested, so that the supervisor has nothing to decide. */
   private get isExpected(): boolean {
     return this.isClosed || this.#extras?.ordered === true;
   }
@@ -428,7 +428,7 @@ export class Cell extends Runner {
   private cutOff(): void {
     this.#incarnation?.end();
     if (this.#extras !== null) this.#extras.snapshot = null;
-    // The next incarnation gets them, or the dead letters.
+    // The stashed messages go to the next incarnation, or become dead letters.
     this.unstash();
     this.disconnect();
   }
@@ -446,7 +446,7 @@ export class Cell extends Runner {
     for (const waiter of waiters) waiter();
   }
 
-  /** V8 calls a getter with a `#` name by way of its runtime, which is slow. */
+  /** Not a `#` name, because V8 calls such getters through its slow runtime path. */
   private get more(): Extras<Cell> {
     return (this.#extras ??= noExtras());
   }
@@ -455,7 +455,7 @@ export class Cell extends Runner {
     return this.spec.shutdownMs ?? DEFAULT_SHUTDOWN_MS;
   }
 
-  private bury(code: number, body: unknown, reason: DeadLetterReason, error?: unknown): void {
+  private recordDeadLetter(code: number, body: unknown, reason: DeadLetterReason, error?: unknown): void {
     const name = this.nameOf(code);
     const letter = { path: this.path, message: name, reason, ...(error === undefined ? {} : { error }) };
     if (code >= 0) this.kernel.deadLetters.add(letter, this.payloadOf(code, body));

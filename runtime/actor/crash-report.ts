@@ -1,10 +1,7 @@
 /** What an actor was doing. */
 export type Activity = 'start' | 'message' | 'timer' | 'watch' | 'pipe' | 'cleanup' | 'supervision' | 'link' | 'inspection';
 
-/**
- * What the supervisor made of it: started the actor again (perhaps others with it), let it end, or took the failure for its own,
- * because there were too many within the period.
- */
+/** The supervisor's decision: restart the actor (perhaps with others), let it stop, or escalate because the restart limit was reached. */
 export type CrashOutcome = 'restart' | 'stop' | 'escalate';
 
 export interface CrashReport {
@@ -17,7 +14,7 @@ export interface CrashReport {
   readonly outcome: CrashOutcome;
   /** Restarts by this actor's supervisor within its period, this one included. */
   readonly restartsInPeriod: number;
-  /** How long the supervisor waits before it starts the actor again. */
+  /** The delay before the restart. */
   readonly delayMs?: number;
   /** Milliseconds since 1970. */
   readonly at: number;

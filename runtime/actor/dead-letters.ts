@@ -3,16 +3,16 @@ import type { Clock } from './host.ts';
 
 /**
  * Why a message was not handled: the mailbox was full; the actor had ended; the actor ended with the message still queued; its handler
- * crashed; or its handler was given up, because it did not end within the time for a shutdown.
+ * crashed; or its handler was abandoned after the shutdown timeout.
  */
 export type DeadLetterReason = 'full' | 'closed' | 'stopped' | 'crashed' | 'abandoned';
 
 export interface DeadLetter {
-  /** Whom it was for. */
+  /** The path of the recipient. */
   readonly path: string;
   readonly message: string;
   readonly reason: DeadLetterReason;
-  /** What the handler crashed with. */
+  /** The error of the crash. */
   readonly error?: unknown;
   /** Milliseconds since 1970. */
   readonly at: number;
@@ -20,7 +20,7 @@ export interface DeadLetter {
 
 const KEPT = 256;
 
-/** Remembers what was not handled: counters for all of it, the last 256 in full, without their payloads (which may be large or secret). */
+/** Counts all unhandled messages and keeps the last 256, without their payloads, which may be large or secret. */
 export class DeadLetters {
   readonly #clock: Clock;
   readonly #onDeadLetter: (letter: DeadLetter, payload: unknown) => void;
@@ -41,7 +41,7 @@ export class DeadLetters {
     return { ...this.#counts };
   }
 
-  /** The last ones, the oldest first. */
+  /** The most recent dead letters, oldest first. */
   get recent(): readonly DeadLetter[] {
     const start = this.#ring.length < KEPT ? 0 : this.#total % KEPT;
     return [...this.#ring.slice(start), ...this.#ring.slice(0, start)];
@@ -56,7 +56,7 @@ export class DeadLetters {
   }
 }
 
-/** What an ask ends with that became a dead letter. */
+/** The error for an ask that became a dead letter. */
 export function refusalFor(reason: DeadLetterReason, path: string, message: string, error: unknown): Refusal {
   if (reason === 'full') return new MailboxFull(path, message);
   return reason === 'crashed' ? new ActorCrashed(path, message, error) : new ActorClosed(path, message);

@@ -1,12 +1,12 @@
 declare const signature: unique symbol;
 
-/** Declares a message without an answer. `P` is its payload. */
+/** Declares a message without a reply. `P` is its payload. */
 export interface Tell<P> {
   readonly kind: 'tell';
   readonly [signature]?: (payload: P) => void;
 }
 
-/** Declares a message that is answered. `P` is its payload, `R` the answer. */
+/** Declares a message with a reply. `P` is its payload and `R` the reply. */
 export interface Ask<P, R> {
   readonly kind: 'ask';
   readonly [signature]?: (payload: P) => R;

@@ -1,6 +1,6 @@
 import { WheelTimer, type TimerWheel } from './timer-wheel.ts';
 
-/** Calls back once, unless cancelled before. For the kernel's own waiting. */
+/** A one-shot timer for the runtime's own use. */
 export class Delay extends WheelTimer {
   readonly #wheel: TimerWheel;
   readonly #run: () => void;
@@ -21,7 +21,7 @@ export class Delay extends WheelTimer {
   }
 }
 
-/** Waits for the work, but not longer than `ms`. Answers whether it was done in time; never throws what the work throws. */
+/** Waits for the work for at most `ms`, and returns whether it settled in time. Errors of the work are ignored. */
 export async function withinTime(wheel: TimerWheel, ms: number, work: Promise<unknown>): Promise<boolean> {
   const { promise: late, resolve } = Promise.withResolvers<boolean>();
   const delay = new Delay(wheel, ms, () => {

@@ -1,13 +1,13 @@
-/** Calls the handler of a message: the method or closure of `handlers` that has the name of its kind. Answers what it answers. */
+/** Calls the method or closure of `handlers` that is named after the message's kind, and returns its result. */
 export type Deliver = (handlers: object, kind: number, payload: unknown) => unknown;
 
-/** How the messages of one protocol come to their handlers. */
+/** How the messages of one protocol reach their handlers. */
 export interface Delivery {
   /** Calls the functions of a plain object, without `this`. */
   readonly functions: Deliver;
   /** Calls the methods of a class on their object. */
   readonly methods: Deliver;
-  /** The name of a message that these handlers have no function for, if there is one. */
+  /** Returns the name of a message for which these handlers have no function, if any. */
   readonly missingIn: (handlers: object) => string | undefined;
 }
 
@@ -15,12 +15,11 @@ const GROUP_BITS = 2;
 const GROUP = 1 << GROUP_BITS;
 
 /**
- * Writes the functions of a protocol.
+ * Generates the delivery functions of a protocol.
  *
- * V8 learns whom a call calls for each place in the code, and inlines it when there is but one. Called by way of a table, all handlers of
- * all actors would share one place, and none would be inlined. So each message of each protocol gets a place of its own.
- * V8 also inlines only so much text. Messages therefore stand in groups of four, each a function of its own: of a protocol with many messages
- * only those that are in use count.
+ * V8 inlines a call if its call site has seen only one target. With a dispatch table, all handlers of all actors would share one call site,
+ * so each message of each protocol gets its own. V8 also limits the inlined bytecode. Messages are therefore split into functions of four,
+ * so that only the groups in use count.
  */
 export function deliveryOf(kinds: readonly string[]): Delivery {
   const names = kinds.map((kind) => JSON.stringify(kind));

@@ -1,91 +1,89 @@
 import type { Host } from './host.ts';
 
 const SLICE_MS = 2;
-/** Against a clock that stands still: at 15 ns for each message it is half of a slice. */
+/** A bound for a clock that does not advance. At 15 ns per message it is half of a slice. */
 const MESSAGES_PER_SLICE = 65_536;
-/** The clock is read about this often: to read it amid messages costs as much as to handle ten small ones. */
+/** The clock is read about this often, because one read costs as much as ten small messages. */
 const STRETCH_MS = 0.05;
-/** And after so many messages at most, however quick the last ones were. */
-const LONGEST_STRETCH = 1_024;
-/** So long an actor may go on when a stretch ends in the middle of its turn. */
+/** The maximum number of messages between two reads of the clock. */
+const MAX_STRETCH = 1_024;
+/** How long an actor may continue a turn that the end of a stretch has interrupted. */
 const TURN_MS = 0.25;
-/** Code that holds the thread for longer is slow, and told of. */
+/** Code that blocks the thread for longer is reported as slow. */
 const SLOW_MS = 50;
 /**
- * So long after a slow stretch each message is timed by itself, as only that tells whose it was. A number of messages would not do: under load
- * thousands pass before the slow one comes again.
+ * For this long after a slow stretch, each message is timed separately to find the slow one. A count of messages would not work: under
+ * load, thousands pass before it recurs.
  */
 const SUSPICION_MS = 300_000;
 
-/** Something that takes its turn when it is its turn. */
+/** An entry of the run queue. */
 export interface Runnable {
-  /** For the dispatcher only: who stands behind it in the run queue. */
+  /** For the dispatcher only: the next entry of the run queue. */
   nextReady: Runnable | null;
   /**
-   * Handles so many messages at most; answers how many it did, at least 1. Must not throw. As long as there are some left it may go on
-   * with `Dispatcher.next`, and names the last one that had a turn in `Dispatcher.latest`. If that one had more to do in its turn, it says
-   * so by `Dispatcher.interrupted`.
+   * Handles at most this many messages and returns how many it handled, at least 1. Must not throw. With budget left it may continue with
+   * `Dispatcher.next`, and records the last runnable in `Dispatcher.latest`. If that one's turn is unfinished, it calls
+   * `Dispatcher.interrupted`.
    */
-  run(most: number): number;
+  run(budget: number): number;
 }
 
-/** Told how time passes while actors run. Must not throw. */
+/** Receives timing events while actors run. Must not throw. */
 export interface Timekeeper {
-  /** Before the first turn after a kick or a yield, and after the last one. */
+  /** Called before the first turn after a kick or a yield; `ended` is called after the last one. */
   began(): void;
   ended(): void;
-  /** After each yield, before the next turn. */
+  /** Called after each yield, before the next turn. */
   resumed(now: number): void;
-  /**
-   * After a stretch that was slow: so many messages and turns took so long. `last` was the last one that had a turn; of several messages
-   * the slow one may have been anybody's.
-   */
+  /** Called after a slow stretch. `last` had the last turn, but if there were several messages, any of them may have been slow. */
   slow(messages: number, ms: number, last: Runnable): void;
 }
 
 /**
  * Gives actors their turns, in the order in which they became ready.
  *
- * The first one that becomes ready kicks the drain as a microtask. The drain goes on until nobody is ready, but yields to the event
- * loop after 2 ms or 65,536 messages, whichever comes first. Only a full yield lets sockets and timers through; microtasks and message ports
- * would starve them. A slice lasts until the event loop has gone round, however many drains there are in it: async handlers and whoever
- * asks in a loop end one drain and kick the next, all in microtasks.
+ * The first ready actor schedules (kicks) a drain of the run queue as a microtask. The drain continues until the queue is empty, but yields
+ * to the event loop after a slice of 2 ms or 65,536 messages. Only a full yield serves sockets and timers; microtasks and message ports
+ * would starve them. A slice lasts until the event loop has turned, however many drains it contains: async handlers and asks in a loop end
+ * one drain and kick the next, all in microtasks.
  *
- * The clock is read between stretches. The first stretch of a drain is one message. The next one has as many as take 50 µs if they are like
- * those before, at most twice as many, and never more than 1,024. So slow handlers cannot overrun the slice by more than one stretch, and where they
- * take a microsecond or more that is short. For five minutes after a slow one a stretch is one message, so that the next slow one has a name.
+ * A stretch is the messages between two reads of the clock. The first stretch of a drain is one message. Each later one has as many as
+ * should take 50 µs, at most twice as many as the last and at most 1,024. Slow handlers therefore overrun a slice by at most one stretch,
+ * which is short if they take a microsecond or more. For five minutes after a slow stretch, each stretch is one message, so that the next
+ * slow handler can be named.
  *
- * Whose turn a stretch interrupts goes on in the next one, for a quarter of a millisecond. Otherwise an actor could take fewer messages in
- * a turn than another one sends it in one, and its mailbox would grow until the other is done: to handle a message that has waited so long
- * costs five times as much, as no cache holds it any more (docs/actor-runtime.md).
+ * A turn that the end of a stretch interrupts continues in the next one, for up to 0.25 ms. Otherwise a consumer could handle fewer
+ * messages per turn than its producer sends, and its mailbox would grow. A message that has waited that long costs five times as much,
+ * because it has left the CPU caches.
  */
 export class Dispatcher<Shared = unknown> {
-  /** So many messages have come into the mailboxes. One count for all: a word less that each message touches of its actor. */
+  /** The number of messages admitted to all mailboxes. One shared counter saves a field per actor on the hot path. */
   admitted = 0;
   /**
-   * What all who stand in this run queue share; the system sets it before there is any. They come to it by way of the dispatcher, and not the
-   * other way round, as each message needs this object.
+   * The state that all runnables share; the system sets it before the first exists. They reach it through the dispatcher, and not the other
+   * way round, because every message needs the dispatcher.
    */
   kernel!: Shared;
   private readonly host: Host;
   private readonly timekeeper: Timekeeper;
-  /** The run queue is a list through those who stand in it. */
+  /** The run queue is an intrusive linked list. */
   private first: Runnable | null = null;
   private last: Runnable | null = null;
-  /** Who had a turn last. */
+  /** The runnable that had the last turn. */
   latest: Runnable | null = null;
-  /** Whose turn the end of the stretch interrupts, and since when turns were interrupted in one stretch after the other. */
+  /** The runnable whose turn the end of the stretch interrupted, and since when consecutive stretches have ended that way. */
   private unfinished: Runnable | null = null;
   private interruptedSince = 0;
   private draining = false;
-  /** Until then each stretch is one message. */
+  /** Until this time, each stretch is one message. */
   private suspiciousUntil = -Infinity;
-  /** The event loop has not gone round since the slice began. */
+  /** True while the event loop has not turned since the slice began. */
   private inSlice = false;
-  /** Of the slice that runs: when it is over, and how many messages it had before this stretch. */
+  /** The deadline of the current slice, and its number of messages before this stretch. */
   private sliceEnd = 0;
   private messages = 0;
-  /** Of the stretch that runs: when it began, and how many messages it may have. */
+  /** The start time of the current stretch, and its message budget. */
   private before = 0;
   private stretch = 1;
 
@@ -94,12 +92,12 @@ export class Dispatcher<Shared = unknown> {
     this.timekeeper = timekeeper;
   }
 
-  /** Whose turn is next. */
+  /** The runnable whose turn is next. */
   get front(): Runnable | null {
     return this.first;
   }
 
-  /** For whoever runs: takes the next one out of the run queue. */
+  /** For the running runnable: removes and returns the front of the run queue. */
   next(): Runnable | null {
     const runnable = this.first;
     if (runnable === null) return null;
@@ -110,7 +108,7 @@ export class Dispatcher<Shared = unknown> {
     return runnable;
   }
 
-  /** Puts it at the end of the run queue. The caller sees to it that nobody stands there twice. */
+  /** Appends to the run queue. The caller ensures that no runnable is queued twice. */
   ready(runnable: Runnable): void {
     const { last } = this;
     this.last = runnable;
@@ -121,7 +119,7 @@ export class Dispatcher<Shared = unknown> {
     }
   }
 
-  /** For whoever runs, when it has handled as many messages as it may: its turn is not over. The run queue has it again from now on. */
+  /** For the running runnable: its budget is used up but its turn is not over. The dispatcher queues it again. */
   interrupted(runnable: Runnable): void {
     this.unfinished = runnable;
   }
@@ -183,7 +181,7 @@ export class Dispatcher<Shared = unknown> {
     this.draining = false;
   }
 
-  /** Puts the one whose turn was interrupted in front of all others, or behind them when it has had its time. */
+  /** Puts the interrupted runnable at the front of the queue, or at the back if its turn has used up its time. */
   private requeue(now: number): void {
     const { unfinished } = this;
     if (unfinished !== null && now - this.interruptedSince <= TURN_MS) {
@@ -197,7 +195,7 @@ export class Dispatcher<Shared = unknown> {
     this.unfinished = null;
   }
 
-  /** After a stretch, of which so many messages are left over. Answers how long the next one is; 0 when others have their turn first. */
+  /** Called after a stretch with the unused budget. Returns the length of the next stretch, or 0 to yield to the event loop. */
   private nextStretch(left: number): number {
     const now = this.host.clock.now();
     const took = now - this.before;
@@ -214,7 +212,7 @@ export class Dispatcher<Shared = unknown> {
     }
     this.before = now;
     const alike = now < this.suspiciousUntil ? 1 : Math.max(Math.floor((ran * STRETCH_MS) / took), 1);
-    this.stretch = Math.min(alike, this.stretch * 2, LONGEST_STRETCH);
+    this.stretch = Math.min(alike, this.stretch * 2, MAX_STRETCH);
     return this.stretch;
   }
 }

@@ -1,13 +1,13 @@
 /**
- * The kernel's failures.
+ * The errors of the actor runtime.
  *
- * A `Refusal` is an *expected* failure: thrown by an ask's handler it travels to the asker and the actor lives on.
- * Everything else that a handler throws is a crash: the supervisor decides, and the asker gets `ActorCrashed`.
+ * A `Refusal` is an expected failure: thrown by the handler of an ask, it goes to the caller and the actor keeps running. Any other
+ * exception is a crash: the supervisor decides, and the caller gets `ActorCrashed`.
  */
 
 const REFUSAL = Symbol.for('corpgrid.refusal');
 
-/** What helps the reader of an error: where the bad field is, how to mend it, and what caused it. */
+/** The details of an error: the field at fault, the fix and the cause. */
 export interface RefusalDetail {
   /** Path of the offending field, as in `shards.inputs[3].sha256`. */
   readonly path?: string;
@@ -16,7 +16,7 @@ export interface RefusalDetail {
   readonly cause?: unknown;
 }
 
-/** An expected failure with a stable code. Safe to show to the one who asked. */
+/** An expected failure with a stable code. It is safe to show to the caller. */
 export class Refusal extends Error {
   override readonly name: string = 'Refusal';
   readonly code: string;
@@ -37,10 +37,7 @@ export class Refusal extends Error {
   }
 }
 
-/**
- * The reply to an ask did not come within its deadline. The handler may have run, may be running or may run later:
- * ask again only for what is safe to do twice.
- */
+/** The reply did not arrive before the deadline. The handler may have run, be running or run later, so retry only idempotent asks. */
 export class AskTimeout extends Refusal {
   override readonly name = 'AskTimeout';
 
@@ -51,7 +48,7 @@ export class AskTimeout extends Refusal {
   }
 }
 
-/** The actor has ended, or ended before it took the message out of its mailbox. It will never answer: find its successor. */
+/** The actor has ended, or ended before it handled the message. It will never reply. */
 export class ActorClosed extends Refusal {
   override readonly name = 'ActorClosed';
 
@@ -60,7 +57,7 @@ export class ActorClosed extends Refusal {
   }
 }
 
-/** The mailbox holds as many messages as it may. Nothing happened: slow down and ask again. */
+/** The mailbox is full, and the message was not queued. Retry later. */
 export class MailboxFull extends Refusal {
   override readonly name = 'MailboxFull';
 
@@ -69,7 +66,7 @@ export class MailboxFull extends Refusal {
   }
 }
 
-/** The handler of this very message crashed; `cause` says how. The message is not retried; what it had done so far is undefined. */
+/** The handler of this message crashed with `cause`. The message is not retried, and its partial effects are undefined. */
 export class ActorCrashed extends Refusal {
   override readonly name = 'ActorCrashed';
 
@@ -78,13 +75,13 @@ export class ActorCrashed extends Refusal {
   }
 }
 
-/** Thrown by `Context.stash` through the handler: the message in hand is set aside. Nobody should catch it. */
+/** Thrown by `Context.stash` to leave the handler. It must not be caught. */
 export class SetAside extends Error {
   override readonly name = 'SetAside';
   static readonly now = new SetAside('this message is set aside; a handler that catches this must throw it again');
 }
 
-/** More messages were set aside than the actor may hold. */
+/** The actor stashed more messages than its mailbox holds. */
 export class StashFull extends Error {
   override readonly name = 'StashFull';
 
@@ -93,7 +90,7 @@ export class StashFull extends Error {
   }
 }
 
-/** An actor that this one was linked to crashed, and took it along; `cause` says with what. */
+/** A linked actor crashed with `cause`, which crashes this one. */
 export class LinkedCrash extends Error {
   override readonly name = 'LinkedCrash';
 

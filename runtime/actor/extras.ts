@@ -5,24 +5,24 @@ import type { Turn } from './runner.ts';
 import type { Supervised, Supervisor } from './supervisor.ts';
 import type { Watch } from './watch.ts';
 
-/** What most actors never need. It is made when one does, which keeps the others small. */
+/** Rarely used state. It is allocated on demand, which keeps most actors small. */
 export interface Extras<Cell extends Supervised<Cell>> {
   name: string | null;
   restarts: number;
   lastError: unknown;
-  /** Why it ends for good, unless that was its own wish. */
+  /** Why the actor ends permanently, unless it stopped itself. */
   ending: Ending | null;
   watchers: Set<Watch> | null;
   supervisor: Supervisor<Cell> | null;
-  /** Somebody else wants the incarnation to end: what it does until then is no failure. */
+  /** The end of the incarnation was requested from outside, so an error until then is not a failure. */
   ordered: boolean;
   waiters: (() => void)[] | null;
-  /** What its system lane has to run. */
+  /** The callbacks queued in the system lane. */
   lane: Turn[] | null;
   deadline: Delay | null;
-  /** When its supervisor starts it again, by the monotonic clock. */
+  /** The time of the next restart, on the monotonic clock. */
   restartsAt: number | null;
-  /** Set aside by its handlers, the oldest first. */
+  /** The stashed messages, oldest first. */
   stash: { readonly code: number; readonly body: unknown }[] | null;
   snapshot: (() => unknown) | null;
   recorder: Recorder | null;

@@ -1,31 +1,31 @@
 import { NONE } from './hot-state.ts';
 import { vacant } from './vacant.ts';
 
-/** Instead of the one code that all messages of a block have: each brings its own. */
+/** Marks a block in which each message has its own code, instead of one code for all. */
 const SEVERAL = NONE;
-/** Words that a message with its own code takes. */
+/** The number of words of a message with its own code. */
 const WORDS = 2;
 const FIRST_BLOCK = 16;
-/** So many times as long as one block is the next. */
+/** The ratio of a block's length to that of the previous one. */
 const GROWTH = 4;
-/** V8 moves none that are so large. */
+/** V8 does not move arrays of this size. */
 const LARGEST_BLOCK = 16_384;
 /**
- * Emptied ones are kept for the next flood of any actor, as new memory costs more than all else about them: until V8 next collects the whole
- * heap, which is when it would have freed them anyway.
+ * Emptied blocks are reused by any actor, because fresh memory is their main cost. They are held until V8's next full collection, which
+ * would have freed them anyway.
  */
 let spare = new WeakRef<unknown[][]>([]);
 
 /**
- * The messages of an actor that wait behind its ring: for each a code and a body, see `Mailbox`.
+ * The overflow queue of a mailbox, for messages that do not fit into its ring. Each has a code and a body; see `Mailbox`.
  *
- * They stand one behind the other in a block. One that is full is followed by a larger one, to which its last word leads, so nothing is
- * copied when a mailbox grows. A flood is mostly of one kind of message: a block has the code of its messages once, and only bodies besides.
- * That is half the new memory, which is most of what it costs a message to wait (docs/actor-runtime.md). Where kinds alternate, each message brings
- * its own. When the flood is over its largest blocks are for the next one, whichever actor has it.
+ * Messages are stored consecutively in blocks. The last word of a full block points to a larger one, so growth copies nothing. A long queue
+ * mostly has one kind of message, so a block stores that code once and otherwise only bodies. This halves the fresh memory, which is the
+ * main cost of a queued message. If kinds alternate, each message has its own code. When the queue is empty, its largest blocks are reused
+ * by any actor.
  */
 export class Flood {
-  /** The next message comes to `tail` of `last`, and fits there for sure below `brim`. */
+  /** The next message goes to index `tail` of `last`, and is known to fit below `brim`. */
   private tail = 0;
   private brim = 0;
   private lastCode = SEVERAL;
@@ -58,12 +58,12 @@ export class Flood {
     return this.head === this.tail && this.first === this.last;
   }
 
-  /** The oldest message is the first one of a block. */
+  /** Whether the oldest message is the first of a block. */
   get isAtBlock(): boolean {
     return this.head === 0;
   }
 
-  /** Appends a message if it fits for sure; else ask `append`. */
+  /** Appends a message if it is known to fit. Otherwise the caller must use `append`. */
   push(code: number, body: unknown): boolean {
     const { last, tail, lastCode } = this;
     if (tail >= this.brim) return false;
@@ -79,7 +79,7 @@ export class Flood {
     return true;
   }
 
-  /** Appends a message. Its mailbox has room for `room`, which is at least 1. */
+  /** Appends a message. `room` is the free capacity of the mailbox, at least 1. */
   append(code: number, body: unknown, room: number): void {
     if (this.tail === endOf(this.last) || (code !== this.lastCode && this.lastCode !== SEVERAL)) this.extend(code);
     this.brim = Math.min(endOf(this.last), this.tail + room * wordsOf(this.lastCode));
@@ -101,12 +101,12 @@ export class Flood {
     this.recount();
   }
 
-  /** The mailbox has one message more than it was told: none fits for sure before it says again how many do. */
+  /** Called when the mailbox has gained a message elsewhere. `push` then fails until `append` passes the free capacity again. */
   recount(): void {
     this.brim = 0;
   }
 
-  /** The oldest message, which must be there: its code, and then its body, which takes it out. */
+  /** The code of the oldest message, which must exist. Reading its body afterwards removes it. */
   get nextCode(): number {
     const { firstCode } = this;
     return firstCode === SEVERAL ? (this.first[this.head] as number) : firstCode;
@@ -122,7 +122,7 @@ export class Flood {
     return body;
   }
 
-  /** For an empty one: another flood begins. One that was large before is likely to be of one kind again. */
+  /** Reuses an empty queue. One that was large before probably gets one kind of message again. */
   begin(code: number): void {
     this.lastCode = endOf(this.last) === FIRST_BLOCK ? SEVERAL : code;
     this.firstCode = this.lastCode;
@@ -133,7 +133,7 @@ export class Flood {
     this.end = NONE;
   }
 
-  /** For an empty one: the flood is over. */
+  /** Releases the blocks of an empty queue. */
   subside(): void {
     if (endOf(this.last) <= LARGEST_BLOCK / GROWTH) return;
     keep(this.last);
@@ -141,7 +141,7 @@ export class Flood {
     this.first = this.last;
   }
 
-  /** Goes on to the next block that has messages, or to the last one. */
+  /** Advances to the next block that has messages, or to the last one. */
   private advance(): void {
     while (this.head === this.end) {
       const { first } = this;
@@ -155,7 +155,7 @@ export class Flood {
     }
   }
 
-  /** Ends the last block, and appends one that is larger than it became. */
+  /** Seals the last block and appends a larger one. */
   private extend(code: number): void {
     const { last, tail } = this;
     const block = blockOf(Math.min(Math.max(tail * GROWTH, FIRST_BLOCK), LARGEST_BLOCK));
@@ -166,7 +166,7 @@ export class Flood {
     this.tail = 0;
   }
 
-  /** Whether the last messages of the last block have this code, as many as fit into the first block of an actor. */
+  /** Whether the last block ends with as many messages of this code as fit into an actor's first block. */
   private isFloodOf(code: number): boolean {
     const { last, tail, lastCode } = this;
     if (lastCode !== SEVERAL) return lastCode === code;
@@ -179,7 +179,7 @@ function blockOf(words: number): unknown[] {
   return (words === LARGEST_BLOCK ? spare.deref()?.pop() : undefined) ?? vacant<unknown>(words + 1);
 }
 
-/** Keeps an emptied block for the next flood if it is one of the largest. */
+/** Keeps an emptied block for reuse if it has the maximum size. */
 function keep(block: unknown[]): void {
   if (endOf(block) !== LARGEST_BLOCK) return;
   block[LARGEST_BLOCK] = undefined;
@@ -189,21 +189,21 @@ function keep(block: unknown[]): void {
 }
 
 interface Trailer {
-  /** Of its messages. */
+  /** The code of the block's messages. */
   readonly code: number;
-  /** Where they end. */
+  /** The index at which they end. */
   readonly end: number;
   readonly next: unknown[];
   /** Where messages begin in the next block. */
   readonly head: number;
 }
 
-/** Ends a block that another one follows. */
+/** Seals a block that another one follows. */
 function seal(block: unknown[], trailer: Trailer): void {
   block[endOf(block)] = trailer;
 }
 
-/** Of a sealed block. */
+/** Reads the trailer of a sealed block. */
 function trailerOf(block: readonly unknown[]): Trailer {
   return block[endOf(block)] as Trailer;
 }

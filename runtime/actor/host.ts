@@ -1,12 +1,12 @@
 /**
- * What the kernel needs from the outside: time, randomness, scheduling.
- * `runtime/host.ts` gives the real one, `runtime/simulation/virtual-host.ts` one with virtual time.
+ * What the actor runtime needs from its environment: time, randomness and scheduling. `runtime/host.ts` is the real implementation, and
+ * `runtime/simulation/virtual-host.ts` one with virtual time.
  */
 
 export interface Clock {
   /** Monotonic milliseconds from an arbitrary start. For durations and deadlines. */
   now(): number;
-  /** Whole milliseconds since 1970 by the calendar. It may jump: for records only, never for deadlines. */
+  /** Wall-clock time in whole milliseconds since 1970. It may jump, so use it for records and never for deadlines. */
   wall(): number;
 }
 
@@ -15,7 +15,7 @@ export interface Cancellable {
 }
 
 export interface Scheduler {
-  /** Runs it after the code on the stack, before the event loop goes on. */
+  /** Runs the function after the code on the stack, before the event loop continues. */
   microtask(run: () => void): void;
   /** Lets the event loop serve its sockets and timers first, then runs it. */
   yieldThen(run: () => void): void;

@@ -5,7 +5,7 @@ import type { Kernel } from './kernel.ts';
 /** No message. */
 export const NONE = 0x3fff_ffff;
 
-/** Flags that the mailbox keeps: messages wait in the ring, and behind it. */
+/** Flags of the mailbox: messages are queued in the ring, and in the overflow queue. */
 export const QUEUED = 512;
 export const FLOODED = 1024;
 
@@ -14,21 +14,24 @@ const NOWHERE: Deliver = () => undefined;
 export const NOBODY: (payload: unknown) => unknown = () => undefined;
 
 /**
- * What a message touches of an actor. These fields come first in the object, so they share two or three lines of the processor's cache. With
- * a hundred actors that take turns that is a seventh of what a message costs (docs/actor-runtime.md). What is rarely needed stands behind them.
+ * The fields of an actor that every message touches. They come first in the object, so that they share two or three cache lines. With a
+ * hundred actors taking turns, that saves a seventh of a message's cost. Rarely used fields follow them.
  */
 export abstract class HotState {
   protected flags = 0;
-  /** The message in hand, or the one that waits as the oldest of all; see `Mailbox` for what it is made of. */
+  /** The slot: the current message, or the oldest queued one. See `Mailbox` for its representation. */
   protected slotCode = NONE;
   protected slotBody: unknown = undefined;
-  /** The kind of message that comes most, and its handler: two lines less for such a message than by way of `handlers`. */
+  /** The most frequent kind of message and its handler. This saves two cache lines compared with a lookup in `handlers`. */
   protected usualKind = NONE;
   protected usualHandler = NOBODY;
   nextReady: Runnable | null = null;
   handled = 0;
   protected readonly dispatcher: Dispatcher<Kernel>;
-  /** Of the ring: the oldest message is at `head`, the next one comes to `tail`. One place stays vacant, to tell a full ring from an empty one. */
+  /**
+   * The ring's oldest message is at `head`, and the next goes to `tail`. One position stays empty, to distinguish a full ring from an empty
+   * one.
+   */
   protected head = 0;
   protected tail = 0;
   protected mask = 1;

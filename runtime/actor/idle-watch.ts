@@ -8,9 +8,9 @@ export interface MessageCounts {
 }
 
 /**
- * A receive timeout: calls back in the actor's turn when it has handled no message for `ms` milliseconds, once for each such pause.
+ * A receive timeout: calls back once, in the actor's turn, whenever the actor has handled no message for `ms` milliseconds.
  *
- * It looks at the count of messages every `ms` milliseconds, which costs a message nothing, and may be late by as much again.
+ * It polls the message count every `ms` milliseconds, which adds no cost to a message but may be up to `ms` late.
  */
 export class IdleWatch implements Timer {
   readonly #timer: Timer;

@@ -26,7 +26,7 @@ interface Actor extends RefTarget, Watched, MessageCounts, Pick<Runner, 'kernel'
   stateShownBy(snapshot: () => unknown): void;
 }
 
-/** What must end with an incarnation. */
+/** The resources that are released when an incarnation ends. */
 interface Ties {
   readonly timers: Set<ActorTimer>;
   readonly watches: Set<Watch>;
@@ -39,8 +39,8 @@ export type Cleanup = () => void | Promise<void>;
 const NO_CLEANUPS: readonly Cleanup[] = [];
 
 /**
- * One life of an actor, from `start` to the next crash or end: the `Context` that its code sees, and all that must go with it.
- * After its end it is inert: code of an old incarnation that runs on can neither spawn nor be called back.
+ * One run of an actor, from `start` to the next crash or stop: the `Context` that its code sees, and the resources that end with it. After
+ * its end it does nothing, so leftover code of an old incarnation can neither spawn actors nor receive callbacks.
  */
 export class Incarnation implements Life {
   activity: Activity = 'start';
@@ -122,7 +122,7 @@ export class Incarnation implements Life {
     const { askInHand } = this.#cell;
     if (!this.isLive || askInHand === null) throw new TypeError(`${this.path}: only the handler of an ask can answer later`);
     begin(askInHand);
-    // Nobody sees it: the ask knows it.
+    // The handler only passes this marker on; the ask recognizes it.
     return LATER as R;
   }
 
@@ -182,7 +182,7 @@ export class Incarnation implements Life {
     };
   }
 
-  /** For the cell, which has let go of it: nothing calls back any more. */
+  /** Called by the cell when it has released this incarnation. No callback runs afterwards. */
   end(): void {
     if (this.#ties === null) return;
     for (const timer of this.#ties.timers) timer.cancel();
@@ -192,12 +192,12 @@ export class Incarnation implements Life {
     this.#ties.links.clear();
   }
 
-  /** For the cell: with whom it is linked. */
+  /** For the cell: the linked incarnations. */
   get linked(): readonly Incarnation[] {
     return this.#ties === null ? [] : [...this.#ties.links];
   }
 
-  /** For the cell: a linked actor crashed, so this one does, in its next turn. */
+  /** Called by the cell when a linked actor has crashed. This one crashes in its next turn. */
   takeAlong(path: string, cause: unknown): void {
     if (!this.isLive) return;
     this.#cell.post({
@@ -208,7 +208,7 @@ export class Incarnation implements Life {
     });
   }
 
-  /** For the cell: what is to run after the end, in this order. */
+  /** For the cell: the cleanups, in the order in which they run. */
   get cleanups(): readonly Cleanup[] {
     return this.#ties?.cleanups.toReversed() ?? NO_CLEANUPS;
   }

@@ -4,20 +4,20 @@ import { Delay } from './delay.ts';
 import { ActorClosed } from './errors.ts';
 import type { RecordedMessage } from './recorder.ts';
 
-/** What an actor looks like from outside, and its children in start order. */
+/** An actor's externally visible state, and its children in start order. */
 export interface ActorReport {
   readonly path: string;
   readonly protocol: string;
   /** Its phase; a running actor is `busy` while a handler or callback has not settled, else `idle`. */
   readonly state: Exclude<Phase, 'running'> | 'idle' | 'busy';
-  /** Which message is in hand. */
+  /** The message being handled. */
   readonly inHand?: string;
   readonly mailbox: { readonly depth: number; readonly capacity: number };
   readonly handled: number;
   readonly restarts: number;
-  /** How long its supervisor still waits before it starts it again. */
+  /** The time left until its supervisor restarts it. */
   readonly restartsInMs?: number;
-  /** Of its last crash. */
+  /** The error of its last crash. */
   readonly lastError?: string;
   readonly children: readonly ActorReport[];
 }
@@ -38,12 +38,12 @@ export function inspectActor(cell: Cell): ActorReport {
   };
 }
 
-/** One actor, looked into. One whose report says `busy` did not get round to it in time: that is what it had in hand all the while. */
+/** The result of examining one actor. If its report says `busy`, the actor was handling that message for the whole timeout. */
 export interface Examination {
   readonly report: ActorReport;
-  /** As the actor gives it; absent when it gives none, or did not get round to it. */
+  /** The state that the actor provides; absent if it provides none or was busy. */
   readonly state?: unknown;
-  /** Handled since it was first looked at, the oldest first. */
+  /** The messages handled since it was first examined, oldest first. */
   readonly recent: readonly RecordedMessage[];
 }
 
@@ -64,7 +64,7 @@ export function examineActor(cell: Cell, timeoutMs: number): Promise<Examination
       run: () => {
         late.cancel();
         const state = cell.showState();
-        // This very turn is all that it does.
+        // The actor is busy only with this examination.
         const report: ActorReport = { ...inspectActor(cell), state: 'idle' };
         resolve({ report, ...(state === undefined ? {} : { state }), recent: cell.recorded });
       },

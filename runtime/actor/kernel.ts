@@ -11,12 +11,12 @@ export interface Kernel {
   readonly dispatcher: Dispatcher<Kernel>;
   readonly wheel: TimerWheel;
   readonly deadLetters: DeadLetters;
-  /** What the actors that have ended had handled, and how many messages no actor took. */
+  /** The number of messages that ended actors had handled, and of messages that no actor admitted. */
   readonly retired: { handled: number; refused: number };
-  /** The last turn in a system lane: whose, and how many messages it had handled by then. */
+  /** The actor whose system lane ran last, and how many messages it had handled by then. */
   readonly inLane: { cell: Runnable | null; handled: number };
   readonly tracing: Tracing | null;
   report(crash: CrashReport): void;
-  /** The root's own restart limit was reached: there is no supervisor left to turn to. */
+  /** Called when the root's restart limit is reached, which no supervisor can handle. */
   giveUp(error: unknown): void;
 }

@@ -5,25 +5,25 @@ import { Ring } from './ring.ts';
 /**
  * A bounded first-in-first-out queue of messages.
  *
- * A message is two words and no object. Its code is the index of its kind in the protocol; for an ask the complement (`~index`), so that
- * a negative code tells them apart. Its body is the payload of a tell, or the `PendingAsk`.
+ * A message is two words, not an object. Its code is the index of its kind in the protocol, or for an ask the complement (`~index`), which
+ * is negative. Its body is the payload of a tell, or the `PendingAsk`.
  *
- * What is taken goes into the slot, which stands in the object itself (actors extend it): that spares a message two indirections. Messages
- * behind it wait in a small ring, which an actor gets with the first one, and those that it has no room for behind it, as a flood. Two flags
- * say where any wait.
+ * A dequeued message goes into the slot, a field of this object (actors extend it), which saves two indirections. Further messages wait in
+ * a small ring that is allocated on first use, and beyond that in the overflow queue (`Flood`). Two flags record which of these have
+ * messages.
  */
 export abstract class Mailbox extends Ring {
-  /** So many messages may wait. */
+  /** The maximum number of queued messages. */
   abstract get capacity(): number;
-  /** What waits behind the ring. Few actors ever have one, but each of its messages comes here three times. */
+  /** The overflow queue. Few actors have one, but each of its messages reads this field three times. */
   protected flood: Flood | null = null;
 
-  /** How many messages wait. */
+  /** The number of queued messages. */
   get depth(): number {
     return this.ringLength + ((this.flags & FLOODED) === 0 ? 0 : (this.flood?.length ?? 0));
   }
 
-  /** Appends it, or answers `false` when the mailbox is full. */
+  /** Appends a message, or returns `false` if the mailbox is full. */
   protected push(code: number, body: unknown): boolean {
     if ((this.flags & FLOODED) === 0) {
       if (this.isRingFull) this.growRing(this.capacity);
@@ -38,12 +38,12 @@ export abstract class Mailbox extends Ring {
     return true;
   }
 
-  /** Puts the oldest message into the slot; answers `false` when there is none. */
+  /** Moves the oldest message into the slot, or returns `false` if there is none. */
   protected take(): boolean {
     return (this.flags & QUEUED) === 0 ? this.takeFromFlood() : this.takeFromRing();
   }
 
-  /** The same where the ring is known to have one. */
+  /** Like `take`, when the ring is known to have a message. */
   protected takeFromRing(): true {
     if (this.shiftRing()) this.flags &= ~QUEUED;
     return true;
@@ -55,7 +55,7 @@ export abstract class Mailbox extends Ring {
     this.slotBody = undefined;
   }
 
-  /** Puts a message in front of all that wait, whatever the capacity: it was admitted before. */
+  /** Puts a message at the front, regardless of the capacity, because it was admitted before. */
   protected pushFirst(code: number, body: unknown): void {
     if (!this.hasPlaces) return this.floodOf(code).pushFirst(code, body);
     this.flood?.recount();
@@ -79,7 +79,7 @@ export abstract class Mailbox extends Ring {
     return true;
   }
 
-  /** The flood that there is, or a new one. */
+  /** Returns the overflow queue, and creates it if necessary. */
   private floodOf(code: number): Flood {
     const flood = (this.flood ??= new Flood());
     if ((this.flags & FLOODED) === 0) flood.begin(code);

@@ -16,14 +16,14 @@ interface Question {
   readonly timeoutMs: number;
 }
 
-/** What the handler of an ask answers when its answer comes later. */
+/** What the handler of an ask returns to defer its reply. */
 export const LATER = Symbol('answered later');
 
-/** An ask that waits for its answer. It is its own deadline; whatever comes first ends it, the rest is ignored. */
+/** An ask that awaits its reply. It is also the timer of its deadline. The first outcome counts, and later ones are ignored. */
 export class PendingAsk extends WheelTimer {
-  /** What was asked; it travels with the ask through the mailbox. */
+  /** The payload, which travels through the mailbox inside the ask. */
   readonly payload: unknown;
-  /** How long the asker waits in all. */
+  /** The caller's total timeout. */
   readonly timeoutMs: number;
   readonly #cell: Asked;
   readonly #kind: number;

@@ -1,20 +1,20 @@
 import type { Termination } from './actor.ts';
 
 /**
- * The life of an actor.
+ * The lifecycle of an actor.
  *
- * starting: its `start` is due or has not settled; messages queue.
- * running: it takes messages.
- * failed: it crashed, or a permanent one ended by itself; its supervisor decides.
- * ending: children are being stopped, the last started first, then cleanups run.
- * waiting: nothing of the incarnation is left; messages queue until the supervisor starts the next one.
- * stopped: for good; what was queued has become dead letters, the watchers are told.
+ * - starting: its `start` is scheduled or has not settled; messages queue.
+ * - running: it handles messages.
+ * - failed: it crashed, or a permanent actor stopped itself; its supervisor decides.
+ * - ending: its children are being stopped in reverse start order, and then its cleanups run.
+ * - waiting: the incarnation has ended; messages queue until the supervisor starts the next one.
+ * - stopped: it has ended permanently; queued messages are dead letters, and watchers are notified.
  *
- * starting → running → ending → waiting → starting …    `halt` and `restart`, by the supervisor
- * starting, running → failed → ending                   its own code, or a supervisor's limit reached below it
- * any → ending → stopped                                `stop`: by itself, its parent, or the system
+ *   starting → running → ending → waiting → starting …    `halt` and `restart`, by the supervisor
+ *   starting, running → failed → ending                   its own code, or an escalation from its children
+ *   any → ending → stopped                                `stop`: by itself, its parent, or the system
  */
 export type Phase = 'starting' | 'running' | 'failed' | 'ending' | 'waiting' | 'stopped';
 
-/** Why an actor ends for good. */
+/** Why an actor ends permanently. */
 export type Ending = Omit<Termination, 'path'>;

@@ -10,7 +10,7 @@ export interface Protocol<D extends Declarations = Declarations> {
   readonly kinds: readonly string[];
   /** Makes the refs of this protocol. */
   readonly Ref: RefClass;
-  /** Brings its messages to an actor's handlers. */
+  /** Delivers its messages to an actor's handlers. */
   readonly delivery: Delivery;
 }
 
@@ -36,7 +36,7 @@ const RESERVED = new Set(['path', 'then', 'toJSON', ...Object.getOwnPropertyName
  * @example
  * export const ShardProtocol = protocol('shard', { lease: tell<Lease>(), status: ask<void, Status>() });
  * export type ShardRef = Ref<typeof ShardProtocol>;
- * @throws {TypeError} when a message has a name that every ref has already (`path`, `then`, `toString` …)
+ * @throws {TypeError} if a message has a name that every ref already has (`path`, `then`, `toString` …)
  */
 export function protocol<const D extends Declarations>(name: string, messages: D): Protocol<D> {
   const kinds = Object.keys(messages);

@@ -4,27 +4,27 @@ import { Mailbox } from './mailbox.ts';
 import type { Protocol } from './protocol.ts';
 
 /**
- * Brings the messages of an actor to its handlers.
+ * Delivers an actor's messages to its handlers.
  *
- * Most actors get one kind of message more than all others. Its handler stands in the actor itself: on the way by `handlers` and `deliver`
- * such a message would touch two more lines of the processor's cache, and wait for them one after the other.
+ * Most actors receive one kind of message more often than all others, the usual kind. Its handler is stored on the actor itself, because
+ * going through `handlers` and `deliver` would load two more cache lines in sequence.
  */
 export abstract class Receiver extends Mailbox {
   protected abstract get protocol(): Protocol;
 
-  /** Calls the handler of a message of the usual kind; answers what it answers. */
+  /** Calls the handler for the usual kind of message, and returns its result. */
   protected handleUsual(kind: number, payload: unknown): unknown {
     const { usualHandler } = this;
-    // Two places that do the same: V8 inlines a call as long as its place has seen but one function.
+    // Two identical call sites, because V8 inlines a call only while its site has seen one function.
     return (kind & 1) === 0 ? usualHandler(payload) : usualHandler(payload);
   }
 
-  /** The same for any kind. */
+  /** Calls the handler for any kind of message. */
   protected handle(kind: number, payload: unknown): unknown {
     return this.deliver(this.handlers, kind, payload);
   }
 
-  /** @throws {TypeError} when that is no object with a function for each message */
+  /** @throws {TypeError} if `handlers` is not an object with a function for each message */
   protected install(handlers: unknown): void {
     if (typeof handlers !== 'object' || handlers === null) throw new TypeError('its start answered no handlers');
     const missing = this.protocol.delivery.missingIn(handlers);
@@ -33,14 +33,14 @@ export abstract class Receiver extends Mailbox {
     this.deliver = this.plainDelivery;
   }
 
-  /** Nothing is left of them. */
+  /** Drops all references to the handlers. */
   protected uninstall(): void {
     this.usualKind = NONE;
     this.usualHandler = NOBODY;
     this.handlers = NO_HANDLERS;
   }
 
-  /** From now on each message goes this way; `null` takes it back. */
+  /** Routes all further messages through this wrapper; `null` removes it. */
   protected divert(way: ((deliver: Deliver) => Deliver) | null): void {
     this.usualKind = NONE;
     this.deliver = way === null ? this.plainDelivery : way(this.plainDelivery);
@@ -51,12 +51,12 @@ export abstract class Receiver extends Mailbox {
     return Object.getPrototypeOf(this.handlers) === Object.prototype ? delivery.functions : delivery.methods;
   }
 
-  /** The kind of the last message is the usual one from now on. Told after one message of many, that is mostly right. */
+  /** Makes the last message's kind the usual one. It is called for a sample of the messages, which is usually representative. */
   protected sample(): void {
     const kind = this.slotCode;
     if (kind === this.usualKind || kind < 0) return;
     const { kinds, delivery } = this.protocol;
-    // Methods need their object, and who diverts messages wants all of them.
+    // Methods need their object, and a wrapper must see every message.
     if (this.deliver !== delivery.functions) return;
     const handler = (this.handlers as Record<string, typeof this.usualHandler>)[kinds[kind] ?? ''];
     if (handler === undefined) return;

@@ -1,7 +1,7 @@
 import type { Deliver } from './delivery.ts';
 import type { Clock } from './host.ts';
 
-/** A message that an actor handled while it was looked at. Without its payload, which may be large or secret. */
+/** A message that an actor handled while it was being examined. The payload is omitted, because it may be large or secret. */
 export interface RecordedMessage {
   readonly message: string;
   /** Milliseconds since 1970. */
@@ -10,7 +10,7 @@ export interface RecordedMessage {
 
 const KEPT = 32;
 
-/** The last 32 messages of an actor that somebody looks at. */
+/** The last 32 messages of an actor that is being examined. */
 export class Recorder {
   readonly #clock: Clock;
   readonly #ring: RecordedMessage[] = [];
@@ -24,7 +24,7 @@ export class Recorder {
     this.#ring[this.#total++ % KEPT] = { message, at: this.#clock.wall() };
   }
 
-  /** Delivers in the same way, and notes each message before. */
+  /** Wraps a delivery function so that it records each message first. */
   around(deliver: Deliver, kinds: readonly string[]): Deliver {
     return (handlers, kind, payload) => {
       this.note(kinds[kind] ?? `#${kind}`);

@@ -1,6 +1,6 @@
 import type { Ask, Declaration, Declarations, Tell } from './declarations.ts';
 
-/** What became of a tell: it is in the mailbox, there was no room, or the actor has ended. */
+/** The result of a tell: the message is queued, the mailbox is full, or the actor has ended. */
 export type Admission = 'accepted' | 'full' | 'closed';
 
 export interface AskOptions {
@@ -15,14 +15,14 @@ type Stub<M extends Declaration> = M extends Ask<infer P, infer R> ? AskStub<P, 
 /**
  * The address of an actor, with one method per message of its protocol. It stays valid when the actor restarts.
  *
- * A tell answers at once and never throws. An ask always ends: with the answer, with the `Refusal` that the handler threw,
- * or with `AskTimeout`, `ActorClosed`, `MailboxFull` or `ActorCrashed`.
+ * A tell returns at once and never throws. An ask always ends: with the reply, with the `Refusal` that the handler threw, or with
+ * `AskTimeout`, `ActorClosed`, `MailboxFull` or `ActorCrashed`.
  */
 export type Ref<Pr extends { readonly messages: Declarations }> = ActorRef & {
   readonly [K in keyof Pr['messages']]: Stub<Pr['messages'][K]>;
 };
 
-/** A ref whose protocol does not matter: good for watching and stopping. */
+/** A ref of any protocol, for watching and stopping. */
 export type AnyRef = ActorRef;
 
 /** What a ref sends to. `Cell` is the only implementation. */
@@ -34,7 +34,7 @@ export interface RefTarget {
 
 export type RefClass = new (cell: RefTarget) => ActorRef;
 
-/** What all refs have in common. The cell is private: it neither prints nor compares. */
+/** The base class of all refs. The cell is private, so that it is neither printed nor compared. */
 export class ActorRef {
   readonly #cell: RefTarget;
 
@@ -78,7 +78,7 @@ export class ActorRef {
   }
 }
 
-/** Makes the class of a protocol's refs: the stubs stand on its prototype, so a ref costs one small object. */
+/** Creates the class of a protocol's refs. The stubs are on its prototype, so a ref is one small object. */
 export function refClass(name: string, messages: Declarations): RefClass {
   const stubs = class extends ActorRef {};
   Object.defineProperty(stubs, 'name', { value: `Ref(${name})` });

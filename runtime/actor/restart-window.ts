@@ -17,7 +17,7 @@ export class RestartWindow {
     return this.#restarts.length;
   }
 
-  /** Notes one more restart at `now`; answers whether the supervisor may go on. */
+  /** Records a restart at `now`, and returns whether it is within the limit. */
   admits(now: number): boolean {
     this.#restarts = this.#restarts.filter((at) => at >= now - this.#periodMs);
     this.#restarts.push(now);

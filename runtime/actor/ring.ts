@@ -1,22 +1,21 @@
 import { HotState } from './hot-state.ts';
 
-/** Words that a message takes: its code and its body. */
+/** The number of words of a message: its code and its body. */
 const WORDS = 2;
 const SMALLEST = 8 * WORDS;
 const LARGEST = 32 * WORDS;
-/** As long as there are no places: then a ring looks full. */
+/** Makes a ring appear full until it is allocated. */
 const NO_PLACES = 1;
 
 /**
- * The few messages that wait in most mailboxes that have any: for each a code and a body, see `Mailbox`. It grows to 31 messages.
+ * A ring buffer for the first queued messages of a mailbox. Each has a code and a body; see `Mailbox`. It grows to 31 messages.
  *
- * Its places are the numbered properties of the actor itself. An array would be two objects more, one behind the other, on the way of each
- * message (docs/actor-runtime.md).
+ * Its elements are the indexed properties of the actor itself, because an array would add two pointer hops to each message.
  */
 export abstract class Ring extends HotState {
   [place: number]: unknown;
 
-  /** How many messages wait in it. */
+  /** The number of messages in the ring. */
   protected get ringLength(): number {
     return ((this.tail - this.head) & this.mask) / WORDS;
   }
@@ -29,14 +28,14 @@ export abstract class Ring extends HotState {
     return ((this.tail + WORDS) & this.mask) === this.head;
   }
 
-  /** Makes room for more messages, but for fewer than `capacity`; answers `false` when it does not. */
+  /** Grows the ring, keeping it smaller than `capacity`. Returns `false` if it cannot grow. */
   protected growRing(capacity: number): boolean {
     const before = this.hasPlaces ? this.mask + 1 : 0;
     const words = Math.max(before * 2, SMALLEST);
     if (words > LARGEST || words / WORDS > capacity) return false;
     for (let place = before; place < words; place++) this[place] = undefined;
     if (this.tail < this.head) {
-      // What had begun again at the front goes behind what was before it.
+      // Moves the part that had wrapped around to after the older messages.
       for (let place = 0; place < this.tail; place++) {
         this[before + place] = this[place];
         this[place] = undefined;
@@ -47,7 +46,7 @@ export abstract class Ring extends HotState {
     return true;
   }
 
-  /** Appends a message; answers `false` when there is no room. */
+  /** Appends a message, or returns `false` if the ring is full. */
   protected pushToRing(code: number, body: unknown): boolean {
     const { tail } = this;
     const next = (tail + WORDS) & this.mask;
@@ -58,29 +57,29 @@ export abstract class Ring extends HotState {
     return true;
   }
 
-  /** Puts a message in front of all others. There must be room. */
+  /** Puts a message at the front. The ring must not be full. */
   protected pushFirstToRing(code: number, body: unknown): void {
     this.head = (this.head - WORDS) & this.mask;
     this[this.head] = code;
     this[this.head + 1] = body;
   }
 
-  /** Puts the oldest message, which must be there, into the slot. Answers whether it was the last one. */
+  /** Moves the oldest message, which must exist, into the slot. Returns whether it was the last one. */
   protected shiftRing(): boolean {
     const { head } = this;
-    // A code stands at every other place.
+    // Every second element is a code.
     this.slotCode = this[head] as number;
     this.slotBody = this[head + 1];
     this[head + 1] = undefined;
     this.head = (head + WORDS) & this.mask;
     if (this.head !== this.tail) return false;
-    // The next message goes where the first one went, which the processor's cache has.
+    // Restart at the front, which is still in the CPU cache.
     this.head = 0;
     this.tail = 0;
     return true;
   }
 
-  /** Takes the youngest message out: its code and its body. */
+  /** Removes the newest message, and returns its code and body. */
   protected popRing(): [code: number, body: unknown] {
     this.tail = (this.tail - WORDS) & this.mask;
     const body = this[this.tail + 1];

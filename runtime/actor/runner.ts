@@ -6,86 +6,86 @@ import type { PendingAsk } from './pending-ask.ts';
 import { Receiver } from './receiver.ts';
 import type { Admission } from './ref.ts';
 
-/** It stands in the run queue. */
+/** The actor is in the run queue. */
 const SCHEDULED = 1;
-/** It takes nothing: its code has not settled yet, or there is no incarnation. */
+/** The actor handles nothing, because its code has not settled or it has no incarnation. */
 const BUSY = 2;
-/** It admits nothing any more. */
+/** The actor admits no further messages. */
 const CLOSED = 4;
-/** There is something to do that goes before the messages. */
+/** The system lane has work, which goes before the messages. */
 const SYSTEM = 8;
 /** System: begin a new incarnation. */
 const BEGIN = 16;
 /** System: end the incarnation. */
 const HALT = 32;
-/** What stands in the slot is in hand. */
+/** The message in the slot is being handled. */
 const IN_HAND = 64;
-/** Its code is on the stack, and it is not a message's handler. */
+/** The actor's code is on the stack, outside a message handler. */
 const IN_LANE = 128;
-/** What stands in the slot waits, as the oldest of all. */
+/** The message in the slot is the oldest queued one. */
 const IN_SLOT = 256;
-/** It told itself something with a message in hand: its turn ends with that message. */
+/** The current handler sent a message to its own actor, which ends the turn after that handler. */
 const TOLD_ITSELF = 2048;
 /** Shifts `IN_HAND` to `TOLD_ITSELF`. */
 const TO_ITSELF = 5;
 const WAITING = IN_SLOT | QUEUED | FLOODED;
 
-/** The message at the end of a stretch that is no longer than this tells its actor which kind is the usual one. Each slice begins with such. */
+/** The last message of a stretch of at most this length sets its actor's usual kind. Each slice begins with such stretches. */
 const SAMPLED = 16;
 
-/** An actor that was idle has one message, and nothing else to do. */
+/** A previously idle actor has one message and no other work. */
 const READY = SCHEDULED | IN_SLOT;
-/** What tells at the beginning of a turn whether it begins with the message in the slot: that alone must be set. */
+/** A turn begins with the message in the slot if, of these flags, only `IN_SLOT` is set. */
 const BEFORE_TURN = BUSY | SYSTEM | IN_SLOT;
-/** What tells whether the turn goes on with the next message of the ring: `QUEUED` alone must be set. */
+/** A turn continues with the ring's next message if, of these flags, only `QUEUED` is set. */
 const BEFORE_NEXT = SYSTEM | TOLD_ITSELF | QUEUED;
-/** It handles a message, and nothing waits. */
+/** The actor is handling a message, and none is queued. */
 const HANDLING = SCHEDULED | IN_HAND;
 const TAKE_UP = IN_SLOT | IN_HAND;
 
-/** Something that runs in an actor's turn, before its messages: a timer's callback, a termination, a settled promise. */
+/** A callback that runs in an actor's turn, before its messages: a timer, a termination or a settled promise. */
 export interface Turn {
   readonly activity: Activity;
   run(): unknown;
 }
 
-/** Stands for one incarnation: what is left of an old one is recognised by it. */
+/** Identifies one incarnation, so that leftovers of an old one can be recognized. */
 export interface Life {
   /** What its code is doing, when it is not handling a message. */
   activity: Activity;
 }
 
 /**
- * The half of an actor that takes turns: it admits messages, hands them to the handlers one at a time, and gives way.
+ * The half of an actor that takes turns: it admits messages, passes them to the handlers one at a time, and yields.
  *
- * Two lanes. The system lane (begin, halt, then callbacks in order) goes before the messages and is looked at between any two of them.
- * When a handler or a callback answers a promise the runner is busy until that settles, if it still belongs to the incarnation then;
- * both lanes queue meanwhile. What the other half (`Cell`) does with beginnings, failures and ends comes in through the abstract methods.
+ * The system lane (begin, halt, then callbacks in order) has priority over messages and is checked between any two of them. When a handler
+ * or a callback returns a promise, the runner is busy until that settles, provided that the incarnation is still current; both lanes queue
+ * meanwhile. The other half (`Cell`) handles starts, failures and ends through the abstract methods.
  *
- * This is the hot path: a tell costs no allocation, no clock, and one `try` per turn.
+ * This is the hot path: a tell allocates nothing and reads no clock, and a turn has one `try`.
  */
 export abstract class Runner extends Receiver implements Runnable {
-  /** What waits in the system lane besides a beginning and an end. */
+  /** The callbacks queued in the system lane, apart from begin and halt. */
   protected abstract lane: Turn[] | null;
-  /** The incarnation there is. */
+  /** The current incarnation. */
   protected abstract get life(): Life | null;
-  /** Calls the actor's `start`; answers its handlers, or a promise of them. */
+  /** Calls the actor's `start`, and returns its handlers or a promise of them. */
   protected abstract begin(): unknown;
   protected abstract began(handlers: unknown): void;
-  /** The time to end has come: nothing is in hand. */
+  /** Called when a halt was requested and no handler is running. */
   protected abstract halted(): void;
-  /** Its code threw, and it was no refusal to an ask. */
+  /** Called when the actor's code threw anything but a refusal of an ask. */
   protected abstract crashed(error: unknown, activity: Activity): void;
-  /** Keeps the message until it is put back. */
+  /** Stashes the message. */
   protected abstract setAside(code: number, body: unknown): void;
   protected abstract refuse(code: number, body: unknown, reason: 'full' | 'closed'): void;
 
-  /** Its own code is on the stack. */
+  /** Whether the actor's own code is on the stack. */
   protected get isRunning(): boolean {
     return (this.flags & (IN_HAND | IN_LANE)) !== 0 && (this.flags & BUSY) === 0;
   }
 
-  /** Waits for its own code to settle. */
+  /** Whether the actor is waiting for its own code to settle. */
   protected get isSuspended(): boolean {
     return (this.flags & BUSY) !== 0;
   }
@@ -94,7 +94,7 @@ export abstract class Runner extends Receiver implements Runnable {
     return (this.flags & HALT) !== 0;
   }
 
-  /** How many messages wait. */
+  /** The number of queued messages. */
   override get depth(): number {
     return super.depth + ((this.flags & IN_SLOT) === 0 ? 0 : 1);
   }
@@ -103,17 +103,17 @@ export abstract class Runner extends Receiver implements Runnable {
     return (this.flags & IN_HAND) !== 0;
   }
 
-  /** The ask in hand, if what is in hand is one. */
+  /** The current message, if it is an ask. */
   get askInHand(): PendingAsk | null {
     return this.isInHand && this.slotCode < 0 ? (this.slotBody as PendingAsk) : null;
   }
 
-  /** The code of the message in hand, or `NONE`. */
+  /** The code of the current message, or `NONE`. */
   protected get codeInHand(): number {
     return (this.flags & IN_HAND) === 0 ? NONE : this.slotCode;
   }
 
-  /** Puts a message into the mailbox; see `Mailbox` for what it is made of. */
+  /** Puts a message into the mailbox; see `Mailbox` for its representation. */
   tell(code: number, body: unknown): Admission {
     if (this.flags !== 0) return this.enqueue(code, body);
     // Idle: the mailbox is empty.
@@ -133,21 +133,21 @@ export abstract class Runner extends Receiver implements Runnable {
     this.demand(0);
   }
 
-  run(most: number): number {
-    if (!this.isPlain && !this.prepare(most)) return 1;
-    const handled = Runner.takeTurns(this, most);
-    if (most <= SAMPLED) (this.dispatcher.latest as Runner).sample();
+  run(budget: number): number {
+    if (!this.isPlain && !this.prepare(budget)) return 1;
+    const handled = Runner.takeTurns(this, budget);
+    if (budget <= SAMPLED) (this.dispatcher.latest as Runner).sample();
     return handled;
   }
 
   /**
-   * Gives a runner its turn, and then those who stand behind it theirs. All that a message goes through, from queue to handler, is in this
-   * one function, so that V8 finds it in one piece. What is rare stands in others, and what goes before the messages of a turn is left to
-   * `run`: V8 inlines only so much text.
+   * Runs the turn of one runner and then those of the runners queued after it. The whole path from queue to handler is in this function, so
+   * that V8 compiles it as one unit. Rare cases are in other functions, and the system lane is left to `run`, because V8 limits the inlined
+   * bytecode.
    */
-  private static takeTurns(first: Runner, most: number): number {
+  private static takeTurns(first: Runner, budget: number): number {
     const { dispatcher } = first;
-    let left = most;
+    let left = budget;
     let runner = first;
     for (;;) {
       runner.flags ^= TAKE_UP;
@@ -171,14 +171,14 @@ export abstract class Runner extends Receiver implements Runnable {
         runner.trip(error);
         left--;
       }
-      // Only runners stand in the queue of a kernel.
+      // The run queue of an actor system contains only runners.
       const next = dispatcher.front as Runner | null;
       if (left <= 0 || next === null || !next.isPlain) break;
       dispatcher.next();
       runner = next;
     }
     dispatcher.latest = runner;
-    return most - left;
+    return budget - left;
   }
 
   /** Whether its turn begins with the message in its slot. */
@@ -186,8 +186,8 @@ export abstract class Runner extends Receiver implements Runnable {
     return (this.flags & BEFORE_TURN) === IN_SLOT;
   }
 
-  /** Whatever else there is to do at the beginning of a turn. Answers whether a message stands in the slot then. */
-  private prepare(most = 0): boolean {
+  /** Does any other work at the start of a turn. Returns whether the slot then has a message. */
+  private prepare(budget = 0): boolean {
     if ((this.flags & BUSY) !== 0) {
       this.flags &= ~SCHEDULED;
       return false;
@@ -200,8 +200,8 @@ export abstract class Runner extends Receiver implements Runnable {
         this.threw(error);
         return false;
       }
-      if (most === 1) {
-        // What ran is timed by itself: the next message would get the blame for a slow timer.
+      if (budget === 1) {
+        // End the turn so that this work is timed separately. Otherwise the next message would be blamed for a slow timer.
         this.endTurn(true);
         return false;
       }
@@ -216,21 +216,21 @@ export abstract class Runner extends Receiver implements Runnable {
   }
 
   /**
-   * Takes the next message of this turn in hand where the ring has none, unless something goes before it. A turn ends where the ring does, and with
-   * each block of a flood, for the others to have theirs however much waits.
+   * Takes the turn's next message from the overflow queue, unless other work has priority. A turn ends with the ring and with each block of
+   * the overflow queue, so that other actors get their turns however long the queue is.
    */
   private nextOfFlood(): boolean {
     return (this.flags & (BEFORE_NEXT | FLOODED)) === FLOODED && this.flood?.isAtBlock === false && this.takeFromFlood();
   }
 
-  /** Whether the handler answered a promise: then nothing else runs until that settles. */
+  /** Whether the handler returned a promise. The actor then runs nothing else until it settles. */
   private waitsFor(result: unknown): boolean {
     if (!isThenable(result)) return false;
     this.suspend(result);
     return true;
   }
 
-  /** The handler threw. */
+  /** Handles an exception from a handler. */
   private trip(error: unknown): void {
     this.flags &= ~SCHEDULED;
     this.threw(error);
@@ -242,12 +242,12 @@ export abstract class Runner extends Receiver implements Runnable {
     this.demand(BEGIN);
   }
 
-  /** Calls `halted` as soon as nothing is in hand: in the next turn, or after the handler in hand. */
+  /** Calls `halted` as soon as no handler is running: in the next turn, or after the current handler. */
   protected haltNext(): void {
     this.demand(HALT);
   }
 
-  /** Ends the incarnation: what it left in the system lane is dropped, what it left unsettled is ignored. Messages keep queueing. */
+  /** Ends the incarnation. Its queued callbacks are dropped and its unsettled promises are ignored. Messages keep queueing. */
   protected disconnect(): void {
     this.lane = null;
     if (this.isInHand) this.letGo();
@@ -255,7 +255,7 @@ export abstract class Runner extends Receiver implements Runnable {
     this.flags = (this.flags & (SCHEDULED | CLOSED | WAITING)) | BUSY;
   }
 
-  /** From now on it admits nothing. */
+  /** Refuses all further messages. */
   protected close(): void {
     this.flags |= CLOSED;
   }
@@ -266,14 +266,14 @@ export abstract class Runner extends Receiver implements Runnable {
 
   private enqueue(code: number, body: unknown): Admission {
     const { flags } = this;
-    // Most that are not idle have a ring, and room in it.
+    // Most busy actors have a ring with free space.
     if ((flags & (CLOSED | FLOODED)) !== 0 || !this.pushToRing(code, body)) return this.joinFlood(code, body);
     this.flags = flags | QUEUED | ((flags & IN_HAND) << TO_ITSELF);
     this.dispatcher.admitted++;
     return 'accepted';
   }
 
-  /** Apart from `admit`, so that V8 inlines this much for who floods an actor. */
+  /** Separate from `admit`, so that V8 can inline it into a fast producer. */
   private joinFlood(code: number, body: unknown): Admission {
     if ((this.flags & (CLOSED | FLOODED | IN_HAND)) !== FLOODED || this.flood?.push(code, body) !== true) return this.admit(code, body);
     this.dispatcher.admitted++;
@@ -298,7 +298,7 @@ export abstract class Runner extends Receiver implements Runnable {
     return reason;
   }
 
-  /** Puts a message in front of all that wait, whatever the capacity: it was admitted before. */
+  /** Puts a message at the front, regardless of the capacity, because it was admitted before. */
   protected putBack(code: number, body: unknown): void {
     if ((this.flags & IN_SLOT) !== 0) {
       this.flags &= ~IN_SLOT;
@@ -308,24 +308,24 @@ export abstract class Runner extends Receiver implements Runnable {
     this.pushFirst(code, body);
   }
 
-  /** Takes out the oldest message that waits, if one does. For an actor that has ended. */
+  /** Dequeues the oldest message, if any, of an actor that has ended. */
   protected takeOut(): boolean {
     if ((this.flags & IN_SLOT) === 0) return this.take();
     this.flags &= ~IN_SLOT;
     return true;
   }
 
-  /** It waits for nothing, and nothing waits for it. */
+  /** Whether the actor is not busy and has no queued work. */
   protected get isIdle(): boolean {
     return this.flags === 0;
   }
 
-  /** A message whose kind is not the usual one, or an ask. */
+  /** Handles an ask, or a message that is not of the usual kind. */
   private handleOther(code: number, body: unknown): unknown {
     return code < 0 ? this.answer(~code, body as PendingAsk) : this.handle(code, body);
   }
 
-  /** Handles an ask and gives the answer, unless that is a promise: then its own answer is that. */
+  /** Handles an ask and sends the reply. If the handler returns a promise, this returns a promise too. */
   private answer(kind: number, pending: PendingAsk): unknown {
     const result = this.handle(kind, pending.payload);
     if (isThenable(result)) return result;
@@ -333,7 +333,7 @@ export abstract class Runner extends Receiver implements Runnable {
     return undefined;
   }
 
-  /** It has had its turn, or as much of it as it may have now (`isInterrupted`): it stands in line again if there is more. */
+  /** Ends the turn, which may be unfinished (`isInterrupted`), and queues the actor again if it has more work. */
   private endTurn(isInterrupted: boolean): void {
     if (this.isInHand) this.slotBody = undefined;
     const isOver = !isInterrupted || (this.flags & TOLD_ITSELF) !== 0;
@@ -346,11 +346,14 @@ export abstract class Runner extends Receiver implements Runnable {
     }
   }
 
-  /** The message that it handled last ended it. Most short-lived actors end so: in the turn in which they began, while they are at hand. */
+  /**
+   * Halts at once because the last message stopped the actor. Most short-lived actors end this way in their first turn, while they are
+   * still in the CPU cache.
+   */
   private haltNow(): void {
     const { slotCode } = this;
     this.prepare();
-    // Should this turn have been slow, that was the message.
+    // If this turn was slow, the message is to blame.
     this.kernel.inLane.cell = null;
     if ((this.flags & IN_SLOT) === 0) this.slotCode = slotCode;
   }
@@ -370,7 +373,7 @@ export abstract class Runner extends Receiver implements Runnable {
     this.dispatcher.ready(this);
   }
 
-  /** Answers whether the turn goes on. */
+  /** Returns whether the turn continues. */
   private runSystemLane(): boolean {
     const { inLane } = this.kernel;
     inLane.cell = this;
@@ -397,7 +400,7 @@ export abstract class Runner extends Receiver implements Runnable {
     return true;
   }
 
-  /** Answers whether all that were waiting have run to their end. */
+  /** Returns whether all queued callbacks have completed. */
   private runTurns(turns: readonly Turn[]): boolean {
     const { life } = this;
     this.lane = null;

@@ -1,15 +1,15 @@
 import type { Cell } from './cell.ts';
 import type { Activity } from './crash-report.ts';
 
-/** Code of an actor held the thread for longer than 50 ms: nothing else ran meanwhile, no other actor, socket or timer. */
+/** An actor's code blocked the thread for longer than 50 ms, during which no other actor, socket or timer ran. */
 export interface SlowReport {
   readonly ms: number;
   /**
-   * How many messages were handled in that time. Above 1 any of them may be the slow one, so the report names nobody. Then messages are timed
-   * one by one, until none has been slow for five minutes: the next slow one is named.
+   * The number of messages handled in that time. If it is above 1, the report names no actor. Messages are then timed one by one until none
+   * has been slow for five minutes, so that the next report names one.
    */
   readonly among: number;
-  /** Whose code it was. */
+  /** The path of the slow actor. */
   readonly path?: string;
   readonly protocol?: string;
   readonly activity?: Activity;

@@ -10,7 +10,7 @@ const DEFAULT_INTENSITY = 5;
 const DEFAULT_PERIOD_MS = 10_000;
 const DEFAULT_BACKOFF: BackoffOptions = { minMs: 50, maxMs: 5_000, jitter: 0.2 };
 
-/** What is to become of a child that failed. */
+/** The decision about a failed child. */
 export interface Verdict {
   readonly outcome: CrashOutcome;
   readonly restartsInPeriod: number;
@@ -34,15 +34,15 @@ export interface Supervised<Cell> {
   escalate(error: unknown): void;
 }
 
-/** Children on their way to a restart: halted in reverse start order, after a pause started again in start order. */
+/** Children that are being restarted: halted in reverse start order, and after a delay started in start order. */
 interface RestartPlan<Cell> {
-  /** Those that it has not started again yet. */
+  /** The children that have not been started again yet. */
   readonly members: Set<Cell>;
   cancelled: boolean;
   wake: (() => void) | null;
 }
 
-/** The supervisor's own failure, when its children fail more often than it may restart them. */
+/** The supervisor's own failure, when its children exceed its restart limit. */
 export class RestartLimitReached extends Error {
   override readonly name = 'RestartLimitReached';
 
@@ -52,15 +52,15 @@ export class RestartLimitReached extends Error {
 }
 
 /**
- * Looks after the children of one actor, by the rules of OTP's `supervisor`.
+ * Supervises the children of one actor, by the rules of OTP's `supervisor`.
  *
- * - A permanent child is started again whenever it ends, a transient one when it crashed, a temporary one never.
- * - one-for-one restarts the child that failed, one-for-all all children, rest-for-one it and those started after it. Temporary
- *   siblings in the group are stopped and not started again. Nobody's place in the start order changes.
- * - Each failure that leads to a restart counts once. More than `intensity` of them within `periodMs`, and the owner crashes.
+ * - A permanent child is restarted whenever it ends, a transient one after a crash, and a temporary one never.
+ * - one-for-one restarts the failed child, one-for-all all children, and rest-for-one the failed child and those started after it.
+ *   Temporary siblings in the group are stopped and not restarted. The start order never changes.
+ * - Each failure that leads to a restart counts once. After more than `intensity` of them within `periodMs`, the owner crashes.
  *
- * Unlike OTP: a restart waits for a jittered backoff, and a supervisor that gives up has crashed, so a transient one is restarted.
- * A failure during a restart begins a new plan, which takes over what the old one had still to do.
+ * Unlike in OTP, a restart waits for a jittered backoff, and a supervisor that gives up counts as crashed, so a transient one is restarted.
+ * A failure during a restart creates a new plan, which includes the rest of the old one.
  */
 export class Supervisor<Cell extends Supervised<Cell>> {
   readonly #owner: Cell;
@@ -68,10 +68,10 @@ export class Supervisor<Cell extends Supervised<Cell>> {
   readonly #periodMs: number;
   readonly #backoff: BackoffOptions;
   readonly #window: RestartWindow;
-  /** The children are a list through themselves, in start order. */
+  /** The children form an intrusive linked list, in start order. */
   #first: Cell | null = null;
   #last: Cell | null = null;
-  /** Those that have a name. */
+  /** The children that have a name. */
   readonly #named = new Map<string, Cell>();
   #serial = 0;
   readonly #streaks = new Map<Cell, { attempt: number; at: number }>();
@@ -99,7 +99,7 @@ export class Supervisor<Cell extends Supervised<Cell>> {
     return this.#named.get(id);
   }
 
-  /** A name for a child that was given none. */
+  /** Generates a name for a child without an id. */
   nextName(): string {
     return `$${++this.#serial}`;
   }
@@ -114,7 +114,7 @@ export class Supervisor<Cell extends Supervised<Cell>> {
     return cell;
   }
 
-  /** For a child that has ended for good. */
+  /** Removes a child that has ended permanently. */
   remove(cell: Cell): void {
     if (cell.older === null) this.#first = cell.younger;
     else cell.older.younger = cell.younger;
@@ -126,7 +126,7 @@ export class Supervisor<Cell extends Supervised<Cell>> {
     if (this.#streaks.size > 0) this.#streaks.delete(cell);
   }
 
-  /** Decides about a child that crashed, or about a permanent one that ended by itself. A restart is counted here. */
+  /** Decides about a child that crashed, or a permanent one that stopped itself. A restart is counted here. */
   judge(cell: Cell, crashed: boolean): Verdict {
     if (!this.#owner.isSupervising || cell.spec.restart === 'temporary' || (cell.spec.restart === 'transient' && !crashed)) {
       return { outcome: 'stop', restartsInPeriod: this.#window.count };
@@ -150,7 +150,7 @@ export class Supervisor<Cell extends Supervised<Cell>> {
     }
   }
 
-  /** Ends all children for good, the last started first, one after the other. */
+  /** Stops all children permanently, one at a time, in reverse start order. */
   async stopAll(): Promise<void> {
     for (const plan of this.#plans) cancel(plan);
     for (const cell of [...this.all()].toReversed()) await cell.stop({ reason: 'shutdown' });
@@ -173,7 +173,7 @@ export class Supervisor<Cell extends Supervised<Cell>> {
     }
   }
 
-  /** The group together with what the plans that it meets had still to do, in start order. Those plans are cancelled. */
+  /** Cancels the plans that overlap this group, and returns the group with their remaining members, in start order. */
   #takeOver(group: readonly Cell[]): Set<Cell> {
     const members = new Set(group);
     for (const plan of this.#plans) {

@@ -19,28 +19,28 @@ export interface SystemOptions {
   readonly host: Host;
   /** Carries traces with messages. */
   readonly tracing?: Tracing;
-  /** Told of each crash, after the supervisor has decided. */
+  /** Called for each crash, after the supervisor has decided. */
   readonly onCrash?: (report: CrashReport) => void;
   /**
-   * Told once when the top level's restart limit is reached and the system ends by itself: nothing in this process starts it again, so
-   * whoever runs it should end the process.
+   * Called once when the top-level restart limit is reached and the system shuts down. Nothing restarts it, so the caller should end the
+   * process.
    */
   readonly onGaveUp?: (error: unknown) => void;
-  /** Told of code that held the thread for longer than 50 ms. */
+  /** Called for code that blocked the thread for longer than 50 ms. */
   readonly onSlow?: (report: SlowReport) => void;
-  /** Told of each message that was not handled. Under overload that is often: count or sample. */
+  /** Called for each message that was not handled. That is frequent under overload, so count or sample. */
   readonly onDeadLetter?: (letter: DeadLetter, payload: unknown) => void;
 }
 
-/** Messages by what became of them: sent = handled + deadLettered + queued + lost, at any time. */
+/** Message counts by outcome. At any time, sent = handled + deadLettered + queued + lost. */
 export interface Accounting {
-  /** All tells and asks, those that were answered `full` or `closed` included. */
+  /** All tells and asks, including those refused as `full` or `closed`. */
   readonly sent: number;
   readonly handled: number;
   readonly deadLettered: number;
-  /** In a mailbox or in hand. */
+  /** In a mailbox or being handled. */
   readonly queued: number;
-  /** Gone with a process that died: always 0 as seen from within the process. */
+  /** Lost with a process that died. Within the process it is always 0. */
   readonly lost: number;
 }
 
@@ -48,22 +48,22 @@ export interface System {
   readonly name: string;
   /** Starts an actor at the top of the tree, one-for-one, with the default restart limit. */
   spawn<P extends Protocol, A>(child: ChildSpec<P, A>): Ref<P>;
-  /** Ends an actor for good, wherever it is in the tree. */
+  /** Stops an actor permanently, wherever it is in the tree. */
   stop(ref: AnyRef): Promise<void>;
-  /** Ends all actors, the last started first. Also happens by itself when the top level's restart limit is reached. */
+  /** Stops all actors in reverse start order. This also happens when the top-level restart limit is reached. */
   shutdown(): Promise<void>;
   accounting(): Accounting;
-  /** How many of its messages wait or are in hand. */
+  /** The number of its messages that are queued or being handled. */
   queued(ref: AnyRef): number;
   inspect(): ActorReport;
-  /** The actor at a path as `inspect` shows it, `/jobs/job-1` for one. */
+  /** The actor at a path as `inspect` shows it, such as `/jobs/job-1`. */
   find(path: string): AnyRef | undefined;
   /**
-   * Looks into one actor, in its turn and before its messages: what the tree shows, its state as it gives it (`context.showState`), and
-   * the messages that it handled since it was first looked at, the last 32. They are recorded for as long as somebody looks at least once
-   * a minute; an actor that nobody looks at pays nothing. One that is busy for longer than the deadline is shown from outside: what it has
-   * in hand, and no state.
-   * @throws {ActorClosed} when it has ended
+   * Examines one actor, in its turn and before its messages. The result has its report, its state (`context.showState`), and the last 32
+   * messages that it handled since it was first examined. Recording stops a minute after the last examination, and costs other actors
+   * nothing. For an actor that stays busy past the deadline, the result has the current message and no state.
+   *
+   * @throws {ActorClosed} if the actor has ended
    */
   examine(ref: AnyRef, options: AskOptions): Promise<Examination>;
   deadLetters(): { readonly counts: Readonly<Record<DeadLetterReason, number>>; readonly recent: readonly DeadLetter[] };
@@ -71,7 +71,7 @@ export interface System {
 
 const ROOT = defineActor({ protocol: protocol('system', {}), start: () => ({}) });
 
-/** Makes an actor system: one tree of actors in this thread, one dispatcher, one timer wheel. */
+/** Creates an actor system: one tree of actors on this thread, with one dispatcher and one timer wheel. */
 export function createSystem(options: SystemOptions): System {
   const { host, tracing } = options;
   const wheel = new TimerWheel(host);
@@ -81,7 +81,7 @@ export function createSystem(options: SystemOptions): System {
       try {
         hook?.(...args);
       } catch (error) {
-        // A defect of the hook must not stop the dispatcher, nor go unseen.
+        // An exception from the hook must neither stop the dispatcher nor go unnoticed.
         host.scheduler.microtask(() => {
           throw error;
         });
@@ -109,7 +109,7 @@ export function createSystem(options: SystemOptions): System {
         wheel.advance(now);
       },
       slow: (among, ms, last) => {
-        // Only cells stand in the run queue.
+        // The run queue contains only cells.
         onSlow(slowReportOf(last as Cell, among, ms));
       },
     }),
@@ -150,7 +150,7 @@ function findCell(root: Cell, path: string): Cell | undefined {
   for (const id of path.split('/').filter((part) => part !== '')) {
     if (cell?.hasChildren !== true) return undefined;
     const { children }: Cell = cell;
-    // One that was given no id has a name only when it is asked for it.
+    // A child without an id gets its name on first use.
     cell = children.get(id) ?? (id.startsWith('$') ? Array.from(children.all()).find((child) => child.path.endsWith(`/${id}`)) : undefined);
   }
   return cell;

@@ -2,12 +2,12 @@ import type { Cancellable, Host } from './host.ts';
 import { vacant } from './vacant.ts';
 
 const SLOTS = 1024;
-/** `tick & SLOT_BITS` is `tick % SLOTS`, for which V8 would call the C library: ticks are floating-point numbers to it. */
+/** `tick & SLOT_BITS` equals `tick % SLOTS`. V8 treats ticks as floating-point numbers, and would call the C library for `%`. */
 const SLOT_BITS = SLOTS - 1;
 const NOWHERE = -2;
 const FAR = -1;
 
-/** What can be put into the wheel. It is its own list node: arming and cancelling allocate nothing. */
+/** A timer of the wheel. It is its own list node, so arming and cancelling allocate nothing. */
 export abstract class WheelTimer {
   /** For the wheel only: the tick at which it expires, its list and its neighbours there. */
   due = 0;
@@ -17,31 +17,31 @@ export abstract class WheelTimer {
 
   abstract expire(): void;
 
-  /** The wheel has closed, so it will never expire. */
+  /** Called when the wheel has closed, so that the timer will never expire. */
   abandon(): void {
-    // Mostly nobody waits for it any more.
+    // Usually nothing is waiting for it any more.
   }
 }
 
 /**
- * All deadlines of one actor system on one scheduler timer.
+ * Multiplexes all deadlines of one actor system onto one scheduler timer.
  *
- * A hashed timing wheel (Varghese and Lauck 1987, scheme 6) of 1,024 slots of one millisecond. What is due within the current revolution
- * stands in its slot; what is due later stands in one unordered list and moves into the slots when its revolution begins. Arming and
- * cancelling are O(1). A timer never expires early, and timers that are due in the same millisecond expire in the order of arming.
+ * It is a hashed timing wheel (Varghese and Lauck 1987, scheme 6) with 1,024 slots of one millisecond. A timer that is due within the
+ * current revolution is in its slot. Later ones are in one unordered list, and move into the slots when their revolution begins. Arming and
+ * cancelling are O(1). A timer never expires early, and timers of the same millisecond expire in the order of arming.
  *
- * The scheduler's timer is set for the earliest deadline. When that deadline is cancelled the scheduler's timer is left to fire for
- * nothing, once: cancelling it each time would cost an ask more than everything else.
+ * The scheduler's timer is set for the earliest deadline. If that deadline is cancelled, the scheduler's timer still fires once, because
+ * cancelling it each time would be the largest cost of an ask.
  */
 export class TimerWheel {
   readonly #host: Host;
   readonly #near = vacant<WheelTimer | null>(SLOTS).fill(null);
   #far: WheelTimer | null = null;
   #nearCount = 0;
-  /** No later than the earliest deadline in the slots: the slots before it are empty, and not looked at. */
+  /** A lower bound of the deadlines in the slots. The slots before it are empty and are skipped. */
   #nearEarliest = Infinity;
   #farCount = 0;
-  /** No later than the earliest deadline in the far list. */
+  /** A lower bound of the deadlines in the far list. */
   #farEarliest = Infinity;
   /** The last tick whose slot was emptied. */
   #cursor = 0;
@@ -60,7 +60,7 @@ export class TimerWheel {
     return this.#nearCount + this.#farCount;
   }
 
-  /** Lets it expire in `ms` milliseconds. One that is pending already is moved. */
+  /** Schedules the timer to expire in `ms` milliseconds. A pending timer is moved. */
   schedule(timer: WheelTimer, ms: number): void {
     this.cancel(timer);
     const now = this.#host.clock.now();
@@ -70,7 +70,7 @@ export class TimerWheel {
     if (timer.due < this.#armedFor && !this.#advancing) this.#arm(timer.due);
   }
 
-  /** Takes it out; does nothing when it is not in. */
+  /** Cancels the timer if it is pending. */
   cancel(timer: WheelTimer): void {
     const slot = timer.slot;
     if (slot === NOWHERE) return;
@@ -118,7 +118,7 @@ export class TimerWheel {
     if (next < this.#armedFor) this.#arm(next);
   }
 
-  /** Takes out all timers, tells them so, and gives the scheduler's timer back. */
+  /** Removes and notifies all timers, and cancels the scheduler's timer. */
   close(): void {
     this.#armed?.cancel();
     this.#armed = null;
@@ -156,7 +156,7 @@ export class TimerWheel {
     }
   }
 
-  /** Moves what falls due in the revolution that begins at the cursor into its slots. */
+  /** Moves the timers of the revolution that begins at the cursor into their slots. */
   #nextRevolution(): void {
     this.#horizon = this.#cursor + SLOTS;
     if (this.#farEarliest >= this.#horizon) return;
@@ -171,7 +171,7 @@ export class TimerWheel {
     }
   }
 
-  /** Only when no slot before `tick` is taken. */
+  /** All slots before `tick` must be empty. */
   #skipTo(tick: number): void {
     if (tick <= this.#cursor) return;
     this.#cursor = tick;
@@ -199,7 +199,7 @@ export class TimerWheel {
   };
 }
 
-/** Appends to a circular list and answers its head. */
+/** Appends to a circular list and returns its head. */
 function appended(head: WheelTimer | null, timer: WheelTimer): WheelTimer {
   if (head === null || head.previous === null) {
     timer.next = timer;

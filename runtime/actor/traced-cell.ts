@@ -5,26 +5,26 @@ import type { Admission } from './ref.ts';
 import type { Turn } from './runner.ts';
 import { Traced, type Tracing } from './tracing.ts';
 
-/** Marks a code whose message brings a context of its own: its payload is `Traced`. No protocol has so many kinds. */
+/** Marks the code of a message that carries its own context as a `Traced` payload. No protocol has this many kinds. */
 const OWN = 1 << 16;
 
 /**
- * An actor of a system that is traced: each message travels with the context of its sender, and its handler runs in it.
- * A class of its own, so that the others have nothing to check.
+ * An actor of a traced system: each message travels with its sender's context, in which its handler runs. It is a separate class, so that
+ * untraced actors check nothing.
  *
- * Messages that wait together mostly belong to one trace. So the mailbox has a context: that of the message which came while the actor was
- * idle. Others of the same context cost a comparison; only one of another context is wrapped together with its own.
+ * Messages that are queued together mostly belong to one trace. The mailbox therefore has one context, that of the message which arrived
+ * while the actor was idle. Further messages of that context cost one comparison, and only others are wrapped with their own.
  */
 export class TracedCell extends Cell {
-  /** Of all messages in the mailbox and in hand that bring none of their own. */
+  /** The context of all queued and current messages that do not carry their own. */
   private context: unknown;
-  /** Of whoever spawned it. */
+  /** The context of the code that spawned the actor. */
   readonly #born: unknown;
 
   constructor(kernel: Kernel, parent: Cell | null, spec: AnyChildSpec) {
     super(kernel, parent, spec);
     this.#born = this.tracing.current();
-    // What it is told before it runs mostly comes from the one who spawned it.
+    // Messages that arrive before the actor runs mostly come from its spawner.
     this.context = this.#born;
   }
 
@@ -38,7 +38,7 @@ export class TracedCell extends Cell {
   }
 
   override tell(code: number, body: unknown): Admission {
-    // An ask brings its own.
+    // An ask carries its own context.
     if (code < 0) return super.tell(code, body);
     const { tracing } = this;
     const context = tracing.now ?? tracing.current();
@@ -54,7 +54,7 @@ export class TracedCell extends Cell {
   }
 
   override post(turn: Turn): void {
-    // A timer rings while anything runs: what is current then has nothing to do with it.
+    // A timer may fire during any other code, whose context is unrelated.
     const context = turn.activity === 'timer' ? this.tracing.none : this.tracing.current();
     super.post({
       activity: turn.activity,
@@ -86,7 +86,7 @@ export class TracedCell extends Cell {
     return this.handleWithin(context, code & ~OWN, payload);
   }
 
-  /** It may come back when those that it waited with are gone. */
+  /** A stashed message may return when the mailbox has another context. */
   protected override setAside(code: number, body: unknown): void {
     if (code < 0 || (code & OWN) !== 0) super.setAside(code, body);
     else super.setAside(code | OWN, new Traced(body, this.context));

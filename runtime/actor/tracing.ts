@@ -1,37 +1,37 @@
-/** What a message is, for whoever traces it. */
+/** Identifies a message for the tracer. */
 export interface MessageName {
   readonly protocol: string;
   readonly message: string;
-  /** Of the actor that handles it. */
+  /** The path of the actor that handles it. */
   readonly path: string;
 }
 
 /**
- * Carries a trace from the sender of a message to its handler. What a context is, the kernel does not know.
- * `runtime/observe/tracing.ts` binds it to OpenTelemetry. A system without it pays nothing.
+ * Carries a trace from the sender of a message to its handler. Contexts are opaque to the actor runtime; `runtime/observe/tracing.ts` binds
+ * them to OpenTelemetry. A system without tracing pays nothing.
  */
 export interface Tracing {
-  /** The context of what belongs to no trace, as timers do. */
+  /** The context of work that belongs to no trace, such as timers. */
   readonly none: unknown;
-  /** While the dispatcher runs actors, the context of the code that runs now; else null: then only `current` knows. */
+  /** The current context while the dispatcher runs actors. Otherwise it is null, and only `current` knows the context. */
   readonly now: unknown;
   /** Whether messages in the context that was entered last are recorded. */
   readonly isRecording: boolean;
   /** The context of the code that runs now: of a handler, or of whoever calls from outside. */
   current(): unknown;
   /**
-   * Makes it the context of the code on the stack from now on, also after an `await`. It need not be given back afterwards: whatever runs
-   * next in the dispatcher comes with its own.
+   * Sets the context of the running code, also after an `await`. It need not be restored, because whatever the dispatcher runs next sets
+   * its own.
    */
   enter(context: unknown): void;
-  /** Calls the handler of a recorded message in its context; answers what it answers and throws what it throws. */
+  /** Calls the handler of a recorded message in its context, and passes on its result or exception. */
   record(context: unknown, name: MessageName, handler: (payload: unknown) => unknown, payload: unknown): unknown;
-  /** From here to `ended` the dispatcher runs actors, and no other code runs but theirs. Asking Node for the context is slow: now it need not. */
+  /** From this call until `ended`, only actors run. The tracer can then avoid the slow lookup of Node's context. */
   began(): void;
   ended(): void;
 }
 
-/** A payload with the context of its sender: of a message that waits among others of another context, and of every ask. */
+/** A payload with its sender's context. It wraps every ask, and each message that is queued among messages of another context. */
 export class Traced {
   readonly payload: unknown;
   readonly context: unknown;

@@ -8,7 +8,7 @@ export interface Watched {
   unwatch(watch: Watch): void;
 }
 
-/** Waits for the end of another actor. Tells it once, or never after it was ended itself. */
+/** Waits for the end of another actor and notifies once, unless the watch was ended first. */
 export class Watch {
   readonly #target: Watched;
   #onTerminated: ((termination: Termination) => void) | null;
@@ -18,7 +18,7 @@ export class Watch {
     this.#onTerminated = onTerminated;
   }
 
-  /** Tells it at once when the actor has ended already. */
+  /** Notifies at once if the actor has already ended. */
   begin(): void {
     const { termination } = this.#target;
     if (termination === null) this.#target.watch(this);
@@ -27,7 +27,7 @@ export class Watch {
 
   end(): void {
     this.#target.unwatch(this);
-    // Tables that the target's set has outgrown still name this watch, and V8 keeps what they reach until it collects everything.
+    // Outgrown tables of the target's set still refer to this watch, and V8 keeps what they reach until a full collection.
     this.#onTerminated = null;
   }
 

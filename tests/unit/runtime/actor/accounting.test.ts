@@ -7,7 +7,7 @@ import { expectBalance, withSystem } from '#tests/support/actors.ts';
 import { probeActor, type Act, type ProbeRef } from '#tests/support/probe-actor.ts';
 
 describe('accounting', () => {
-  it('counts a message in hand as queued, a refused one as sent and dead', async () => {
+  it('counts a message being handled as queued, and a refused one as sent and dead', async () => {
     await withSystem(async ({ host, system }) => {
       const ref = system.spawn({ id: 'a', restart: 'permanent', mailbox: { capacity: 1 }, actor: probeActor({ log: [] }) });
       const { promise, resolve } = Promise.withResolvers<string>();
@@ -131,7 +131,7 @@ describe('dead letters', () => {
 });
 
 describe('a hook that throws', () => {
-  it('does not stop the actors, and does not go unseen', async () => {
+  it('does not stop the actors, and does not go unnoticed', async () => {
     const host = virtualHost(1);
     const thrown: unknown[] = [];
     const system = createSystem({

@@ -17,7 +17,7 @@ function put({ system }: Stage, replies: Reply<string>[]): Ref<typeof Oracle> {
       start: (context) => ({
         consult: () => context.answerLater((reply) => void replies.push(reply)),
         async consultSlowly() {
-          // The ask is in hand until the handler has settled.
+          // The ask is being handled until the handler has settled.
           await Promise.resolve();
           return context.answerLater<string>((reply) => void replies.push(reply));
         },
@@ -32,8 +32,8 @@ function put({ system }: Stage, replies: Reply<string>[]): Ref<typeof Oracle> {
 
 const ASK = { timeoutMs: 1_000 };
 
-describe('an answer that comes later', () => {
-  it.each(['consult', 'consultSlowly'] as const)('leaves room for other messages meanwhile (%s)', async (kind) => {
+describe('a deferred reply', () => {
+  it.each(['consult', 'consultSlowly'] as const)('lets the actor handle other messages meanwhile (%s)', async (kind) => {
     await withSystem(async (stage) => {
       const replies: Reply<string>[] = [];
       const ref = put(stage, replies);
@@ -50,7 +50,7 @@ describe('an answer that comes later', () => {
     });
   });
 
-  it('ends by the deadline when nobody gives it, and may come too late', async () => {
+  it('ends at the deadline if it is never given, and is ignored if it comes too late', async () => {
     await withSystem(async (stage) => {
       const replies: Reply<string>[] = [];
       const answer = put(stage, replies).consult('a', ASK);
@@ -61,7 +61,7 @@ describe('an answer that comes later', () => {
     });
   });
 
-  it('ends with the system when nobody has given it: it was waited for for ever', async () => {
+  it('ends with the system if it was never given', async () => {
     await withSystem(async (stage) => {
       const answer = put(stage, []).consult('a', ASK);
       const refused = expect(answer).rejects.toMatchObject({ code: 'ACTOR_CLOSED' });
@@ -71,7 +71,7 @@ describe('an answer that comes later', () => {
     });
   });
 
-  it('survives a restart of the one who promised it', async () => {
+  it('survives a restart of the actor that deferred it', async () => {
     await withSystem(async (stage) => {
       const replies: Reply<string>[] = [];
       const ref = put(stage, replies);

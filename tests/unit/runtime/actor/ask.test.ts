@@ -80,7 +80,7 @@ describe('an ask', () => {
     });
   });
 
-  it.each([Number.NaN, Infinity])('with a deadline of %d is a mistake of the asker', async (timeoutMs) => {
+  it.each([Number.NaN, Infinity])('with a deadline of %d is an error of the caller', async (timeoutMs) => {
     await withSystem(async ({ system }) => {
       const ref = system.spawn({ id: 'a', actor: probeActor({ log: [] }), restart: 'permanent' });
       expect(await outcome(ref.echo('x', { timeoutMs }))).toBeInstanceOf(RangeError);
@@ -138,7 +138,7 @@ describe('an ask', () => {
     });
   });
 
-  it('a refusal thrown by a tell is a crash: nobody is there to take it', async () => {
+  it('a refusal thrown by the handler of a tell is a crash, because there is no caller to receive it', async () => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const ref = system.spawn({ id: 'a', actor: probeActor({ log: [] }), restart: 'temporary' });
       ref.act(() => {

@@ -6,7 +6,7 @@ import { withSystem } from '#tests/support/actors.ts';
 import { probeActor } from '#tests/support/probe-actor.ts';
 
 describe('timers', () => {
-  it('after calls back once, every again and again, in the turn of the actor', async () => {
+  it('after calls back once and every repeatedly, in the turn of the actor', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const at = (what: string) => () => void log.push(`${what}@${host.clock.now()}`);
@@ -22,7 +22,7 @@ describe('timers', () => {
     });
   });
 
-  it('never call back while a handler is at work; a beat that waits does not wait twice', async () => {
+  it('never call back while a handler is running, and a queued tick is not queued twice', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const ref = system.spawn({ id: 'a', restart: 'permanent', actor: probeActor({ log }) });
@@ -37,7 +37,7 @@ describe('timers', () => {
     });
   });
 
-  it('skip the beats that were missed while the whole process stood still', async () => {
+  it('skip the ticks that were missed while the process was frozen', async () => {
     await withSystem(async ({ host, system }) => {
       const beats: number[] = [];
       const ref = system.spawn({ id: 'a', restart: 'permanent', actor: probeActor({ log: [] }) });
@@ -105,7 +105,7 @@ describe('timers', () => {
     });
   });
 
-  it.each([Number.NaN, Infinity, -1, 0])('every %d ms is a mistake', async (ms) => {
+  it.each([Number.NaN, Infinity, -1, 0])('every %d ms is an error', async (ms) => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const ref = system.spawn({ id: 'a', restart: 'temporary', actor: probeActor({ log: [] }) });
       ref.act((context) => void context.every(ms, () => undefined));
@@ -182,7 +182,7 @@ describe('watch', () => {
     ['stopped', 'stop'],
     ['crashed', 'crash'],
     ['shutdown', 'order'],
-  ] as const)('tells once that the other has %s', async (reason, by) => {
+  ] as const)('notifies once that the other has %s', async (reason, by) => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const seen: Termination[] = [];
       const watcher = system.spawn({ id: 'watcher', restart: 'permanent', actor: probeActor({ log: [] }) });
@@ -200,7 +200,7 @@ describe('watch', () => {
     });
   });
 
-  it('tells of one that has ended before, once', async () => {
+  it('notifies once about an actor that had already ended', async () => {
     await withSystem(async ({ host, system }) => {
       const seen: Termination[] = [];
       const watcher = system.spawn({ id: 'watcher', restart: 'permanent', actor: probeActor({ log: [] }) });
@@ -216,7 +216,7 @@ describe('watch', () => {
     });
   });
 
-  it('says nothing about a restart', async () => {
+  it('does not notify about a restart', async () => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const seen: Termination[] = [];
       const watcher = system.spawn({ id: 'watcher', restart: 'permanent', actor: probeActor({ log: [] }) });
@@ -232,7 +232,7 @@ describe('watch', () => {
     });
   });
 
-  it('can be taken back until the very last moment', async () => {
+  it('can be cancelled until the last moment', async () => {
     await withSystem(async ({ host, system }) => {
       const seen: string[] = [];
       const watcher = system.spawn({ id: 'watcher', restart: 'permanent', actor: probeActor({ log: [] }) });

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { Dispatcher, type Runnable, type Timekeeper } from '#runtime/actor/dispatcher.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-/** A host whose scheduling is done by hand. `goRound` is one round of its event loop. */
+/** A host that the test schedules manually. `goRound` is one turn of its event loop. */
 function byHand(): { host: Host; time: { now: number; reads: number }; microtasks: (() => void)[]; goRound: () => void } {
   const time = { now: 0, reads: 0 };
   const microtasks: (() => void)[] = [];
@@ -51,7 +51,7 @@ describe('the dispatcher', () => {
     expect(microtasks).toHaveLength(2);
   });
 
-  it('yields after 65,536 messages and tells the time then', () => {
+  it('yields after 65,536 messages and reports the time then', () => {
     const { host, time, microtasks, goRound } = byHand();
     const resumed: number[] = [];
     const dispatcher = new Dispatcher(host, { ...UNTIMED, resumed: (now) => resumed.push(now) });
@@ -78,7 +78,7 @@ describe('the dispatcher', () => {
     ['1, 2, 4 … 1,024 messages that take next to nothing', 0, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 1_024]],
     ['51 messages of a microsecond', 1 / 1_024, [1, 2, 4, 8, 16, 32, 51, 51, 51]],
     ['each message of 100', 0.1, [1, 1, 1]],
-  ])('looks at the clock after %s', (_messages, ms, expected) => {
+  ])('reads the clock after %s', (_messages, ms, expected) => {
     const { host, time, microtasks } = byHand();
     const dispatcher = new Dispatcher(host, UNTIMED);
     const stretches: number[] = [];
@@ -94,7 +94,7 @@ describe('the dispatcher', () => {
     expect(time.reads).toBe(expected.length + 1);
   });
 
-  it('lets one whose turn it interrupts go on for a quarter of a millisecond, and then the others', () => {
+  it('lets an interrupted turn continue for a quarter of a millisecond, and then runs the others', () => {
     const { host, time, microtasks } = byHand();
     const dispatcher = new Dispatcher(host, UNTIMED);
     const ran: string[] = [];
@@ -113,7 +113,7 @@ describe('the dispatcher', () => {
     expect(ran.join('')).toBe('aaabbbaaab');
   });
 
-  it('yields after each message that takes longer than the slice, and tells of those over 50 ms', () => {
+  it('yields after each message that takes longer than the slice, and reports those over 50 ms', () => {
     const { host, time, microtasks, goRound } = byHand();
     const told: [number, number][] = [];
     const dispatcher = new Dispatcher(host, { ...UNTIMED, slow: (messages, ms) => told.push([messages, ms]) });
@@ -179,7 +179,7 @@ describe('the dispatcher', () => {
   it.each<[string, ms: number, inSlice: number]>([
     ['2 ms', 0.75, 3],
     ['65,536 messages', 0, 65_536],
-  ])('yields after %s of drains that kick each other: async handlers starved timers and sockets', (_after, ms, inSlice) => {
+  ])('yields after %s of drains that kick each other, so that async handlers do not starve timers and sockets', (_after, ms, inSlice) => {
     const { host, time, microtasks, goRound } = byHand();
     const dispatcher = new Dispatcher(host, UNTIMED);
     let turns = 0;

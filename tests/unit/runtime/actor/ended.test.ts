@@ -28,7 +28,7 @@ async function isCollected(held: WeakRef<object>): Promise<boolean> {
   return held.deref() === undefined;
 }
 
-it('the ref of an actor that had ended kept all that its arguments reached', async () => {
+it('the ref of an ended actor does not retain its arguments', async () => {
   await withSystem(async ({ host, system }) => {
     const { user: ref, held } = lend((args) => system.spawn({ id: 'a', restart: 'temporary', actor: holder, args }));
     await host.settle();
@@ -40,7 +40,7 @@ it('the ref of an actor that had ended kept all that its arguments reached', asy
   });
 });
 
-it('a watch that had ended kept all that its callback reached', async () => {
+it('an ended watch does not retain its callback', async () => {
   await withSystem(async ({ system }) => {
     const target = Cell.of(system.spawn({ id: 'a', restart: 'temporary', actor: holder, args: {} }));
     const { user: watch, held } = lend((reached) => new Watch(target, () => void reached));

@@ -25,7 +25,7 @@ const counter = defineActor<typeof Counter>({
 const SOON = { timeoutMs: 100 };
 
 describe('an examination', () => {
-  it('shows the state and the messages since the first look, for a minute', async () => {
+  it('shows the state, and for a minute the messages since the first examination', async () => {
     await withSystem(async ({ host, system }) => {
       const ref = system.spawn({ id: 'a', restart: 'permanent', actor: counter });
       ref.add(1);
@@ -49,7 +49,7 @@ describe('an examination', () => {
     });
   });
 
-  it('goes on over a restart', async () => {
+  it('continues across a restart', async () => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const ref = system.spawn({ id: 'a', restart: 'permanent', actor: counter });
       void system.examine(ref, SOON);
@@ -68,7 +68,7 @@ describe('an examination', () => {
     });
   });
 
-  it('shows what an actor has in hand that hangs: it said no more than that the time was over', async () => {
+  it('shows the current message of an actor that hangs', async () => {
     await withSystem(async ({ host, system }) => {
       const ref: ProbeRef = system.spawn({ id: 'a', restart: 'temporary', shutdownMs: 10, actor: probeActor({ log: [] }) });
       ref.wait(new Promise(() => undefined));
@@ -85,7 +85,7 @@ describe('an examination', () => {
   });
 });
 
-describe('code that holds the thread for more than 50 ms', () => {
+describe('code that blocks the thread for more than 50 ms', () => {
   it('is named: actor, message or activity, and time', async () => {
     const host = virtualHost(1);
     let lost = 0;
@@ -116,7 +116,7 @@ describe('code that holds the thread for more than 50 ms', () => {
     expect(host.pendingTimers).toBe(0);
   });
 
-  it('is named by what it did also when a message waits behind that, which was blamed', async () => {
+  it('is named by its own activity, and a message queued behind it is not blamed', async () => {
     const host = virtualHost(1);
     let lost = 0;
     const reports: SlowReport[] = [];
@@ -134,7 +134,7 @@ describe('code that holds the thread for more than 50 ms', () => {
     await system.shutdown();
   });
 
-  it('is named among busy actors: whoever ran last was, and never the culprit', async () => {
+  it('is named among busy actors, even if another actor ran last', async () => {
     const host = virtualHost(1);
     let lost = 0;
     const reports: SlowReport[] = [];
@@ -183,7 +183,7 @@ describe('code that holds the thread for more than 50 ms', () => {
 });
 
 describe('a receive timeout', () => {
-  it('calls back once for each pause, and lets an actor go', async () => {
+  it('calls back once per idle period, and can stop the actor', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const ref: ProbeRef = system.spawn({ id: 'a', restart: 'transient', actor: probeActor({ log }) });
@@ -209,7 +209,7 @@ describe('a receive timeout', () => {
 });
 
 describe('a child without an id', () => {
-  it('is named when somebody asks, and keeps the name', async () => {
+  it('is named on first use, and keeps the name', async () => {
     await withSystem(async ({ host, system }) => {
       const nameless = (): ProbeRef => system.spawn({ restart: 'temporary', actor: probeActor({ log: [] }) });
       const [one, two] = [nameless(), nameless()];

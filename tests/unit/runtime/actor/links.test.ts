@@ -18,7 +18,7 @@ async function linked(stage: Stage): Promise<{ log: string[]; a: ProbeRef; b: Pr
 }
 
 describe('a link', () => {
-  it.each(['a', 'b'] as const)('takes the other along when %s crashes', async (first) => {
+  it.each(['a', 'b'] as const)('crashes the other actor when %s crashes', async (first) => {
     await withSystem(async (stage) => {
       const { log, ...refs } = await linked(stage);
       refs[first].crash('boom');
@@ -46,7 +46,7 @@ describe('a link', () => {
     });
   });
 
-  it('is undone by a normal end and by whoever made it', async () => {
+  it('is removed by a normal end and by the actor that made it', async () => {
     await withSystem(async (stage) => {
       const one = await linked(stage);
       one.a.stop();

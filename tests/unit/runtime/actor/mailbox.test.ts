@@ -36,7 +36,7 @@ class OpenMailbox extends Mailbox {
     return message;
   }
 
-  /** Takes one and does `meanwhile` with it in hand. */
+  /** Takes one message and runs `meanwhile` while it is being handled. */
   holding(meanwhile: () => void): void {
     if (!this.take()) throw new Error('nothing to hold');
     meanwhile();
@@ -55,7 +55,7 @@ describe('a mailbox', () => {
     expect(mailbox.put(0, 'one too many')).toBe(false);
   });
 
-  it.each([1, 2, 9, 100])('holds %i messages besides the one in hand', (capacity) => {
+  it.each([1, 2, 9, 100])('holds %i messages besides the one being handled', (capacity) => {
     const mailbox = new OpenMailbox(capacity);
     mailbox.put(0, 'in hand');
     mailbox.holding(() => {

@@ -7,7 +7,7 @@ import { expectBalance, withSystem } from '#tests/support/actors.ts';
 import { probeActor } from '#tests/support/probe-actor.ts';
 
 describe('a tell', () => {
-  it('is handled after the one who sent it has gone on', async () => {
+  it('is handled after its sender has continued', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const ref = system.spawn({ id: 'a', actor: probeActor({ log }), restart: 'permanent' });
@@ -18,7 +18,7 @@ describe('a tell', () => {
     });
   });
 
-  it("answers 'full' when the mailbox is, and says so in a dead letter", async () => {
+  it('returns ’full’ when the mailbox is full, and records a dead letter', async () => {
     await withSystem(async ({ host, system, deadLetters }) => {
       const log: string[] = [];
       const ref = system.spawn({ id: 'a', actor: probeActor({ log }), restart: 'permanent', mailbox: { capacity: 3 } });
@@ -47,7 +47,7 @@ describe('a tell', () => {
     });
   });
 
-  it("answers 'closed' when the actor has ended, and says so in a dead letter", async () => {
+  it('returns ’closed’ when the actor has ended, and records a dead letter', async () => {
     await withSystem(async ({ host, system, deadLetters }) => {
       const ref = system.spawn({ id: 'a', actor: probeActor({ log: [] }), restart: 'permanent' });
       await host.settle();
@@ -95,7 +95,7 @@ describe('a handler', () => {
     });
   });
 
-  it('that is missing is a crash of the start, and says which', async () => {
+  it('that is missing crashes the start, and is named', async () => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const Needy = protocol('needy', { something: tell() });
       const handlers: unknown = {};
@@ -125,7 +125,7 @@ describe('the system lane', () => {
     });
   });
 
-  it('is looked at between two messages', async () => {
+  it('is checked between two messages', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const ref = system.spawn({ id: 'a', actor: probeActor({ log }), restart: 'permanent' });
@@ -205,7 +205,7 @@ describe('callbacks', () => {
 const Flow = protocol('flow', { go: tell<number>(), take: tell<number>() });
 
 describe('a turn', () => {
-  it('is for what waited when it began: a producer that tells itself to go on does not fill the mailbox of whom it tells', async () => {
+  it('covers only the messages queued at its start, so a producer that sends to itself does not fill its consumer’s mailbox', async () => {
     await withSystem(async ({ host, system }) => {
       const rounds = 2_000;
       const each = 100;
@@ -240,7 +240,7 @@ describe('a turn', () => {
     });
   });
 
-  it('ends for the others to have theirs, however much waits', async () => {
+  it('ends so that other actors get theirs, however much is queued', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const [one, two] = ['one', 'two'].map((id) => system.spawn({ id, actor: probeActor({ log }), restart: 'permanent' }));

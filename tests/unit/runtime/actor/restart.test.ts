@@ -35,7 +35,7 @@ describe('a restart', () => {
     ['rest-for-one', 'c', 'a'],
     ['one-for-all', 'a', 'c'],
     ['one-for-all', 'c', 'a'],
-  ] as const)('%s: is for all when %s crashes and then %s: the first one waited for ever', async (strategy, first, second) => {
+  ] as const)('%s: restarts all when %s crashes and then %s', async (strategy, first, second) => {
     await withSystem(async (stage) => {
       const { log, top, the } = await family(stage, { ...CALM, strategy }, permanent);
       the(first).crash('boom');
@@ -48,7 +48,7 @@ describe('a restart', () => {
     });
   });
 
-  it('leaves those alone that the restart before has started already', async () => {
+  it('does not restart children that the previous restart has already started', async () => {
     await withSystem(async (stage) => {
       let starts = 0;
       const failsOnce: Act = (context) => {
@@ -62,7 +62,7 @@ describe('a restart', () => {
     });
   });
 
-  it('that comes too often at the top ends the system, and whoever runs it is told once', async () => {
+  it('that happens too often at the top ends the system, which reports that once', async () => {
     await withSystem(async (stage) => {
       const log: string[] = [];
       const ref = stage.system.spawn({ id: 'a', restart: 'permanent', actor: probeActor({ log }) });
@@ -92,7 +92,7 @@ describe('a restart', () => {
     });
   });
 
-  it('varies its pause with the random numbers of the host', async () => {
+  it('varies its delay with the random numbers of the host', async () => {
     const pauses = async (seed: number): Promise<unknown[]> => {
       const seen: unknown[] = [];
       await withSystem(
@@ -249,7 +249,7 @@ describe('a restart', () => {
     });
   });
 
-  it('that fails begins anew with what was still to do', async () => {
+  it('that fails starts again with the remaining children', async () => {
     await withSystem(async (stage) => {
       let failures = 2;
       let armed = false;
@@ -289,7 +289,7 @@ describe('a restart', () => {
     });
   });
 
-  it('counts once when two of a group crash in the same breath', async () => {
+  it('counts once when two of a group crash at the same time', async () => {
     await withSystem(async (stage) => {
       const { log, the, top } = await family(stage, { ...CALM, strategy: 'one-for-all', intensity: 2 }, permanent);
       the('a').crash('first');

@@ -15,7 +15,7 @@ const Door = protocol('door', {
   crash: tell(),
 });
 
-/** Takes nobody in before it is open. */
+/** Stashes all messages until it is opened. */
 function door(log: string[], capacity = 8): ActorDefinition<typeof Door, void> {
   return defineActor({
     protocol: Door,
@@ -55,7 +55,7 @@ function put(stage: Stage, log: string[], capacity?: number): Ref<typeof Door> {
 }
 
 describe('the stash', () => {
-  it.each(['open', 'openSoon'] as const)('gives messages back in their order, before those that came later (%s)', async (opening) => {
+  it.each(['open', 'openSoon'] as const)('returns messages in their order, before those that arrived later (%s)', async (opening) => {
     await withSystem(async (stage) => {
       const log: string[] = [];
       const ref = put(stage, log);

@@ -22,7 +22,7 @@ describe('shutdown', () => {
     expect(log).toEqual(['+one', '+two', '+1a', '+1b', '+2a', '+2b', '-2b', '-2a', '-two', '-1b', '-1a', '-one']);
   });
 
-  it('waits for the handler in hand, and drops what is queued with a reason', async () => {
+  it('waits for the current handler, and drops what is queued with a reason', async () => {
     await withSystem(async ({ host, system, deadLetters }) => {
       const log: string[] = [];
       const ref = system.spawn({ id: 'a', restart: 'permanent', actor: probeActor({ log }) });
@@ -44,7 +44,7 @@ describe('shutdown', () => {
     });
   });
 
-  it('gives a handler up after shutdownMs; its settlement is ignored', async () => {
+  it('abandons a handler after shutdownMs, and ignores its result', async () => {
     await withSystem(async ({ host, system, deadLetters }) => {
       const log: string[] = [];
       const ref = system.spawn({ id: 'a', restart: 'permanent', shutdownMs: 300, actor: probeActor({ log }) });
@@ -97,7 +97,7 @@ describe('shutdown', () => {
     });
   });
 
-  it('runs no cleanup that was taken back', async () => {
+  it('runs no cleanup that was unregistered', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const onStart: Act = (context) => {
@@ -211,7 +211,7 @@ describe('stopping a child', () => {
     });
   });
 
-  it('by itself ends it after the handler in hand', async () => {
+  it('by itself ends it after the current handler', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const ref = system.spawn({ id: 'a', restart: 'transient', actor: probeActor({ log }) });
@@ -255,7 +255,7 @@ describe('stopping a child', () => {
     });
   });
 
-  it('a permanent one that stops itself and crashes in the same breath is restarted once', async () => {
+  it('a permanent one that stops itself and crashes at the same time is restarted once', async () => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const log: string[] = [];
       const ref = system.spawn({ id: 'a', restart: 'permanent', actor: probeActor({ log }) });
@@ -285,7 +285,7 @@ describe('stopping a child', () => {
     });
   });
 
-  it('may be ordered by the actor itself through the system: it ends when the handler is given up', async () => {
+  it('may be requested by the actor itself through the system, and completes when the handler is abandoned', async () => {
     await withSystem(async ({ host, system, deadLetters }) => {
       const log: string[] = [];
       const refs: AnyRef[] = [];

@@ -61,7 +61,7 @@ describe('the timer wheel', () => {
     expect(host.pendingTimers).toBe(0);
   });
 
-  it('does not set the scheduler anew for each deadline that is later than the first', () => {
+  it('does not reset the scheduler for each deadline that is later than the first', () => {
     const { host, wheel, timer } = setting();
     let set = 0;
     const counting = new TimerWheel({
@@ -85,7 +85,7 @@ describe('the timer wheel', () => {
     expect(host.pendingTimers).toBe(0);
   });
 
-  it('lets a cancelled timer rest', async () => {
+  it('does not fire a cancelled timer', async () => {
     const { host, wheel, fired, timer } = setting();
     const [near, far, kept] = [timer('near'), timer('far'), timer('kept')];
     wheel.schedule(near, 10);

@@ -13,7 +13,7 @@ const boom = (): never => {
 };
 
 describe('a kind of message that comes more often than others', () => {
-  it.each(KINDS)('comes to its handler in order, among others: %s', async (often) => {
+  it.each(KINDS)('reaches its handler in order, among others: %s', async (often) => {
     await withSystem(async ({ host, system }) => {
       const seen: string[] = [];
       const sent: string[] = [];
@@ -37,7 +37,7 @@ describe('a kind of message that comes more often than others', () => {
     });
   });
 
-  it('comes to the handlers of the incarnation there is', async () => {
+  it('reaches the handlers of the current incarnation', async () => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const counts: number[] = [];
       const start = (): MeterHandlers => {
@@ -55,7 +55,7 @@ describe('a kind of message that comes more often than others', () => {
     });
   });
 
-  it('is recorded as the others are while somebody looks', async () => {
+  it('is recorded like the others while the actor is being examined', async () => {
     await withSystem(async ({ host, system }) => {
       const ignore = (): void => undefined;
       const start = (): MeterHandlers => ({ one: ignore, two: ignore, three: ignore, four: ignore, crash: boom });
