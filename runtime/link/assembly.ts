@@ -5,21 +5,21 @@ import { BODY_BYTES, PREFIX_BYTES } from './large-message.ts';
 import { MAX_DEPTH } from './message-size.ts';
 import { LinkViolation } from './violation.ts';
 
-/** What comes before a message's own nesting: the head's array. */
+/** The head's array adds one level to a message's own nesting. */
 const MAX_PATH = MAX_DEPTH + 1;
 const Path = z.array(z.union([z.string(), z.number().int().min(0)])).max(MAX_PATH);
 const Head = z.tuple([z.unknown(), z.array(z.tuple([Path, z.number().int().min(BODY_BYTES)]))]);
 
 /**
- * A large message while it is coming in, piece by piece: `large-message.ts` undone. Bodies are written where they stay; what a
- * peer can make it hold is the size that it announced, which is at most `limit` and has to fit the window.
+ * Reassembles a large message from its pieces; the inverse of `large-message.ts`. Bodies are written directly to their final buffers. A
+ * peer can make it allocate only the announced size, which is at most `limit` and must fit the window.
  */
 export class Assembly {
   /** Number of the message in its lane. */
   readonly number: number;
-  /** Bytes of the whole run. */
+  /** The total size of the encoded message. */
   readonly total: number;
-  /** Bytes that have come. */
+  /** The bytes received so far. */
   received = PREFIX_BYTES;
   #whole: unknown[] | undefined;
   /** Filled one after the other: the head, then the bodies. */
@@ -27,7 +27,7 @@ export class Assembly {
   #target = 0;
   #at = 0;
 
-  /** From the first piece, which `add` must then be given without its first 8 bytes. Throws `LinkViolation`. */
+  /** Reads the sizes from the first piece, which must then be passed to `add` without its first 8 bytes. Throws `LinkViolation`. */
   constructor(number: number, piece: Uint8Array, limit: number) {
     if (piece.length <= PREFIX_BYTES) throw new LinkViolation(`A large message starts with ${piece.length} bytes.`);
     const view = Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
@@ -39,7 +39,7 @@ export class Assembly {
     this.#targets = [new Uint8Array(head)];
   }
 
-  /** Takes the next piece. Answers whether the message is whole. Throws `LinkViolation`. */
+  /** Takes the next piece, and returns whether the message is complete. Throws `LinkViolation`. */
   add(piece: Uint8Array): boolean {
     if (piece.length === 0) throw new LinkViolation('A piece of a large message is empty.');
     this.received += piece.length;
@@ -60,7 +60,7 @@ export class Assembly {
     return this.received === this.total;
   }
 
-  /** The message. Only when it is whole. */
+  /** The message. It must be complete. */
   get message(): unknown {
     return this.#whole?.[0];
   }
@@ -80,7 +80,7 @@ export class Assembly {
   }
 }
 
-/** Puts a body where the head has left a null for it, and nowhere else. */
+/** Inserts a body, but only where the head has a null placeholder. */
 function put(root: unknown[], path: readonly (string | number)[], body: Uint8Array): void {
   let holder: unknown = root;
   for (const key of path.slice(0, -1)) holder = field(holder, key);

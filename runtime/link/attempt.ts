@@ -22,8 +22,8 @@ import { commonVersion, noCommonVersion, rangeOf, type VersionRange } from './ve
 import { LinkViolation } from './violation.ts';
 
 /**
- * The client's half of the handshake, one try: dialling, then waiting for the challenge, then for the answer, then over:
- * welcomed, refused or failed. Nothing but the hello is sent before the server has proved the pinned key.
+ * One attempt at the client's half of the handshake: it dials, waits for the challenge, waits for the reply, and ends as welcomed, refused
+ * or failed. Only the hello is sent before the server has proved the pinned key.
  */
 
 export interface AttemptOptions {
@@ -37,18 +37,18 @@ export interface AttemptOptions {
   readonly entropy: Entropy;
   readonly bootId: string;
   readonly connect: () => SocketLike | Promise<SocketLike>;
-  /** What the hello says about the session that is to be resumed in that version, and the owner's part. */
+  /** Returns the hello's session state for that protocol version, and the owner's payload. */
   readonly state: (version: number) => Pick<Introduction, 'sessionId' | 'position' | 'window'> & { readonly payload: unknown };
-  /** The server proved its key and took us in. Throws `LinkViolation` when its answer cannot be. */
+  /** The server has proved its key and accepted the client. Throws `LinkViolation` if its welcome is inconsistent. */
   readonly onWelcome: (socket: SocketLike, version: number, reception: Reception) => Receiver;
-  /** A server's own signed reason, or one of ours: `wrong-server`, `version: ...`. */
+  /** The reason is either signed by the server or local: `wrong-server`, `version: ...`. */
   readonly onRefused: (reason: string) => void;
-  /** No server there, or none that can be understood. */
+  /** No server was reached, or its messages were not understood. */
   readonly onFailed: (error: unknown) => void;
 }
 
 export interface Attempt {
-  /** Ends it without a word. */
+  /** Ends the attempt without calling any callback. */
   cancel(): void;
 }
 
@@ -76,7 +76,7 @@ export function createAttempt(options: AttemptOptions): Attempt {
 
   function refused(reason: string): void {
     if (!finish()) return;
-    // The server's log should say why as well.
+    // Send the reason, so that the server can log it too.
     socket?.close(CLOSE.refused, reason);
     options.onRefused(reason);
   }

@@ -2,18 +2,18 @@ import { MAX_DEPTH } from './message-size.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
- * Looks through encoded bytes before the decoder may touch them, so that hostile bytes reach neither its extensions
- * (regular expressions, errors, references, typed arrays) nor its allocations.
+ * Validates encoded bytes before the decoder sees them, so that hostile input reaches neither its extensions (regular expressions, errors,
+ * references, typed arrays) nor its allocations.
  *
- * Accepts the part of MessagePack that `encoder.ts` writes: https://github.com/msgpack/msgpack/blob/master/spec.md without
- * extensions, 64-bit integers and 32-bit floats, plus msgpackr's two additions: `d4 72 id keys values` defines record `id`
- * and is its first use; a byte 0x40-0x7f is the record of that id, followed by its values only.
+ * It accepts the part of MessagePack that `encoder.ts` writes: https://github.com/msgpack/msgpack/blob/master/spec.md without extensions,
+ * 64-bit integers and 32-bit floats, plus two additions of msgpackr. `d4 72 id keys values` defines record `id` and is its first use. A
+ * byte 0x40-0x7f is the record of that id, followed by its values only.
  */
 
 /** What a connection's record table may hold: 64 definitions of up to 64 keys, each up to 192 bytes. Under 1 MiB in all. */
 export const MAX_RECORD_KEYS = 64;
 export const MAX_RECORD_KEY_BYTES = 192;
-/** Most values in one batch. An empty object is one byte here and about 60 in memory: this bounds the difference. */
+/** The maximum number of values in one batch. An empty object is one encoded byte but about 60 in memory; this bounds the expansion. */
 export const MAX_VALUES = 1_000_000;
 /** The batch is an array around the messages. */
 const MAX_BATCH_DEPTH = MAX_DEPTH + 1;
@@ -23,9 +23,9 @@ export type Audit = (bytes: Uint8Array) => void;
 
 const NOTHING = new Uint8Array(0);
 
-// Of the audit that runs. One set of functions serves all connections: nothing else runs meanwhile.
+// The state of the running audit. All connections share it, because an audit is synchronous.
 let keyCounts: (number | undefined)[] = [];
-let mostValues = 0;
+let valueLimit = 0;
 let bytes: Uint8Array = NOTHING;
 let position = 0;
 let values = 0;
@@ -34,7 +34,7 @@ export function createAudit(maxValues: number): Audit {
   const records: (number | undefined)[] = [];
   return (input) => {
     keyCounts = records;
-    mostValues = maxValues;
+    valueLimit = maxValues;
     bytes = input;
     position = 0;
     values = 0;
@@ -62,7 +62,7 @@ function skip(count: number): void {
   if (position > bytes.length) throw truncated();
 }
 
-/** Length of the string whose first byte was `token`; undefined when it is none. */
+/** The length of the string whose first byte was `token`; undefined if it is not a string. */
 function textLength(token: number): number | undefined {
   if (token >= 0xa0 && token <= 0xbf) return token - 0xa0;
   if (token === 0xd9) return unsigned(1);
@@ -110,7 +110,7 @@ function record(id: number, depth: number): void {
 function value(depth: number): void {
   if (depth > MAX_BATCH_DEPTH) throw new LinkViolation(`A value is nested deeper than ${MAX_BATCH_DEPTH}.`);
   values += 1;
-  if (values > mostValues) throw new LinkViolation(`There are more than ${mostValues} values.`);
+  if (values > valueLimit) throw new LinkViolation(`There are more than ${valueLimit} values.`);
   const token = unsigned(1);
   if (token < 0x40 || token >= 0xe0) return;
   if (token < 0x80) return record(token, depth);

@@ -8,16 +8,16 @@ interface Waiting<Out> {
 }
 
 export interface BacklogOptions<Out> {
-  /** The link's. */
+  /** The link's `send`. */
   readonly send: (message: Out) => Admission;
   readonly lane: (message: Out) => Lane;
-  /** Messages that may wait, over both lanes. */
+  /** The maximum number of queued messages, over both lanes. */
   readonly most: number;
 }
 
 /**
- * Messages that found the link's window full and wait for room, in the order of their lane. A burst larger than the window is thereby no
- * reason to end a session; a peer that stays silent is one, and `moved` tells the owner which of the two it is.
+ * Queues messages that found the link's window full, in the order of their lane, so that a burst larger than the window need not end a
+ * session. The owner uses `moved` to distinguish such a burst from a peer that has stopped reading.
  */
 export class Backlog<Out> {
   readonly #options: BacklogOptions<Out>;
@@ -29,20 +29,20 @@ export class Backlog<Out> {
     this.#options = options;
   }
 
-  /** Messages that wait. */
+  /** The number of queued messages. */
   get size(): number {
     return this.#size;
   }
 
-  /** Messages that waited and have gone. */
+  /** The number of messages that were queued and have been sent. */
   get moved(): number {
     return this.#moved;
   }
 
   /**
-   * 'accepted': the link has it, or will when there is room. 'full': too many wait, nothing was taken. 'closed': the link is.
+   * Returns 'accepted' if the message was sent or queued, 'full' if the backlog is full, and 'closed' if the link is closed.
    *
-   * @param taken called once, when it waits no more; the sender may then make more
+   * @param taken called once when the message has left the backlog, so that the sender can produce more
    */
   send(message: Out, taken?: () => void): Admission {
     return this.#admit(message, taken, this.#options.most);
@@ -66,7 +66,10 @@ export class Backlog<Out> {
     return 'accepted';
   }
 
-  /** There is room in the link's window. Throws what the link objected to, after everything else has gone: that message goes nowhere. */
+  /**
+   * Sends queued messages after the link's window has opened. If the link rejects one, that message is dropped and the error is thrown
+   * after the others were sent.
+   */
   room(): void {
     const objections: unknown[] = [];
     for (const line of [this.#lanes.control, this.#lanes.data]) {
@@ -86,7 +89,7 @@ export class Backlog<Out> {
     if (objections.length > 0) throw objections[0];
   }
 
-  /** Takes back what has not gone. True when there was such a message. */
+  /** Removes queued messages that match, and returns whether there was one. */
   remove(wanted: (message: Out) => boolean): boolean {
     for (const line of [this.#lanes.control, this.#lanes.data]) {
       const at = line.findIndex(({ message }) => wanted(message));
@@ -98,7 +101,7 @@ export class Backlog<Out> {
     return false;
   }
 
-  /** Nobody waits for them any more. */
+  /** Drops all queued messages. */
   clear(): void {
     this.#lanes.control = [];
     this.#lanes.data = [];

@@ -1,27 +1,27 @@
 const FIRST_BYTES = 128 * 1024;
-/** More than any number, or the header of anything, takes. */
+/** An upper bound for the size of any number or header. */
 const HEADER_BYTES = 9;
 /** Below this a loop is quicker than a call into Node. */
 const SHORT_TEXT = 24;
 /** Few texts of this length are all ASCII. */
 const LONG_TEXT = 256;
-const LONGEST_CHARACTER = 4;
+const MAX_CHARACTER_BYTES = 4;
 
 /**
- * The plain values and the headers of MessagePack (https://github.com/msgpack/msgpack/blob/master/spec.md), one behind the other in a
- * buffer that grows. Each takes its shortest form, except that 0x40-0x7f are no numbers: those bytes name records.
+ * Writes MessagePack scalars and headers (https://github.com/msgpack/msgpack/blob/master/spec.md) to a growing buffer. Each takes its
+ * shortest form, except that 0x40-0x7f are not used for numbers, because those bytes name records.
  */
 export class ByteWriter {
   #bytes = Buffer.allocUnsafeSlow(FIRST_BYTES);
   #view = new DataView(this.#bytes.buffer);
   #at = 0;
 
-  /** What was written: a view, which holds until more is written after `clear`. */
+  /** A view of the written bytes. It is valid until the next write after `clear`. */
   written(): Uint8Array {
     return this.#bytes.subarray(0, this.#at);
   }
 
-  /** Begins at the front again, and gives back what a large value made it take. */
+  /** Resets the buffer, and shrinks it if a large value made it grow. */
   clear(): void {
     this.#at = 0;
     if (this.#bytes.length > FIRST_BYTES) this.#resize(FIRST_BYTES);
@@ -32,7 +32,7 @@ export class ByteWriter {
     this.#bytes[this.#at++] = byte;
   }
 
-  /** What is no integer of 32 bits takes 64 bits of floating point. */
+  /** Anything but a 32-bit integer is written as a 64-bit float. */
   number(value: number): void {
     this.#reserve(HEADER_BYTES);
     if (value >>> 0 === value) {
@@ -52,7 +52,7 @@ export class ByteWriter {
   text(text: string): void {
     if (text.length < SHORT_TEXT && this.#ascii(text)) return;
     const start = this.#at;
-    // To count the bytes takes half as long as to write them. So each character is taken for one, and mostly that was right.
+    // Counting the bytes takes half as long as writing them, so assume one byte per character, which is usually right.
     if (text.length < LONG_TEXT && this.#utf8(text, text.length) === text.length) return;
     this.#at = start;
     this.#utf8(text, Buffer.byteLength(text));
@@ -65,14 +65,14 @@ export class ByteWriter {
     this.#at += bytes.length;
   }
 
-  /** So many values follow. */
+  /** Writes the header of an array. */
   array(length: number): void {
     this.#reserve(HEADER_BYTES);
     if (length < 0x10) this.#bytes[this.#at++] = 0x90 + length;
     else this.#sized(0xdb, length < 0x10000 ? 1 : 2, length);
   }
 
-  /** So many keys follow, each with its value behind it: fewer than 65,536. */
+  /** Writes the header of a map with fewer than 65,536 entries. */
   map(size: number): void {
     this.#reserve(HEADER_BYTES);
     this.#sized(0xdd, 1, size);
@@ -93,12 +93,12 @@ export class ByteWriter {
     return true;
   }
 
-  /** Answers the bytes that the text took: more than `length` when that is too few for it. */
+  /** Returns the number of bytes of the text, which exceeds `length` if that was too small. */
   #utf8(text: string, length: number): number {
-    this.#reserve(HEADER_BYTES + length + LONGEST_CHARACTER);
+    this.#reserve(HEADER_BYTES + length + MAX_CHARACTER_BYTES);
     if (length < 0x20) this.#bytes[this.#at++] = 0xa0 + length;
     else this.#counted(0xd9, length);
-    const written = this.#bytes.write(text, this.#at, length + LONGEST_CHARACTER);
+    const written = this.#bytes.write(text, this.#at, length + MAX_CHARACTER_BYTES);
     this.#at += written;
     return written;
   }
@@ -107,7 +107,7 @@ export class ByteWriter {
     this.#sized(family, count < 0x100 ? 0 : count < 0x10000 ? 1 : 2, count);
   }
 
-  /** The first bytes of a family follow one another as its integer has 8, 16 or 32 bits: `width` is 0, 1 or 2. */
+  /** The type bytes of a family are consecutive for 8, 16 and 32 bits, which is `width` 0, 1 and 2. */
   #sized(family: number, width: 0 | 1 | 2, value: number): void {
     const at = this.#at + 1;
     this.#bytes[at - 1] = family + width;

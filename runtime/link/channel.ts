@@ -13,38 +13,39 @@ import { FIRST_VERSION } from './version.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
- * One authenticated socket in the life of a session: open, then ended, once and for good.
+ * One authenticated socket of a session. It is open and then ended, permanently.
  *
- * While open it sends what waits in the lanes, in frames of many messages, the control lane always first; answers pings;
- * acknowledges on everything that it sends anyway, and by a frame of its own when too much or too long is owed. Of the data lane
- * no more is on its way than the peer has heard but for `flightBytes`: neither this process's buffers, nor the operating systems',
- * nor the peer's hold more, so a control message never has more than that before it. And a few messages of that lane wait for others, for a
- * moment, while a frame that just left is not heard yet: a frame costs more than what is in it. (Version 1 cannot say what it heard.) It ends
- * - `lost`: the socket closed, or nothing was heard for `deadAfterMs` in spite of a ping, or the peer asks on and on without
- *   reading the answers. The session may go on elsewhere. While the owner rests and the peer has consumed all that was sent, nobody waits
- *   for a word, and the ping comes late;
- * - `closed`: the peer said that the session is over;
- * - `failed`: the peer broke the protocol, or the owner's handler threw. The peer is told that the session is over;
- * - silently, by `close` or `abandon` from this side.
+ * While open, it sends the queued messages in frames of many, the control lane first, and answers pings. Every frame carries
+ * acknowledgements; a separate frame is sent when too many are owed or for too long. At most `flightBytes` of the data lane are sent but
+ * not yet received, in all buffers together, so a control message never waits behind more than that. While the last frame is unconfirmed, a
+ * few data messages wait briefly for others, because a frame costs more than its content. (Version 1 cannot confirm frames.) The channel
+ * ends:
+ *
+ * - `lost`: the socket closed, nothing was received for `deadAfterMs` despite a ping, or the peer keeps pinging without reading the
+ *   replies. The session may continue on another socket. While the owner is idle (`rest`) and the peer has consumed everything, pings are
+ *   rare.
+ * - `closed`: the peer ended the session.
+ * - `failed`: the peer violated the protocol, or the owner's handler threw. The peer is told that the session is over.
+ * - silently, by `close` or `abandon` on this side.
  */
 export interface Channel {
-  /** Something waits in a lane: sent when the event loop has gone round, with all that comes until then; sooner when much waits. */
+  /** Schedules a flush for the next turn of the event loop, or sooner if much is queued. */
   requestFlush(): void;
   receive(data: Uint8Array): void;
   socketClosed(): void;
-  /** The owner has consumed what had arrived before: acknowledge it. */
+  /** Acknowledges earlier messages that the owner has now consumed. */
   consumed(messages: number, bytes: number): void;
-  /** Sends what waits, as far as the peer takes it, and says that the session is over. */
+  /** Sends as much of the queue as the peer accepts, and tells it that the session is over. */
   close(reason: string): void;
-  /** The owner does not rest any more. What it sends now may go to nobody, so it asks at once. */
+  /** Called when the owner is no longer idle. The connection may be dead, so it is pinged at once. */
   wake(): void;
-  /** Drops the socket: the session goes on without it. */
+  /** Drops the socket without ending the session. */
   abandon(): void;
   /** Ends it as `failed`. */
   fail(reason: FailureReason, error: unknown): void;
 }
 
-/** `protocol`: the peer's doing. `crashed`: the owner's. */
+/** `protocol`: the peer's fault. `crashed`: the owner's fault. */
 export type FailureReason = 'protocol' | 'crashed';
 
 export type Down =
@@ -52,7 +53,7 @@ export type Down =
   | { readonly kind: 'closed'; readonly reason: string }
   | { readonly kind: 'failed'; readonly reason: FailureReason; readonly error: unknown };
 
-/** What the session keeps of a lane. */
+/** The session's state of one lane. */
 export interface ChannelLane {
   readonly outbox: Outbox<unknown>;
   readonly inbox: Inbox;
@@ -61,11 +62,11 @@ export interface ChannelLane {
 /** The session as its socket sees it. */
 export interface ChannelPort {
   readonly lanes: PerLane<ChannelLane>;
-  /** The owner waits for nothing. */
+  /** Whether the owner is idle and expects no message. */
   isResting(): boolean;
-  /** The peer has consumed everything up to this number. Throws `LinkViolation` when that cannot be. */
+  /** The peer has consumed everything up to this number. Throws `LinkViolation` if that is impossible. */
   acknowledged(lane: Lane, seq: number): void;
-  /** Messages arrived. Answers how many of them are consumed. Throws what `decode` or the numbering objects to. */
+  /** Delivers received messages, and returns how many were consumed at once. Throws if decoding fails or the numbering is wrong. */
   arrived(lane: Lane, messages: Arrived): number;
   /** Called once, unless this side ended it. */
   down(cause: Down): void;
@@ -75,21 +76,23 @@ export interface ChannelOptions {
   readonly host: Host;
   readonly limits: LinkLimits;
   readonly socket: SocketLike;
-  /** Version of the wire. */
+  /** The protocol version. */
   readonly version: number;
   readonly generation: number;
   readonly port: ChannelPort;
 }
 
 const MAX_REASON_BYTES = 120;
-/** Of all links of the process. */
+/** Shared by all links of the process. */
 const buffers = createFrameBuffers(DEFAULT_LIMITS.frameBytes + MAX_HEADER_BYTES, 32);
 
 export function createChannel(options: ChannelOptions): Channel {
   return new OpenChannel(options);
 }
 
-/** A class, as a coordinator has thousands: with closures each frame would fetch two dozen functions of its own from memory. */
+/**
+ * A class, because a coordinator has thousands of channels. With closures, each frame would load two dozen function objects from memory.
+ */
 class OpenChannel implements Channel {
   readonly #host: Host;
   readonly #limits: LinkLimits;
@@ -107,31 +110,31 @@ class OpenChannel implements Channel {
   #sentFrames = 0;
   #heardFrames = 0;
   #flushRequested = false;
-  /** Enough waits in the control lane: it does not wait for the event loop to go round. */
+  /** Enough control messages are queued to flush before the next turn of the event loop. */
   #promptly = false;
 
-  /** Frames with data or with pieces of something large that the peer has not heard yet. */
+  /** Frames with data or with pieces of a large message that the peer has not confirmed yet. */
   #flight: { readonly frame: number; readonly bytes: number }[] = [];
   #flightBytes = 0;
-  /** What is not small waits for the peer to hear. */
+  /** Everything but small control messages waits for the peer's confirmation. */
   #held = false;
-  /** When the last of them was sent. */
+  /** When the last of those frames was sent. */
   #flownAt = Number.NEGATIVE_INFINITY;
   #gathering: Cancellable | undefined;
 
   #owedMessages = 0;
   #owedBytes = 0;
-  /** Since when; undefined: nothing is owed. */
+  /** Since when an acknowledgement is owed; undefined if none is. */
   #owedAt: number | undefined;
-  /** Runs on through frames that pay what is owed: making a timer for each costs more than looking once more. */
+  /** Keeps running when a frame carries the acknowledgement, because a new timer costs more than a spurious check. */
   #ackTimer: Cancellable | undefined;
 
   #heardAt: number;
   #unansweredSince: number | undefined;
   #silenceTimer: Cancellable;
-  /** The next look at the silence is further away than somebody who waits could bear. */
+  /** The next liveness check is scheduled at the long idle interval. */
   #asleep = false;
-  /** It was brought forward for something that was sent at rest. */
+  /** The liveness check was moved forward for a message that was sent while idle. */
   #watching = false;
 
   constructor({ host, limits, socket, version, generation, port }: ChannelOptions) {
@@ -146,7 +149,7 @@ class OpenChannel implements Channel {
     this.#data = data;
     this.#writers = { control: createLaneWriter(version, control.outbox, limits), data: createLaneWriter(version, data.outbox, limits) };
     this.#readers = { control: createLaneReader(version, control.inbox, limits), data: createLaneReader(version, data.inbox, limits) };
-    // Everything that an honest end can have under way, twice over.
+    // Twice the most that an honest peer can have in transit.
     this.#maxBuffered = 2 * (limits.messageBytes + limits.windowBytes + limits.reserveBytes);
     this.#paced = version !== FIRST_VERSION;
     this.#heardAt = host.clock.now();
@@ -182,12 +185,12 @@ class OpenChannel implements Channel {
     this.#flownAt = this.#host.clock.now();
   }
 
-  /** Whether the bytes of a frame are counted until its peer has heard it. */
+  /** Whether a frame's bytes count as in flight until the peer confirms it. */
   #isInFlight({ lane, kind }: Pick<Header, 'lane' | 'kind'>): boolean {
     return this.#paced && (lane === 'data' || kind === KIND.part);
   }
 
-  /** One frame of what waits, if anything may be sent. */
+  /** Sends one frame, if anything may be sent. */
   #transmitNext(): boolean {
     if (this.#ended) return false;
     this.#held = this.#flightBytes > 0 && this.#flightBytes + this.#limits.frameBytes > this.#limits.flightBytes;
@@ -211,8 +214,8 @@ class OpenChannel implements Channel {
     if (this.#held || (this.#gathering !== undefined && this.#flight.length === 0)) this.requestFlush();
   }
 
-  /** Milliseconds for which more may come to what waits; 0 or less: it goes now. */
-  #patience(): number {
+  /** How many milliseconds the queued messages may wait for more; 0 or less means that they go now. */
+  #gatherDelay(): number {
     const { waiting } = this.#data.outbox;
     if (this.#held || this.#flight.length === 0 || waiting === 0 || waiting >= this.#limits.gatherMessages || this.#control.outbox.pending)
       return 0;
@@ -222,7 +225,7 @@ class OpenChannel implements Channel {
   #flushSoon(): void {
     this.#flushRequested = false;
     if (this.#ended) return;
-    const ms = this.#patience();
+    const ms = this.#gatherDelay();
     if (ms <= 0) return this.#flush();
     this.#gathering ??= this.#host.scheduler.after(ms, () => this.#flush());
     if (this.#ackIsDue()) this.#transmit(KIND.ack, NO_BODY);
@@ -256,7 +259,7 @@ class OpenChannel implements Channel {
     this.#host.scheduler.yieldThen(() => this.#flushSoon());
   }
 
-  /** Who rests will hardly say anything that an acknowledgement could travel with. */
+  /** An idle owner is unlikely to send a message that could carry the acknowledgement. */
   #ackIsDue(): boolean {
     return (
       this.#owedMessages >= this.#limits.ackAfterMessages ||
@@ -309,8 +312,8 @@ class OpenChannel implements Channel {
       case KIND.part: {
         const arrived = this.#readers[header.lane].read(header.kind, header.first, body);
         const consumed = arrived === undefined ? 0 : this.#port.arrived(header.lane, arrived);
-        // Nobody waits to hear of what is small and urgent, only for the end of the work on it. A large message that is consumed whole frees
-        // more than its last piece.
+        // Small control messages need no confirmation, only an acknowledgement once consumed. Consuming a large message frees more than its
+        // last piece.
         if (!this.#ended && (consumed > 0 || this.#isInFlight(header)))
           this.#owe(consumed, consumed > 0 ? (arrived?.bytes ?? 0) : body.length);
         return;
@@ -337,14 +340,14 @@ class OpenChannel implements Channel {
     const now = this.#host.clock.now();
     const pingAfterMs = this.#rests() ? this.#limits.restAfterMs : this.#limits.pingAfterMs;
     if (now - this.#heardAt < pingAfterMs) return this.#watchSilence(pingAfterMs - (now - this.#heardAt));
-    // Counted from the ping, not from the last word: a pause of this whole process is not the peer's silence.
+    // Counted from the ping and not from the last frame, so that a pause of this process is not taken for the peer's silence.
     this.#unansweredSince ??= now;
     const left = this.#limits.deadAfterMs - this.#limits.pingAfterMs - (now - this.#unansweredSince);
     if (left > 0) {
       this.#transmit(KIND.ping, NO_BODY);
       return this.#watchSilence(Math.min(this.#limits.pingAfterMs, left));
     }
-    // And after such a pause the answer may lie in the socket: let the event loop read it first.
+    // After such a pause the reply may be waiting in the socket, so let the event loop read it first.
     this.#host.scheduler.yieldThen(() => {
       if (this.#ended) return;
       if (this.#unansweredSince !== undefined) return this.#lose('silent');
@@ -365,7 +368,7 @@ class OpenChannel implements Channel {
     this.#watching = true;
   }
 
-  /** The answer came: no need to look for it. */
+  /** Returns to the idle interval after the reply has arrived. */
   #sleepAgain(): void {
     if (this.#ended || !this.#rests()) return;
     this.#silenceTimer.cancel();
@@ -390,7 +393,7 @@ class OpenChannel implements Channel {
     this.#port.down({ kind: 'lost', reason });
   }
 
-  #farewell(code: number, reason: string): void {
+  #sendClose(code: number, reason: string): void {
     this.#transmit(KIND.close, Buffer.from(reason.slice(0, MAX_REASON_BYTES)));
     this.#end();
     this.#socket.close(code, reason);
@@ -398,7 +401,7 @@ class OpenChannel implements Channel {
 
   fail(reason: FailureReason, error: unknown): void {
     if (this.#ended) return;
-    this.#farewell(CLOSE.violation, reason);
+    this.#sendClose(CLOSE.violation, reason);
     this.#port.down({ kind: 'failed', reason, error });
   }
 
@@ -421,7 +424,7 @@ class OpenChannel implements Channel {
   close(reason: string): void {
     if (this.#ended) return;
     this.#flush();
-    if (!this.#ended) this.#farewell(CLOSE.normal, reason);
+    if (!this.#ended) this.#sendClose(CLOSE.normal, reason);
   }
 
   abandon(): void {

@@ -21,21 +21,21 @@ import { LinkViolation } from './violation.ts';
  * The side that dials. States:
  *
  * - connecting: from the start to the first welcome.
- * - open: there is a session and a socket. Socket lost, or the server ends the session -> suspended.
- * - suspended: tries again and again, with pauses. Welcomed -> open: `onOpen({ resumed: true })` when the server still has the session;
- *   otherwise a new session begins, and what the server had not acknowledged is handed back (`onLost`) before `onOpen({ resumed: false })`.
- *   It is not sent again: the messages were for a session whose state the server has forgotten.
- * - closed: by `close()`; by a final refusal: `superseded` (another process has this peer's key), or `unauthenticated` for the n-th
- *   time in a row. What was not acknowledged is handed back. Nothing leads out of it.
+ * - open: there is a session and a socket. When the socket is lost or the server ends the session -> suspended.
+ * - suspended: it reconnects with backoff. When welcomed -> open, with `onOpen({ resumed: true })` if the server still has the session.
+ *   Otherwise a new session begins, and unacknowledged messages are returned (`onLost`) before `onOpen({ resumed: false })`. They are not
+ *   sent again, because the server has lost the state that they were meant for.
+ * - closed: after `close()` or a final refusal: `superseded` (another process has this peer's key), or `unauthenticated` for the n-th time
+ *   in a row. Unacknowledged messages are returned. This state is final.
  *
- * In connecting and suspended `send` takes messages until the window is full.
+ * While connecting or suspended, `send` accepts messages until the window is full.
  */
 export interface LinkClient<Out> {
-  /** As `LinkSession.send`. 'closed' in the state closed only. */
+  /** As `LinkSession.send`. It returns 'closed' only in the state closed. */
   send(message: Out): Admission;
   /** As `LinkSession.rest`. */
   rest(on: boolean): void;
-  /** Sends what waits, ends the session, and resolves when the socket is closed, at the latest after `farewellMs`. */
+  /** Sends the queued messages, ends the session, and resolves when the socket is closed, at the latest after `closeTimeoutMs`. */
   close(): Promise<void>;
   state(): LinkState;
   /** Messages that the server has not acknowledged. */
@@ -44,24 +44,27 @@ export interface LinkClient<Out> {
 
 export type LinkState = 'connecting' | 'open' | 'suspended' | 'closed';
 
-/** What the owner hears. A callback that throws ends the session (`onMessage`) or is reported to `onFault` (the others). */
+/** The owner's callbacks. An exception from `onMessage` ends the session; one from the others is reported to `onFault`. */
 export interface LinkClientEvents<In, Out = unknown> {
   readonly onOpen: (how: { readonly resumed: boolean }) => void;
-  /** As `LinkSession.onMessage`: consumed, and acknowledged, when this has returned or its promise is fulfilled; not durable by that. */
+  /**
+   * As `LinkSession.onMessage`. The message is consumed and acknowledged when this returns or its promise is fulfilled, which does not make
+   * it durable.
+   */
   readonly onMessage: (message: In) => void | Promise<void>;
   /** The session has no socket any more; `reason` is for the log: `disconnected`, `silent`, or why the server ended the session. */
   readonly onSuspended?: (reason: string) => void;
   /**
-   * The server does not want us. Final: the client is closed now. Reasons: `unauthenticated`, `superseded`, `unavailable`, `stale`,
-   * `wrong-server` (it shows another key than the pinned one), and `version: ...` with what each end speaks. The last is not final:
-   * the server may be next to be upgraded.
+   * The connection was refused. If `final`, the client is now closed. The reasons are `unauthenticated`, `superseded`, `unavailable`,
+   * `stale`, `wrong-server` (its key is not the pinned one), and `version: ...` with both ranges. The last is not final, because the server
+   * may be upgraded.
    */
   readonly onRefused?: (reason: string, final: boolean) => void;
   /** Messages that will not be sent again and that the server had not acknowledged: they may have arrived or not. */
   readonly onLost?: (messages: readonly Out[]) => void;
-  /** There is room in the window again after `send` answered 'full'. */
+  /** The window has free capacity again after `send` returned 'full'. */
   readonly onRoom?: () => void;
-  /** An attempt failed: for the log. The next one follows by itself. */
+  /** A connection attempt failed, for the log. The client retries by itself. */
   readonly onUnreachable?: (error: unknown) => void;
   /** The server broke the protocol, or a callback of this side threw: for the log. */
   readonly onFault?: (error: unknown) => void;
@@ -71,19 +74,19 @@ export interface LinkClientOptions<In, Out> extends LinkClientEvents<In, Out> {
   readonly host: Host;
   /** Opens a socket to the server. It may still be connecting when it is handed over. */
   readonly connect: () => SocketLike | Promise<SocketLike>;
-  /** Who we say we are: the server finds our public key by it. */
+  /** This peer's name, by which the server finds its public key. */
   readonly peer: string;
   readonly key: KeyPair;
   /** The server's key, pinned at enrolment: 64 lower-case hex digits. */
   readonly serverKey: string;
-  /** The owner's part of the hello, made anew for each attempt. Signed, not secret. */
+  /** Returns the owner's payload of the hello, for each attempt. It is signed but not secret. */
   readonly hello: () => unknown;
-  /** Makes a message out of what arrived, or throws: then the session ends with the reason `protocol`, and a new one is tried. */
+  /** Validates a received message. An exception ends the session with the reason `protocol`, and the client starts a new one. */
   readonly decode: (raw: unknown) => In;
-  /** Which lane a message goes by. `data` for all unless given: see lane.ts. */
+  /** Selects a message's lane (lane.ts). The default is `data`. */
   readonly lane?: (message: Out) => Lane;
   readonly limits?: Partial<LinkLimits>;
-  /** What we speak; tests and rolling upgrades narrow it. */
+  /** The supported protocol versions; tests and rolling upgrades narrow them. */
   readonly versions?: VersionRange;
   /** Unpredictable bytes for nonces and the boot id; tests inject their own. */
   readonly entropy?: Entropy;
@@ -138,7 +141,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
       bootId,
       connect: options.connect,
       state(version) {
-        // A session stays in its version: after an upgrade of the server there is nothing left to resume anyway.
+        // A session keeps its version. After an upgrade of the server there is nothing to resume anyway.
         const known = version === spoken ? sessionId : null;
         const position = known === null ? BEGINNING : conversation.position();
         return { sessionId: known, position, window: windowsOf(limits), payload: options.hello() };
@@ -218,7 +221,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     if (host.clock.now() - openedAt >= limits.stableAfterMs) failures = 0;
     if (cause.kind !== 'lost') sessionId = null;
     if (cause.kind === 'failed') call(() => options.onFault?.(cause.error));
-    // The last of what waited could not be sent.
+    // The final flush failed.
     if (state === 'closed') return;
     if (cause.kind === 'closed' && cause.reason === 'superseded') return giveUp('superseded');
     state = 'suspended';
@@ -235,12 +238,12 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     const socket = liveSocket;
     if (wasOpen && socket !== undefined) {
       await new Promise<void>((resolve) => {
-        const patience = host.scheduler.after(limits.farewellMs, () => {
+        const deadline = host.scheduler.after(limits.closeTimeoutMs, () => {
           socket.abort?.();
           resolve();
         });
         onSocketClosed = () => {
-          patience.cancel();
+          deadline.cancel();
           resolve();
         };
       });

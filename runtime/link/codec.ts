@@ -12,7 +12,7 @@ import { LinkViolation } from './violation.ts';
  * peer's encoder made, once, in order, and never send bytes of one connection on another.
  */
 export interface Codec {
-  /** For values that `messageSize` accepted. The bytes are the caller's. */
+  /** Takes a value that `messageSize` accepted. The caller owns the bytes. */
   encode(value: unknown): Uint8Array;
   /** Byte arrays come out as copies. Throws `LinkViolation` for anything that an honest `encode` cannot have made. */
   decode(bytes: Uint8Array): unknown;

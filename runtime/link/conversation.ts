@@ -12,25 +12,25 @@ import type { SocketLike } from './socket.ts';
 import { FIRST_VERSION } from './version.ts';
 
 /**
- * What a session is on either end: two lanes, each with its two numberings, and one socket at a time. Sockets come (`attach`) and
- * go (`down`); the numbers stay, so nothing is lost, repeated or reordered between two ends that both keep their conversation.
+ * A session on either end: two lanes, each numbered in both directions, and one socket at a time. Sockets come (`attach`) and go (`down`)
+ * while the numbers stay, so no message is lost, repeated or reordered as long as both ends keep their conversation.
  */
 export interface Conversation<Out> {
   /** Throws `GridError` for what the link cannot carry: see `messageSize`. */
   send(message: Out): Admission;
   /** Messages that the peer has not acknowledged. */
   unacknowledged(): number;
-  /** How far the peer's messages have come here. */
+  /** How far the peer's messages have been received here. */
   position(): PerLane<LanePosition>;
-  /** Whether a peer that has come so far can go on with this conversation in that version. */
+  /** Whether a peer at this position can resume the conversation in that version. */
   canResume(version: number, position: PerLane<LanePosition>): boolean;
-  /** The authenticated socket from now on, in place of an earlier one. Sends everything above the peer's position again, in order. */
+  /** Replaces the socket with an authenticated one, and sends everything after the peer's position again, in order. */
   attach(socket: SocketLike, terms: Terms): Channel;
   /** As `LinkSession.rest`. */
   rest(on: boolean): void;
-  /** Says goodbye over the current socket, if there is one. */
+  /** Tells the peer that the session is over, if there is a socket. */
   close(reason: string): void;
-  /** Both sides count from 1 again. Answers the messages that the peer is not known to have. */
+  /** Resets the numbering to 1 on both sides. Returns the messages that the peer is not known to have. */
   restart(): readonly Out[];
 }
 
@@ -38,9 +38,9 @@ export interface Conversation<Out> {
 export interface Terms {
   readonly version: number;
   readonly generation: number;
-  /** How far our messages have come at the peer. */
+  /** How far the peer has received our messages. */
   readonly position: PerLane<LanePosition>;
-  /** How much the peer takes; undefined: as much as we do. */
+  /** The peer's window; undefined means the same as ours. */
   readonly window: PerLane<LaneWindow> | undefined;
 }
 
@@ -48,20 +48,20 @@ export interface ConversationOptions<In, Out> {
   readonly host: Host;
   readonly limits: LinkLimits;
   readonly decode: (raw: unknown) => In;
-  /** Which lane a message goes by. */
+  /** Selects a message's lane. */
   readonly lane: (message: Out) => Lane;
   /**
    * Takes one message: it counts as delivered when this returns, and as consumed then or when the promise is fulfilled.
    * A throw or rejection ends the session as `crashed`.
    */
   readonly deliver: (message: In) => void | Promise<void>;
-  /** There is room again after `send` had answered 'full'. */
+  /** The window has free capacity again after `send` returned 'full'. */
   readonly onRoom: () => void;
   /** The current socket ended, not by this side. */
   readonly onDown: (cause: Down) => void;
 }
 
-/** What this side takes beyond what it has consumed. */
+/** How much this side accepts beyond what it has consumed. */
 export function windowsOf(limits: LinkLimits): PerLane<LaneWindow> {
   return {
     control: { bytes: limits.reserveBytes, messages: limits.windowMessages },
@@ -79,7 +79,7 @@ export function createConversation<In, Out>(options: ConversationOptions<In, Out
   return new Lanes(options);
 }
 
-/** To its owner a conversation, to its channel a port. A class for the same reason as the channel. */
+/** Implements the conversation for its owner and the port for its channel. It is a class for the same reason as the channel. */
 class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
   readonly lanes: PerLane<LaneState<Out>>;
   readonly #options: ConversationOptions<In, Out>;
@@ -135,7 +135,8 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
     this.#channel = next;
     if (this.#crash !== undefined) host.scheduler.microtask(() => next.fail('crashed', this.#crash?.error));
     else if (this.lanes.control.outbox.pending || this.lanes.data.outbox.pending) next.requestFlush();
-    // The peer consumed it while we were away: no acknowledgement follows that could tell. The owner first hears that it is back.
+    // The peer consumed these while disconnected, so no acknowledgement will follow. The microtask lets the owner learn of the reconnect
+    // first.
     if (hasRoom) host.scheduler.microtask(onRoom);
     return next;
   }
@@ -173,7 +174,7 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
 
   arrived(name: Lane, { first, messages, bytes }: Arrived): number {
     const { decode, deliver } = this.#options;
-    // Earlier channels have ended, and take nothing any more.
+    // Earlier channels have ended and accept nothing.
     const on = this.#channel;
     const lane = this.lanes[name];
     const { inbox } = lane;
@@ -207,7 +208,7 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
     consuming.then(
       () => {
         const consumed = done();
-        // Of an earlier session: nobody is owed anything.
+        // The message belongs to an earlier session, so no acknowledgement is owed.
         if (inbox !== lane.inbox) return;
         if (consumed > 0) this.#channel?.consumed(consumed, consumed * bytes);
       },
@@ -219,7 +220,7 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
     );
   }
 
-  /** Before the first welcome nobody knew that the peer has one lane only. */
+  /** Merges the lanes when the first welcome shows that the peer has only one. */
   #joinLanes(): void {
     const { control, data } = this.lanes;
     const waiting = [...control.outbox.drain(), ...data.outbox.drain()];
@@ -233,7 +234,7 @@ function openLane<Out>(window: LaneWindow): LaneState<Out> {
   return { outbox: new Outbox<Out>(window), inbox: new Inbox(window), wasFull: false };
 }
 
-/** Whether a lane that was full has got shorter than `before`. Says so once. */
+/** Whether a full lane has become shorter than `before`. It returns true only once. */
 function hasRoomAgain(lane: LaneState<unknown>, before: number): boolean {
   if (!lane.wasFull || lane.outbox.size === before) return false;
   lane.wasFull = false;

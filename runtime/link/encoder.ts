@@ -5,15 +5,15 @@ const FIRST_RECORD = 0x40;
 const LAST_RECORD = 0x7f;
 const NUMBER = /^\d/;
 
-/** Of all connections: nothing else runs while a value is encoded. */
+/** Shared by all connections, because encoding is synchronous. */
 const out = new ByteWriter();
 
-/** The objects that begin with some keys, in their order: a node of a trie. */
+/** A node of a trie of key sequences. It stands for the objects that begin with those keys. */
 class Shape {
-  /** Of those that have no more keys; 0: the peer knows no such record. */
+  /** The record id of objects that have exactly these keys; 0 if the peer knows no such record. */
   record = 0;
   #longer: Map<string, Shape> | undefined;
-  /** The way that was taken last, which is mostly the next one too. */
+  /** Caches the last edge that was followed, which is usually the next one too. */
   #lastKey: string | undefined;
   #last: Shape | undefined;
 
@@ -34,16 +34,16 @@ class Shape {
 }
 
 /**
- * Writes the values of one connection as `audit.ts` describes them, which is how msgpackr writes sequential records and what it reads.
- * Its own writer takes two thirds longer (docs/decisions/0031).
+ * Encodes the values of one connection as `audit.ts` describes, which is msgpackr's format for sequential records. msgpackr's own encoder
+ * takes two thirds longer (docs/decisions/0031).
  */
 export class Encoder {
   #shapes = new Shape();
   #nextRecord = FIRST_RECORD;
 
   /**
-   * For values that `messageSize` accepted; after it has thrown for another, it is of no use any more. The bytes are lent: they hold until
-   * any encoder is used again.
+   * Takes a value that `messageSize` accepted. After it has thrown for any other value, the encoder is unusable. The bytes are valid only
+   * until any encoder is used again.
    */
   encode(value: unknown): Uint8Array {
     try {
@@ -87,7 +87,7 @@ export class Encoder {
       if (!isWorthARecord(keys)) return this.#table(object, keys);
       this.#define(keys);
     }
-    // In this loop V8 knows where each value stands; with `Object.keys` it looks each of them up.
+    // With `for...in` V8 knows each value's offset; with `Object.keys` it would look each one up.
     for (const key in object) this.#value(object[key]);
   }
 
@@ -100,7 +100,7 @@ export class Encoder {
   }
 
   #define(keys: readonly string[]): void {
-    // All ids are taken: the shapes that still come are defined anew.
+    // All ids are taken, so start over and define each shape again when it recurs.
     if (this.#nextRecord > LAST_RECORD) {
       this.#shapes = new Shape();
       this.#nextRecord = FIRST_RECORD;
@@ -112,7 +112,7 @@ export class Encoder {
   }
 }
 
-/** Objects with many or long keys, or with numbers for keys, are tables rather than records: they would push the real records out. */
+/** Objects with many, long or numeric keys are written as maps, because they would evict the real records. */
 function isWorthARecord(keys: readonly string[]): boolean {
   // Numbers come before all other keys, and a UTF-16 unit takes at most three bytes.
   return keys.length <= MAX_RECORD_KEYS && !NUMBER.test(keys[0] ?? '') && keys.every((key) => key.length * 3 <= MAX_RECORD_KEY_BYTES);

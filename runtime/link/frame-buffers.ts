@@ -1,18 +1,17 @@
 /**
- * Buffers for large frames, used again and again by all links of a process. Without them every 8 MiB that is sent leave
- * as much garbage outside of V8's heap, and V8 answers that with whole collections: their pauses and helper threads were most
- * of what a control message waited for.
+ * A pool of buffers for large frames, shared by all links of a process. Without it, every 8 MiB sent leave as much garbage outside V8's
+ * heap, which triggers full collections. Those would be most of a control message's latency.
  */
 export interface FrameBuffers {
-  /** Whether so many bytes are worth one of these buffers. */
+  /** Whether a frame of this size should use a pooled buffer. */
   readonly suits: (bytes: number) => boolean;
-  /** A buffer of exactly that size, with whatever was in it before. */
+  /** Returns a buffer of exactly that size, with arbitrary content. */
   readonly take: (bytes: number) => Buffer;
-  /** Nobody looks at it any more. Anything that was not taken here is ignored. */
+  /** Returns a buffer that is no longer in use to the pool. Buffers from elsewhere are ignored. */
   readonly giveBack: (buffer: Buffer) => void;
 }
 
-/** At most `kept` buffers of `size` bytes are kept; what is larger, or much smaller, is made anew each time. */
+/** Keeps at most `kept` buffers of `size` bytes. Larger and much smaller frames are allocated each time. */
 export function createFrameBuffers(size: number, kept: number): FrameBuffers {
   const free: Buffer[] = [];
   const suits = (bytes: number): boolean => bytes <= size && bytes * 8 >= size;

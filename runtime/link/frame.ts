@@ -8,16 +8,16 @@ import { LinkViolation } from './violation.ts';
  *     version 1:   kind 1 | generation 4 | frame 4 | first 6 | ack 6 | body
  *     version 2:   kind 1 | lane 1 | generation 4 | frame 4 | heard 4 | first 6 | control ack 6 | ack 6 | body
  *
- * - `lane`: 0 control, 1 data; 1 where there is no message in the frame. Version 1 knows the data lane only.
+ * - `lane`: 0 control, 1 data; 1 if the frame has no message. Version 1 has only the data lane.
  * - `generation`: which connection of the peer this frame belongs to; frames of another one are ignored.
  * - `frame`: counts the frames of a connection from 1. The codec has state, so a repeated frame must not be decoded again.
- * - `heard`: number of the last frame that the sender of this one has heard on this connection. It paces large bodies.
- * - `first`: number of the first message in the body (`data` and `part`), else 0.
+ * - `heard`: the number of the last frame that the sender has received on this connection. It paces large bodies.
+ * - `first`: the number of the first message in the body (`data` and `part`), else 0.
  * - `ack`: the sender of the frame has consumed everything up to this message of the lane. Every frame carries it.
  *
- * Kinds: `data` (a batch of messages; in version 1 also the last piece of one that came in parts), `part` (a piece of a large
- * message), `ack`, `ping` (answer with `pong`), `pong`, `close` (the session is over; the body is the reason in UTF-8).
- * Handshake frames (kinds from 16 on) have no header but the kind: see handshake.ts.
+ * Kinds: `data` (a batch of messages; in version 1 also the last piece of a large one), `part` (a piece of a large message), `ack`, `ping`
+ * (answered by `pong`), `pong`, `close` (the session is over; the body is the reason in UTF-8). Handshake frames (kinds from 16) have no
+ * header but the kind; see handshake.ts.
  */
 export const KIND = { data: 1, part: 2, ack: 3, ping: 4, pong: 5, close: 6 } as const;
 export type FrameKind = (typeof KIND)[keyof typeof KIND];
@@ -129,13 +129,13 @@ function kindOf(data: Uint8Array, headerBytes: number, maxBody: number): FrameKi
   return kind;
 }
 
-/** Half of all frames have none. */
+/** Half of all frames have no body. */
 function bodyOf(data: Uint8Array, headerBytes: number): Uint8Array {
   if (data.length === headerBytes) return NO_BODY;
   return Buffer.from(data.buffer, data.byteOffset + headerBytes, data.length - headerBytes);
 }
 
-// Buffer has such methods, but they check their arguments anew for each field, which costs more than the rest of a small frame.
+// Buffer's own methods validate their arguments for each field, which costs more than the rest of a small frame.
 
 function read8(bytes: Uint8Array, at: number): number {
   return bytes[at] ?? 0;
@@ -168,7 +168,7 @@ function write48(bytes: Uint8Array, at: number, value: number): void {
   write32(bytes, at + 2, value);
 }
 
-/** A late or repeated frame of the handshake has no place in an open connection, but does no harm either. */
+/** A late or repeated handshake frame is harmless on an open connection. */
 export function isHandshakeFrame(data: Uint8Array): boolean {
   return (data[0] ?? 0) >= HANDSHAKE_KINDS;
 }

@@ -19,11 +19,11 @@ import { commonVersion, markNonce, noCommonVersion, type VersionRange } from './
 import { LinkViolation } from './violation.ts';
 
 /**
- * The server's half of the handshake on one socket: challenged, asking (who is that peer?), then over: greeted, refused or
- * dropped. A stranger can make it hold one hello for at most `handshakeMs`, no more.
+ * The server's half of the handshake on one socket. It sends the challenge, looks up the peer, and ends as greeted, refused or dropped. An
+ * unauthenticated client can make it hold at most one hello, for at most `handshakeMs`.
  */
 
-/** What `authenticate` answers: the peer's enrolled key (32 bytes, or 64 lower-case hex digits), or why it has none. */
+/** The result of `authenticate`: the peer's enrolled key (32 bytes, or 64 lower-case hex digits), or why it has none. */
 export type Authentication = { readonly publicKey: Uint8Array | string } | { readonly refuse: string };
 
 /**
@@ -40,7 +40,7 @@ export interface Greeted {
   readonly generation: number;
 }
 
-/** Takes what a socket says. */
+/** Receives a socket's events. */
 export interface Receiver {
   receive(data: Uint8Array): void;
   /** `reason`: as in `SocketLike.onClose`, if any. */
@@ -58,18 +58,21 @@ export interface GreetingOptions {
   readonly nextGeneration: () => number;
   /** Called once when the peer proved its key; the socket is then the caller's. */
   readonly onGreeted: (greeted: Greeted) => void;
-  /** Called once when it came to nothing. `peer` is what the stranger claimed, undefined when it said nothing that could be read. */
+  /** Called once if the handshake fails. `peer` is the name that the client claimed, or undefined if it sent nothing readable. */
   readonly onFailed: (peer: string | undefined, why: string) => void;
 }
 
 export interface Greeting extends Receiver {
-  /** When it began, while the stranger has not said a word; else null. */
+  /** When the handshake began, while the client has sent nothing; otherwise null. */
   readonly silentSince: number | null;
-  /** Ends it: the server closes. */
+  /** Ends the handshake because the server is closing. */
   cancel(): void;
 }
 
-/** A key of no peer (RFC 8032, test 1). Verifying against it makes the unknown peer wait as long as the known one; the verdict is not used. */
+/**
+ * A key that belongs to no peer (RFC 8032, test 1). Verifying against it makes an unknown peer wait as long as a known one; the result is
+ * not used.
+ */
 const NOBODY = 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a';
 
 export function createGreeting(options: GreetingOptions): Greeting {
@@ -104,7 +107,7 @@ export function createGreeting(options: GreetingOptions): Greeting {
   }
 
   function receive(data: Uint8Array): void {
-    // Between hello and welcome there is nothing to say; what is lost here, the numbering of the frames finds out.
+    // No frame is expected between hello and welcome. The frame numbering detects anything that is dropped here.
     if (state !== 'challenged') return;
     state = 'asking';
     try {
@@ -138,7 +141,7 @@ export function createGreeting(options: GreetingOptions): Greeting {
     const proved = provedBy('publicKey' in answer ? hex(answer.publicKey) : NOBODY);
     if ('refuse' in answer) return refuse('unauthenticated', asked, answer.refuse);
     if (!proved) return refuse('unauthenticated', asked, 'the signature is not by the key of this peer');
-    // Not before: a stranger's bytes cost nothing to make and much to decode.
+    // Decoded only after authentication, because bytes are cheap to send and expensive to decode.
     let payload: unknown;
     try {
       payload = readPayload(introduction.payload);

@@ -26,7 +26,7 @@ import {
 const Hello = z.strictObject({
   protocol: Protocol,
   peer: z.string().min(1).max(200),
-  /** Changes with each start of the client's process: a session never outlives the memory it belongs to. */
+  /** Changes with each start of the client's process, because a session lives in that process's memory. */
   bootId: z.string().min(1).max(64),
   sessionId: SessionId.nullable(),
   lastSeqSeen: Seq,

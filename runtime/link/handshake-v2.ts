@@ -26,8 +26,8 @@ import { LinkViolation } from './violation.ts';
  *     hello { body, signature }     body: protocol, versions, peer, bootId, sessionId, position, window, nonce, payload
  *     welcome { body, signature }   body: sessionId, generation, resumed, position, window
  *
- * The body is signed as the bytes that it is. `position` says how far the messages of the other end have come, `window` how much
- * more of them this end takes than it has consumed; each for both lanes.
+ * The signature covers the encoded body. For both lanes, `position` says how far the other end's messages have been received, and `window`
+ * how much this end accepts beyond what it has consumed.
  */
 const Version = z.number().int().min(1).max(255);
 const Position = z
@@ -65,7 +65,7 @@ export function writeHello(hello: HelloBody, challenge: Challenge, key: KeyPair)
   return writeHandshake(HANDSHAKE.hello2, { body, signature: key.sign(helloTranscript(body, challenge, key.publicKey)) });
 }
 
-/** Throws `LinkViolation`. Not to be believed before `provedBy` has said yes to the peer's own key. */
+/** Throws `LinkViolation`. The hello is untrusted until `provedBy` has returned true for the peer's key. */
 export function readHello(frame: Uint8Array): { hello: HelloBody; provedBy: (publicKey: string, challenge: Challenge) => boolean } {
   const { body, signature } = readHandshake(HANDSHAKE.hello2, Signed, frame);
   return {

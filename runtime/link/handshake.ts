@@ -7,24 +7,26 @@ import { createCodec } from './codec.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
- * Who is there? Both sides prove their Ed25519 key before any message flows.
+ * The handshake: both sides prove their Ed25519 key before any message flows.
  *
- *     server -> client   challenge { protocol, serverKey, nonce }             the nonce says which versions it speaks: version.ts
- *     client -> server   hello, in the highest version that both speak        handshake-v1.ts, handshake-v2.ts
+ *     server -> client   challenge { protocol, serverKey, nonce }             the nonce encodes its versions: version.ts
+ *     client -> server   hello, in the highest version that both support      handshake-v1.ts, handshake-v2.ts
  *     server -> client   welcome, in the same version   or   refused { reason, signature }
  *
- * The hello's signature covers everything in it, the server's nonce and key, and the client's own key: it fits this server, this
- * connection and this key only, so a recorded hello is worth nothing. The server's signature covers its answer, its nonce and
- * the hello's exact bytes (with the client's nonce in them): a recorded answer is worth nothing either. Each kind of signature
- * has its own domain, so that none can be passed off as another or as a vote.
+ * The hello's signature covers its content, the server's nonce and key, and the client's own key, so it cannot be replayed. The server's
+ * signature covers its reply, its nonce and the hello's exact bytes (which contain the client's nonce), so that cannot be replayed either.
+ * Each kind of signature has its own domain, so that none can be passed off as another or as a vote.
  *
- * The handshake proves identity and freshness. It hides nothing and does not protect the frames after it: that is TLS's part.
- * Challenge and refusal look the same in every version: they are what ends without a common version still understand.
+ * The handshake proves identity and freshness. It encrypts nothing and does not protect later frames; TLS does that. Challenge and refusal
+ * are the same in every version, so that peers without a common version still understand them.
  */
 const NONCE_BYTES = 32;
-/** Values in one object of the handshake; the longest has half as many. Anybody may send one, and a value costs far more than its byte. */
+/**
+ * The maximum number of values in a handshake object, twice what the largest needs. Anyone can send one, and a decoded value costs far more
+ * than its byte.
+ */
 const MAX_FIELDS = 64;
-/** Characters of what is wrong with a frame: it repeats what a stranger said, and goes to the log. */
+/** The maximum length of an error about a frame. It quotes an unauthenticated client, and is logged. */
 const MAX_COMPLAINT = 200;
 export const Protocol = z.number().int().min(0).max(0xffff);
 export const Bytes = z.custom<Uint8Array>((value) => value instanceof Uint8Array, 'expected bytes');
@@ -48,7 +50,7 @@ export type Refused = z.infer<typeof Refused>;
 /** The reasons in a server's refusal. */
 export type RefusalReason = 'unauthenticated' | `version: ${string}` | 'unavailable' | 'stale';
 
-/** Answers that many unpredictable bytes. */
+/** Returns that many unpredictable bytes. */
 export type Entropy = (count: number) => Uint8Array;
 
 export function freshNonce(entropy: Entropy): Uint8Array {
@@ -59,7 +61,7 @@ export function freshId(entropy: Entropy): string {
   return Buffer.from(entropy(16)).toString('hex');
 }
 
-/** Fills the frame's body with bytes that stand alone; `readPayload` undoes it. */
+/** Encodes a payload without connection state; `readPayload` decodes it. */
 export function writePayload(payload: unknown): Uint8Array {
   return createCodec().encode(payload);
 }
@@ -102,7 +104,7 @@ export function readFields<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
 
 // Signatures.
 
-/** What the server answers to: its own challenge and the hello as it arrived, byte for byte. */
+/** What the server's reply signs: its own challenge and the exact bytes of the hello. */
 export interface Asked {
   readonly challenge: Challenge;
   readonly helloFrame: Uint8Array;

@@ -2,7 +2,7 @@ import type { Assembly } from './assembly.ts';
 import type { LanePosition, LaneWindow } from './lane.ts';
 import { LinkViolation } from './violation.ts';
 
-/** Sizes are estimated by the sender; the tables around large bodies come on top of it. */
+/** The sender estimates sizes, and the table of a message's large bodies adds to that estimate. */
 const SLACK_BYTES = 64 * 1024;
 
 interface Held {
@@ -11,8 +11,8 @@ interface Held {
 }
 
 /**
- * How far the messages of the other side have come here, in one lane: delivered to the owner, and consumed by it. What is
- * delivered and not consumed is what a slow owner costs; a peer that sends beyond the window breaks the protocol.
+ * Tracks which of the peer's messages in one lane have been delivered to the owner, and which it has consumed. The difference is the memory
+ * that a slow owner costs. A peer that sends beyond the window violates the protocol.
  */
 export class Inbox {
   readonly #window: LaneWindow;
@@ -22,7 +22,7 @@ export class Inbox {
   #held: Held[] = [];
   #head = 0;
   #heldBytes = 0;
-  /** The large message that is coming in. It outlives its connection: the next one goes on with it. */
+  /** The large message being received. It survives its connection, and the next one continues it. */
   assembly: Assembly | undefined;
 
   constructor(window: LaneWindow) {
@@ -48,22 +48,22 @@ export class Inbox {
   }
 
   /**
-   * `count` messages arrived, the first numbered `first`: how many at the front were delivered before and must be dropped.
-   * Throws `LinkViolation` when messages in between are missing: the wire keeps order, so they can only have been withheld.
+   * Returns how many of `count` messages, numbered from `first`, were delivered before and must be dropped. Throws `LinkViolation` for a
+   * gap: the socket keeps order, so the missing messages were withheld.
    */
   repeated(first: number, count: number): number {
     if (first > this.#last + 1) throw new LinkViolation(`Message ${first} came after message ${this.#last}.`);
     return Math.min(count, this.#last + 1 - first);
   }
 
-  /** Throws `LinkViolation` when so much more is beyond that many windows. An empty window takes one message of any size. */
+  /** Throws `LinkViolation` if these messages would exceed that many windows. An empty window accepts one message of any size. */
   admit(messages: number, bytes: number, windows = 1): void {
     const held = this.#held.length - this.#head;
     if (held + messages <= 1) return;
-    const mostMessages = windows * this.#window.messages;
-    const mostBytes = windows * this.#window.bytes;
-    if (held + messages > mostMessages) throw new LinkViolation(`More than ${mostMessages} messages are not consumed.`);
-    if (this.#heldBytes + bytes > mostBytes + SLACK_BYTES) throw new LinkViolation(`More than ${mostBytes} bytes are not consumed.`);
+    const maxMessages = windows * this.#window.messages;
+    const maxBytes = windows * this.#window.bytes;
+    if (held + messages > maxMessages) throw new LinkViolation(`More than ${maxMessages} messages are not consumed.`);
+    if (this.#heldBytes + bytes > maxBytes + SLACK_BYTES) throw new LinkViolation(`More than ${maxBytes} bytes are not consumed.`);
   }
 
   /** The next message was delivered and consumed. */
@@ -73,7 +73,10 @@ export class Inbox {
     else this.#held.push({ bytes: 0, consumed: true });
   }
 
-  /** The next message was delivered; the answer tells that it was consumed, and says how many are free now in order. */
+  /**
+   * Records that the next message was delivered. The returned function marks it as consumed, and returns how many messages that frees in
+   * order.
+   */
   hold(bytes: number): () => number {
     this.#last += 1;
     const held = { bytes, consumed: false };

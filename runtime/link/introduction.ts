@@ -8,16 +8,16 @@ import { LinkViolation } from './violation.ts';
 
 /** What a hello says, whichever version it is written in. */
 export interface Introduction {
-  /** The version that the client chose: this very hello is written in it. */
+  /** The version that the client chose, in which this hello is written. */
   readonly version: number;
   readonly versions: VersionRange;
   readonly peer: string;
   readonly bootId: string;
   readonly sessionId: string | null;
   readonly position: PerLane<LanePosition>;
-  /** Undefined where the version has no word for it: then both ends run with the same limits. */
+  /** Undefined in a version without this field; both ends then use the same limits. */
   readonly window: PerLane<LaneWindow> | undefined;
-  /** The owner's part, encoded. */
+  /** The owner's payload, encoded. */
   readonly payload: Uint8Array;
 }
 
@@ -83,14 +83,14 @@ export function readReception(version: number, frame: Uint8Array, asked: Asked, 
   return { sessionId, generation, resumed, position: oneLane(lastSeqSeen), window: undefined };
 }
 
-/** The welcome's frame, in the version of the hello. `window` must not be undefined from version 2 on. */
+/** The welcome's frame, in the version of the hello. `window` is required from version 2 on. */
 export function writeReception(version: number, { window, position, ...said }: Reception, asked: Asked, key: KeyPair): Uint8Array {
   if (version === FIRST_VERSION || window === undefined)
     return first.writeWelcome(first.signWelcome({ ...said, lastSeqSeen: position.data.seen }, asked, key));
   return second.writeWelcome({ ...said, position, window }, asked, key);
 }
 
-/** Version 1 has the data lane only, and takes what it has delivered for consumed. */
+/** Version 1 has only the data lane, and treats delivered messages as consumed. */
 function oneLane(seen: number): PerLane<LanePosition> {
   return { control: START, data: { seen, consumed: seen, partial: 0 } };
 }

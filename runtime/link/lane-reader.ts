@@ -12,11 +12,11 @@ import { LinkViolation } from './violation.ts';
 export interface Arrived {
   readonly first: number;
   readonly messages: readonly unknown[];
-  /** As they came, encoded. */
+  /** Their encoded size. */
   readonly bytes: number;
 }
 
-/** Turns the frames of one connection into messages of one lane. Throws `LinkViolation` for what no honest writer sends. */
+/** Turns the frames of one connection into messages of one lane. Throws `LinkViolation` for frames that no honest writer sends. */
 export interface LaneReader {
   /** What a `data` or `part` frame completes; undefined when more has to follow. */
   read(kind: FrameKind, first: number, body: Uint8Array): Arrived | undefined;
@@ -31,7 +31,7 @@ function listOf(value: unknown): readonly unknown[] {
   return value as unknown[];
 }
 
-/** An honest peer of version 1 may go beyond its window: with each resume it takes for consumed what was delivered. */
+/** An honest peer of version 1 may exceed its window, because each resume treats delivered messages as consumed. */
 const FIRST_VERSION_WINDOWS = 4;
 
 function partsReader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
@@ -60,7 +60,7 @@ function partsReader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
         partsBytes = 0;
       }
       const messages = listOf(codec.decode(whole));
-      // One of any size may be among what was taken for consumed, and this one's own bytes do not count: so may it.
+      // Those may include one message of any size, so this batch's own bytes do not count.
       inbox.admit(messages.length - inbox.repeated(first, messages.length), -messageBytes, FIRST_VERSION_WINDOWS);
       return { first, messages, bytes: whole.length };
     },
@@ -70,13 +70,13 @@ function partsReader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
 class PiecesReader implements LaneReader {
   readonly #inbox: Inbox;
   readonly #codec = createCodec();
-  /** Bytes of one message. */
-  readonly #most: number;
+  /** The maximum size of one message. */
+  readonly #maxBytes: number;
 
   constructor(inbox: Inbox, limits: LinkLimits) {
     this.#inbox = inbox;
     // Two estimates of the same message, and the table of its bodies, may differ by this much.
-    this.#most = limits.messageBytes + limits.frameBytes;
+    this.#maxBytes = limits.messageBytes + limits.frameBytes;
   }
 
   read(kind: FrameKind, first: number, body: Uint8Array): Arrived | undefined {
@@ -93,7 +93,7 @@ class PiecesReader implements LaneReader {
     let { assembly } = inbox;
     let bytes = body;
     if (assembly === undefined) {
-      assembly = new Assembly(first, body, this.#most);
+      assembly = new Assembly(first, body, this.#maxBytes);
       inbox.admit(1, assembly.total);
       bytes = body.subarray(PREFIX_BYTES);
     }

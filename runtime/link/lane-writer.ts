@@ -13,9 +13,12 @@ export interface Piece {
   readonly body: Uint8Array;
 }
 
-/** Turns what waits in one lane into frames of one connection. */
+/** Turns the queued messages of one lane into frames of one connection. */
 export interface LaneWriter {
-  /** The next frame's body; undefined when nothing waits, or nothing but a piece of a large message and there is `onlySmall` room. */
+  /**
+   * Returns the next frame's body. It is undefined if nothing is queued, or if `onlySmall` is set and the next is a piece of a large
+   * message.
+   */
   next(onlySmall: boolean): Piece | undefined;
 }
 
@@ -49,7 +52,7 @@ interface Opened {
   readonly message: LargeMessage;
 }
 
-/** Version 2: what fits into a frame is encoded; what does not is opened and goes piece by piece. */
+/** Version 2: messages that fit into a frame are encoded, and larger ones are sent piece by piece. */
 class OpenedInPieces implements LaneWriter {
   readonly #outbox: Outbox<unknown>;
   readonly #limits: LinkLimits;

@@ -1,25 +1,25 @@
 /**
- * A link carries two streams of messages. Each keeps its own order, numbering and credit; between the two there is no order.
+ * A link carries two streams of messages. Each has its own order, numbering and credit, and there is no order between them.
  *
- * - `control`: what is small and must not wait. It goes before everything that lies in the other lane, and has a reserve of its own.
- * - `data`: the rest, bodies of up to 8 MiB among it.
+ * - `control`: small, urgent messages. They go before everything in the other lane, and have their own window.
+ * - `data`: all others, including bodies of up to 8 MiB.
  */
 export type Lane = 'control' | 'data';
 
 /** In the order of the wire's lane numbers, which is also the order of precedence. */
 export const LANES: readonly Lane[] = ['control', 'data'];
 
-/** How far the messages of one lane have come at their receiver. What a resume starts from. */
+/** How far the receiver of one lane has got. A resume starts from here. */
 export interface LanePosition {
   /** Number of the last message that arrived whole. */
   readonly seen: number;
   /** Number of the last message that its owner is done with, and with it everything before. At most `seen`. */
   readonly consumed: number;
-  /** Bytes that have arrived of message `seen + 1`: not 0 when the wire broke in the middle of a large one. */
+  /** The bytes received of message `seen + 1`. It is not 0 if the connection broke during a large message. */
   readonly partial: number;
 }
 
-/** What the receiver of a lane takes beyond what it has consumed. */
+/** How much the receiver of a lane accepts beyond what it has consumed. */
 export interface LaneWindow {
   readonly bytes: number;
   readonly messages: number;

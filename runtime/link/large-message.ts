@@ -2,14 +2,13 @@ import { createCodec } from './codec.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
- * A message that is too large for a frame, as a run of bytes that any number of connections can carry one after the other:
+ * A message that is too large for a frame, as a byte sequence that successive connections can carry:
  *
  *     total 4 | head 4 | head's bytes | bodies, one after the other          (unsigned, big-endian)
  *
- * The head is one MessagePack value that stands alone: `[message, places]`, where the message has null in place of its large
- * byte arrays, and `places` says where each belongs and how long it is. So a body is never encoded, copied or looked at as
- * a whole: it is sent from where it lies in the sender's memory, and put where it stays in the receiver's.
- * The same message gives the same bytes every time, which is what lets a resume go on in the middle.
+ * The head is one self-contained MessagePack value, `[message, places]`. The message has null in place of its large byte arrays, and
+ * `places` gives the path and length of each. A body is therefore never encoded or copied as a whole: it is sent from the sender's buffer
+ * and written to its final buffer at the receiver. The same message always gives the same bytes, so a resume can continue in the middle.
  */
 
 /** Byte arrays from this size on travel outside of the head. */
@@ -18,11 +17,11 @@ export const PREFIX_BYTES = 8;
 
 export type Place = readonly [path: readonly (string | number)[], bytes: number];
 
-/** Gives out a large message piece by piece. */
+/** Reads a large message piece by piece. */
 export interface LargeMessage {
   readonly done: boolean;
-  /** The next piece, a view of at most `most` bytes. Not to be called when done. */
-  read(most: number): Uint8Array;
+  /** The next piece, a view of at most `maxBytes` bytes. Not to be called when done. */
+  read(maxBytes: number): Uint8Array;
 }
 
 /** The message's bytes from `offset` on. Throws `LinkViolation` when the peer cannot have that many of it. */
@@ -58,15 +57,18 @@ export function openLargeMessage(message: unknown, offset: number): LargeMessage
     get done() {
       return segment === segments.length;
     },
-    read(most) {
-      const piece = (segments[segment] ?? prefix).subarray(at, at + most);
+    read(maxBytes) {
+      const piece = (segments[segment] ?? prefix).subarray(at, at + maxBytes);
       skip(piece.length);
       return piece;
     },
   };
 }
 
-/** The message without its large byte arrays; what holds one is copied, the rest is shared. `path` is the way to the value. */
+/**
+ * Returns the message without its large byte arrays. Containers of such arrays are copied, and the rest is shared. `path` leads to the
+ * value.
+ */
 function detach(value: unknown, path: (string | number)[], bodies: Uint8Array[], places: Place[]): unknown {
   if (typeof value !== 'object' || value === null) return value;
   if (value instanceof Uint8Array) {

@@ -6,9 +6,12 @@ export interface LinkLimits {
   readonly handshakeMs: number;
   /** Ping after hearing nothing for this long. */
   readonly pingAfterMs: number;
-  /** The same while this end rests (`rest`). */
+  /** The same while this end is idle (`rest`). */
   readonly restAfterMs: number;
-  /** Give the socket up after hearing nothing for this long. Who rests no more pings at once, and waits for what is left of it. */
+  /**
+   * Drop the socket after receiving nothing for this long. An end that stops being idle pings at once, and waits for the remainder of this
+   * time.
+   */
   readonly deadAfterMs: number;
   /** How long the server keeps a session without a socket. */
   readonly keepSessionMs: number;
@@ -19,35 +22,35 @@ export interface LinkLimits {
   /** The window: what may be unacknowledged in one direction. A single larger message is taken when nothing else waits. */
   readonly windowBytes: number;
   readonly windowMessages: number;
-  /** The control lane's own window, so that a full data lane leaves room for what must not wait. */
+  /** The control lane's own window, so that a full data lane cannot block it. */
   readonly reserveBytes: number;
-  /** Most bytes of the data lane on their way: what a control message can find before it in the buffers between the two ends. */
+  /** The maximum bytes of the data lane in transit, and so the most that can be ahead of a control message in the buffers. */
   readonly flightBytes: number;
-  /** Most bytes in the body of one frame; larger messages travel in parts, so that a slow line still shows life. */
+  /** The maximum size of a frame's body. Larger messages travel in parts, so that a slow connection still shows activity. */
   readonly frameBytes: number;
   readonly frameMessages: number;
-  /** Fewer messages than this wait so long at most for others to share their frame, and only behind one that the peer has not heard yet. */
+  /** Fewer messages than this wait at most `gatherMs` for others to share their frame, and only while an earlier frame is unconfirmed. */
   readonly gatherMessages: number;
   readonly gatherMs: number;
-  /** So many messages of the control lane go as soon as who makes them pauses: the peer is at work on them while more are made. */
+  /** This many control messages are sent as soon as their producer yields, so that the peer works on them while more are produced. */
   readonly promptMessages: number;
   /** Largest message. */
   readonly messageBytes: number;
-  /** Largest handshake frame: what a stranger may make us read. */
+  /** The largest handshake frame, and so the most that an unauthenticated client can make the server read. */
   readonly helloBytes: number;
   /** Handshakes that a server runs at once. */
   readonly handshakes: number;
-  /** Who has not answered the challenge after so long makes room for others when all of them are taken. */
+  /** When all handshake slots are taken, a client that has not answered the challenge for this long is dropped. */
   readonly silentMs: number;
-  /** The client's pause between attempts doubles from the one to the other, and varies by half both ways. */
+  /** The client's delay between attempts doubles from the minimum to the maximum, with 50% jitter. */
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
-  /** A connection that held this long puts the pause back to its minimum. */
+  /** A connection that lasted this long resets the delay to its minimum. */
   readonly stableAfterMs: number;
-  /** The client believes the n-th `unauthenticated` in a row. */
+  /** This many `unauthenticated` refusals in a row are final. */
   readonly refusalsUntilFinal: number;
   /** How long `close()` waits for the sockets before it drops them. */
-  readonly farewellMs: number;
+  readonly closeTimeoutMs: number;
 }
 
 export const DEFAULT_LIMITS: LinkLimits = {
@@ -76,7 +79,7 @@ export const DEFAULT_LIMITS: LinkLimits = {
   backoffMaxMs: 5_000,
   stableAfterMs: 1_000,
   refusalsUntilFinal: 5,
-  farewellMs: 1_000,
+  closeTimeoutMs: 1_000,
 };
 
 /** A part of a message carries at least this much, so that parts cannot be used to pile up tiny buffers. */

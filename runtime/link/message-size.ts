@@ -2,16 +2,16 @@ import { GridError } from '#runtime/errors.ts';
 
 /** Deepest nesting of a message, on both ends. Also ends the walk through a message that contains itself. */
 export const MAX_DEPTH = 32;
-/** MessagePack's short maps end here; anything larger is a table and belongs into an object of the store. */
+/** The limit of MessagePack's map 16. Larger tables belong in the object store. */
 const MAX_KEYS = 0xffff;
 
 /**
- * How many bytes a message takes at most once it is encoded: the walk costs less than the encoding, and spares
- * the outbox from encoding at `send` what a resume would have to encode again.
+ * An upper bound for a message's encoded size. Computing it costs less than encoding, and saves the outbox from encoding at `send` what a
+ * resume would have to encode again.
  *
- * Throws `GridError`: `TOO_LARGE` over `limit` bytes; `INTERNAL` for what the link does not carry. It carries plain objects,
- * arrays, strings, numbers, booleans, null, undefined and Uint8Array, nested at most 32 deep, and takes them as they
- * are: -0 arrives as 0 and a lone surrogate as U+FFFD.
+ * Throws `GridError`: `TOO_LARGE` above `limit` bytes, and `INTERNAL` for values that the link does not carry. It carries plain objects,
+ * arrays, strings, numbers, booleans, null, undefined and Uint8Array, nested at most 32 deep. -0 arrives as 0, and a lone surrogate as
+ * U+FFFD.
  */
 export function messageSize(message: unknown, limit: number): number {
   const size = sizeOf(message, limit, 0, '');
@@ -21,13 +21,13 @@ export function messageSize(message: unknown, limit: number): number {
   });
 }
 
-/** Stops counting beyond `room`: a small message can name the same part so often that the walk would never end. */
+/** Stops counting beyond `room`, because a small message can refer to the same part so often that the walk would never end. */
 function sizeOf(value: unknown, room: number, depth: number, key: string): number {
   if (typeof value === 'string') return textSize(value);
   return typeof value === 'number' ? 9 : sizeOfOther(value, room, depth, key);
 }
 
-/** Apart from `sizeOf`, so that V8 inlines that one: texts and numbers then take no call. */
+/** Separate from `sizeOf`, so that V8 inlines that function and strings and numbers need no call. */
 function sizeOfOther(value: unknown, room: number, depth: number, key: string): number {
   if (value === undefined) return 3;
   if (value === null || typeof value === 'boolean') return 1;
@@ -42,7 +42,7 @@ function sizeOfOther(value: unknown, room: number, depth: number, key: string): 
   // A record's definition and its reference, or a map's header: 8 bytes cover either.
   let size = 8;
   let keys = 0;
-  // In this loop V8 knows where each value stands; with `Object.keys` it looks each of them up.
+  // With `for...in` V8 knows each value's offset; with `Object.keys` it would look each one up.
   for (const name in value) {
     if (++keys > MAX_KEYS) throw unsupported(`an object of ${Object.keys(value).length} keys`, key);
     // The codec's record tables cannot hold these.

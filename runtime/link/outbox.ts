@@ -5,9 +5,9 @@ import { LinkViolation } from './violation.ts';
 export interface Batch<T> {
   readonly first: number;
   readonly messages: readonly T[];
-  /** About so many encoded bytes. */
+  /** The estimated encoded size. */
   readonly bytes: number;
-  /** Bytes of the first message that the peer has already: not 0 only after a wire that broke in the middle of it. */
+  /** The bytes of the first message that the peer already has. It is not 0 only if the connection broke during that message. */
   readonly offset: number;
 }
 
@@ -17,13 +17,12 @@ interface Entry<T> {
 }
 
 /**
- * What one side has sent in one lane and the other has not consumed yet.
+ * The messages of one lane that this side has sent and the peer has not consumed yet.
  *
- * Messages are kept as messages, never as bytes: the codec's state dies with its connection, so after a resume they are
- * encoded anew (`rewind`, then `take`). A message has a number from 1 on; the marks move upwards only: acknowledged (consumed
- * by the peer) <= transmitted <= last. `cursor` is the next number to put on the current connection and goes back on `rewind`.
- * `seen`, known from a resume only, says up to where the peer has the messages, consumed or not: those are not sent again, but
- * count against the window until they are consumed.
+ * They are kept as values and not as bytes, because the codec's state ends with its connection; after a resume they are encoded again
+ * (`rewind`, then `take`). Messages are numbered from 1, and these marks only rise: acknowledged (consumed by the peer) <= transmitted <=
+ * last. `cursor` is the next number to send on the current connection, and goes back on `rewind`. `seen`, known only from a resume, is the
+ * last message that the peer has, consumed or not. Those messages are not sent again, but count against the window until they are consumed.
  */
 export class Outbox<T> {
   #windowBytes: number;
@@ -44,7 +43,7 @@ export class Outbox<T> {
     this.#windowMessages = window.messages;
   }
 
-  /** How much the peer takes from now on. */
+  /** Sets the peer's window. */
   resize(window: LaneWindow): void {
     this.#windowBytes = window.bytes;
     this.#windowMessages = window.messages;
@@ -59,7 +58,9 @@ export class Outbox<T> {
     return this.#bytes;
   }
 
-  /** About so many encoded bytes has the message at the cursor; Infinity when the peer has its front already, 0 when nothing waits. */
+  /**
+   * The estimated encoded size of the message at the cursor; Infinity if the peer already has its beginning, and 0 if nothing is queued.
+   */
   get nextBytes(): number {
     if (this.#offset > 0) return Infinity;
     return this.#entries[this.#head + this.#cursor - this.#acknowledged - 1]?.bytes ?? 0;
@@ -74,14 +75,14 @@ export class Outbox<T> {
     return this.#acknowledged + this.size + 1 - this.#cursor;
   }
 
-  /** Takes a message of about `bytes` encoded bytes, or answers false when the window is full. An empty window takes any size. */
+  /** Queues a message of about `bytes` encoded bytes, or returns false if the window is full. An empty window accepts any size. */
   offer(message: T, bytes: number): boolean {
     if (this.size > 0 && (this.size >= this.#windowMessages || this.#bytes + bytes > this.#windowBytes)) return false;
     this.put(message, bytes);
     return true;
   }
 
-  /** Takes a message whatever the window: one that was accepted before, elsewhere. */
+  /** Queues a message regardless of the window, because it was accepted elsewhere before. */
   put(message: T, bytes: number): void {
     this.#entries.push({ message, bytes });
     this.#bytes += bytes;
@@ -91,10 +92,10 @@ export class Outbox<T> {
   take(maxBytes: number, maxMessages: number): Batch<T> | undefined {
     const first = this.#cursor;
     const offset = this.#offset;
-    const most = offset > 0 ? 1 : maxMessages;
+    const limit = offset > 0 ? 1 : maxMessages;
     const messages: T[] = [];
     let bytes = 0;
-    for (let i = this.#head + first - this.#acknowledged - 1; i < this.#entries.length && messages.length < most; i++) {
+    for (let i = this.#head + first - this.#acknowledged - 1; i < this.#entries.length && messages.length < limit; i++) {
       const entry = this.#entries[i];
       if (entry === undefined || (messages.length > 0 && bytes + entry.bytes > maxBytes)) break;
       messages.push(entry.message);
@@ -107,7 +108,10 @@ export class Outbox<T> {
     return { first, messages, bytes, offset };
   }
 
-  /** The peer has consumed everything up to `seq`. An older number than the last is no news. Throws `LinkViolation` for one never sent. */
+  /**
+   * Records that the peer has consumed everything up to `seq`. An older number is ignored. Throws `LinkViolation` for one that was never
+   * sent.
+   */
   acknowledge(seq: number): void {
     if (seq > this.#transmitted) throw new LinkViolation(`The peer acknowledged message ${seq}, but only ${this.#transmitted} were sent.`);
     while (this.#acknowledged < seq) {
@@ -127,12 +131,12 @@ export class Outbox<T> {
     }
   }
 
-  /** Whether a peer that has come so far can go on from here. */
+  /** Whether a peer at this position can resume. */
   canResume({ seen, partial }: LanePosition): boolean {
     return seen >= Math.max(this.#acknowledged, this.#seen) && (partial > 0 ? seen + 1 : seen) <= this.#transmitted;
   }
 
-  /** A new connection to a peer that has come so far: everything above is to be sent again, in order. */
+  /** Prepares for a new connection to a peer at this position: everything after it is sent again, in order. */
   rewind({ seen, consumed, partial }: LanePosition): void {
     this.acknowledge(consumed);
     this.#seen = seen;

@@ -14,11 +14,11 @@ import { CLOSE, type SocketLike } from './socket.ts';
 import { VERSIONS, type VersionRange } from './version.ts';
 
 /**
- * The side that waits: agents dial in, and so do other coordinators.
+ * The side that listens, for agents and for other coordinators.
  *
- * Each peer has at most one session. A hello that names the session, from the same process and at a number that fits, resumes it
- * on the new socket; any other hello that proves the peer's key starts a new session and closes the older one. Hellos are numbered
- * as they arrive (the generation), because looking a peer up takes time: one that is overtaken by a newer one is refused as `stale`.
+ * Each peer has at most one session. A hello that names the session, from the same process and at a valid position, resumes it on the new
+ * socket. Any other authenticated hello starts a new session and closes the older one. Hellos are numbered as they arrive (the generation),
+ * because looking up a peer takes time; one that a newer hello overtakes is refused as `stale`.
  */
 export interface LinkServer {
   /** Takes a socket that just opened. */
@@ -30,9 +30,9 @@ export interface LinkServer {
 export interface LinkServerOptions<In, Out> {
   readonly host: Host;
   readonly key: KeyPair;
-  /** Makes a message out of what arrived, or throws: then the session closes with the reason `protocol`. */
+  /** Validates a received message. An exception closes the session with the reason `protocol`. */
   readonly decode: (raw: unknown) => In;
-  /** Which lane a message goes by. `data` for all unless given: see lane.ts. */
+  /** Selects a message's lane (lane.ts). The default is `data`. */
   readonly lane?: (message: Out) => Lane;
   readonly authenticate: Authenticate;
   /** A new session. It must get its `onMessage` before this returns. */
@@ -42,7 +42,7 @@ export interface LinkServerOptions<In, Out> {
   /** A socket did not become a session. `peer` is only what it claimed to be: for the log. */
   readonly onRefused?: (peer: string | undefined, why: string) => void;
   readonly limits?: Partial<LinkLimits>;
-  /** What it speaks; tests and rolling upgrades narrow it. */
+  /** The supported protocol versions; tests and rolling upgrades narrow them. */
   readonly versions?: VersionRange;
   /** Unpredictable bytes for nonces and session ids; tests inject their own. */
   readonly entropy?: Entropy;
@@ -92,7 +92,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     });
   }
 
-  /** Whoever holds sockets open without a word must not keep those out who have one to say. */
+  /** Drops a silent handshake, so that idle sockets cannot lock out real peers. */
   function makeRoom(): boolean {
     const latest = host.clock.now() - limits.silentMs;
     for (const greeting of greetings) {
@@ -158,12 +158,12 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     for (const session of sessions.values()) session.end('shutdown');
     if (sockets.size === 0) return;
     await new Promise<void>((resolve) => {
-      const patience = host.scheduler.after(limits.farewellMs, () => {
+      const deadline = host.scheduler.after(limits.closeTimeoutMs, () => {
         for (const socket of sockets) socket.abort?.();
         resolve();
       });
       onQuiet = () => {
-        patience.cancel();
+        deadline.cancel();
         resolve();
       };
     });

@@ -10,47 +10,45 @@ import { createSignal } from './signal.ts';
 import type { SocketLike } from './socket.ts';
 
 /**
- * A peer's session on the server: open, suspended, closed.
+ * A peer's session on the server. States:
  *
- * - open: it has a socket. The socket lost -> suspended.
- * - suspended: `send` still takes messages until the window is full. The same process of the peer comes back with a new
- *   socket -> open (`onResumed`); it does not within `keepSessionMs` -> closed (`expired`).
- * - closed, with the reason that `onClosed` tells: `expired`; `superseded` (a newer session of the same peer);
- *   `protocol` (the peer sent what it must not); `crashed` (a handler here threw); `shutdown` (the server closes); the reason
- *   given to `close`; or `peer: ...` with what the peer said when it closed.
+ * - open: it has a socket. When that is lost -> suspended.
+ * - suspended: `send` still accepts messages until the window is full. If the same process of the peer reconnects -> open (`onResumed`). If
+ *   it does not within `keepSessionMs` -> closed (`expired`).
+ * - closed: `onClosed` gives the reason. It is `expired`, `superseded` (by a newer session of the same peer), `protocol` (the peer violated
+ *   it), `crashed` (a handler here threw), `shutdown` (the server closes), the reason passed to `close`, or `peer: ...` with the peer's
+ *   reason for closing.
  *
- * Nothing is persisted: a session lives in the memory of two processes and dies with either.
+ * Nothing is persisted: a session lives in the memory of two processes and ends with either.
  */
 export interface LinkSession<In, Out> {
   /** 32 hex digits. */
   readonly id: string;
   readonly peer: string;
-  /** The owner's part of the peer's latest hello. */
+  /** The owner's payload of the peer's latest hello. */
   readonly hello: unknown;
   /**
-   * 'accepted': it will arrive once, after everything accepted before it in its lane, unless the session closes first. Don't change
-   * it any more. 'full': the peer has not consumed a window's worth, nothing was taken; `onRoom` tells when to go on. 'closed': the
-   * session is over.
-   * Throws `GridError` for what the link cannot carry (see `messageSize`).
+   * Returns 'accepted' if the message will arrive once, after all earlier ones of its lane, unless the session closes first; the caller
+   * must not change it afterwards. Returns 'full' if the window is full and the message was not taken; `onRoom` signals when to retry.
+   * Returns 'closed' if the session is over. Throws `GridError` for values that the link cannot carry (see `messageSize`).
    */
   send(message: Out): Admission;
   /**
-   * Messages in the order in which they were sent in their lane, each once. A message is *consumed*, and acknowledged to the peer, when
-   * the callback has returned, or when the promise that it returned is fulfilled: until then it fills the peer's window, so
-   * an owner that is slow slows its peer down instead of filling its own memory. A throw or rejection ends the session as `crashed`.
-   * Consumed is not durable: what must survive this process needs an answer of its own, sent after the commit.
-   * Must be set in the turn of `onSession`.
+   * Receives each message once, in the order of its lane. A message is consumed, and acknowledged to the peer, when the callback has
+   * returned or its promise is fulfilled. Until then it fills the peer's window, so a slow owner slows its peer down instead of filling its
+   * own memory. An exception or rejection ends the session as `crashed`. Consumed does not mean durable: a message that must survive this
+   * process needs its own reply after the commit. The callback must be set during `onSession`.
    */
   onMessage(callback: (message: In) => void | Promise<void>): void;
   onSuspended(callback: () => void): void;
   onResumed(callback: () => void): void;
-  /** Once. `undelivered` are the messages that the peer has neither acknowledged nor shown to have: they may have arrived or not. */
+  /** Called once. `undelivered` are the messages that the peer is not known to have; they may or may not have arrived. */
   onClosed(callback: (reason: string, undelivered: readonly Out[]) => void): void;
-  /** There is room in the window again after `send` answered 'full'. */
+  /** The window has free capacity again after `send` returned 'full'. */
   onRoom(callback: () => void): void;
   /**
-   * While on, the owner waits for nothing from the peer: a line that is silently dead is found by a late ping, or within the usual time
-   * after something was sent. Off at first.
+   * Marks the owner as idle, expecting nothing from the peer. A silently dead connection is then detected by a rare ping, or within the
+   * usual time after a message is sent. Initially off.
    */
   rest(on: boolean): void;
   close(reason: string): void;
@@ -59,12 +57,12 @@ export interface LinkSession<In, Out> {
 /** The session as the server drives it. */
 export interface ServerSession<In, Out> {
   readonly facade: LinkSession<In, Out>;
-  /** Of the hello that the current socket came with. */
+  /** The generation of the hello that opened the current socket. */
   readonly generation: number;
   position(): PerLane<LanePosition>;
   canResume(introduction: Introduction): boolean;
   attach(socket: SocketLike, terms: Terms): Channel;
-  /** The peer is back: after `attach`. */
+  /** Called after `attach` when the peer has resumed. */
   resumed(payload: unknown): void;
   end(reason: string): void;
 }

@@ -1,4 +1,4 @@
-/** Listeners for one kind of event. A listener that throws does not keep the others from hearing it. */
+/** Listeners for one kind of event. A listener that throws does not prevent the others from being called. */
 export interface Signal<Arguments extends readonly unknown[]> {
   listen(listener: (...args: Arguments) => void): void;
   emit(...args: Arguments): void;

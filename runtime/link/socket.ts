@@ -1,22 +1,22 @@
 /**
- * The seam below the link: one ordered, message-keeping byte pipe. `ws-socket.ts` puts a WebSocket behind it; tests put
- * a simulated wire behind it.
+ * The transport below the link: an ordered pipe of binary messages. `ws-socket.ts` implements it with a WebSocket, and tests with a
+ * simulated network.
  *
- * A socket delivers each message whole and in order, or it closes; it may also fall silent (half-open), which the link
- * finds out by its own pings. `onMessage` and `onClose` are each called once, in the turn in which the socket is handed over.
+ * A socket delivers each message whole and in order, or it closes. It may also become half-open, which the link detects with its own pings.
+ * `onMessage` and `onClose` are each called once, in the turn in which the socket is handed over.
  */
 export interface SocketLike {
   /**
-   * Never throws; bytes for a closed socket go nowhere. `sent`: called at most once, when the socket looks at these bytes no more
-   * and the caller may use them again; a socket that keeps them does not call it.
+   * Never throws; a closed socket discards the bytes. `sent` is called at most once, when the caller may reuse the bytes. A socket that
+   * keeps them does not call it.
    */
   send(data: Uint8Array, sent?: () => void): void;
   /** Orderly close. The other side gets what was sent before it. */
   close(code?: number, reason?: string): void;
-  /** Drop it at once, without a farewell: for peers that do not answer any more. `close` is used where it is missing. */
+  /** Drops the socket without a closing handshake, for unresponsive peers. If it is missing, `close` is used. */
   abort?(): void;
   onMessage(callback: (data: Uint8Array) => void): void;
-  /** Called once, whoever closed. `reason` is what the other side said, or else what went wrong here. */
+  /** Called once, whichever side closed. `reason` is the peer's reason, or else the local error. */
   onClose(callback: (code: number, reason: string) => void): void;
   /** Bytes handed to `send` that the operating system has not taken yet. */
   readonly bufferedBytes: number;

@@ -1,13 +1,12 @@
 /**
- * Which version of the wire two ends speak: the highest that both know. One release back is always among them, so that agents
- * and coordinators can be upgraded one after the other.
+ * Version negotiation: two ends use the highest protocol version that both support. The previous release's version is always supported, so
+ * that agents and coordinators can be upgraded one after the other.
  *
- * - 1: one lane, no credit beyond the acknowledgement, large messages block what follows.
- * - 2: two lanes, credit by consumption, large bodies in pieces that a resume goes on with.
+ * - 1: one lane, no credit beyond the acknowledgement, and large messages block those after them.
+ * - 2: two lanes, credit by consumption, and large bodies in resumable pieces.
  *
- * A peer of version 1 takes no challenge that it does not know by heart, so the server's range has to hide in the only field
- * that is free: the last eight bytes of the nonce, as TLS 1.3 tells of its presence (RFC 8446 section 4.1.3). They are covered
- * by both signatures, so nobody on the way can talk two newer ends into an older version.
+ * A peer of version 1 rejects a challenge with unknown fields, so the server encodes its range in the last eight bytes of the nonce, as TLS
+ * 1.3 does (RFC 8446 section 4.1.3). Both signatures cover those bytes, so an intermediary cannot downgrade two newer ends.
  */
 export interface VersionRange {
   readonly min: number;
@@ -16,7 +15,7 @@ export interface VersionRange {
 
 export const VERSIONS: VersionRange = { min: 1, max: 2 };
 
-/** What a server without a mark in its nonce speaks. */
+/** The version of a server whose nonce has no mark. */
 export const FIRST_VERSION = 1;
 
 const MARK = Buffer.from('CGLINK');
@@ -28,12 +27,15 @@ export function commonVersion(one: VersionRange, other: VersionRange): number | 
   return highest >= Math.max(one.min, other.min) ? highest : undefined;
 }
 
-/** The server's nonce: unpredictable bytes, then what it speaks. */
+/** The server's nonce: unpredictable bytes, then its version range. */
 export function markNonce(nonce: Uint8Array, { min, max }: VersionRange): Uint8Array {
   return Buffer.concat([nonce.subarray(0, nonce.length - MARKED_BYTES), MARK, Uint8Array.of(min, max)]);
 }
 
-/** What the server of this challenge speaks. One of version 1 marks nothing; it hits the mark by chance once in 2^48 times. */
+/**
+ * The version range of the server that sent this challenge. A server of version 1 sets no mark, and matches it by chance once in 2^48
+ * times.
+ */
 export function rangeOf(challenge: { readonly protocol: number; readonly nonce: Uint8Array }): VersionRange {
   const tail = challenge.nonce.subarray(-MARKED_BYTES);
   const [min = 0, max = 0] = tail.subarray(MARK.length);

@@ -1,8 +1,8 @@
 import { Refusal } from '#runtime/actor/errors.ts';
 
 /**
- * The peer broke the link's protocol: bytes that are no frame, numbers that cannot be, sizes over the limit.
- * The session ends with the reason `protocol`; the owner gets this error to log. Never sent over the wire.
+ * The peer violated the link's protocol, with a malformed frame, an impossible number or a size over the limit. The session ends with the
+ * reason `protocol`, and the owner receives this error for its log. It is never sent to the peer.
  */
 export class LinkViolation extends Refusal {
   override readonly name = 'LinkViolation';

@@ -10,13 +10,13 @@ import type { SocketLike } from './socket.ts';
 export function wsSocket(ws: WebSocket): SocketLike {
   ws.binaryType = 'nodebuffer';
   let failure = '';
-  // An error is always followed by 'close', which says nothing of it; without a listener it would end the process.
+  // An error is always followed by 'close', which does not include it. Without a listener it would end the process.
   ws.on('error', (error: NodeJS.ErrnoException) => {
     failure = error.message || (error.code ?? '');
   });
   return {
     send(data, sent) {
-      // What cannot be sent any more is lost with the socket, and the link sends it again: nothing to report.
+      // A failed send needs no report: the socket closes, and the link sends the message again.
       if (ws.readyState === ws.OPEN) ws.send(data, () => sent?.());
     },
     close: (code = 1000, reason = '') => ws.close(code, Buffer.from(reason).subarray(0, 120)),

@@ -22,7 +22,7 @@ interface Victim {
   readonly replies: Uint8Array[];
   /** What the socket says that it holds back. */
   buffered: number;
-  /** The owner is done with one message. */
+  /** Each marks one message as consumed. */
   readonly consuming: (() => void)[];
   /** The next frame. */
   say(kind: FrameKind, header: Partial<Header>, body?: Uint8Array): void;
@@ -201,7 +201,7 @@ describe('a hostile peer that sends a large message', () => {
   });
 });
 
-describe('a hostile peer that does not keep to its credit', () => {
+describe('a hostile peer that exceeds its credit', () => {
   it('costs the window and no more: a flood of messages that the owner does not take', () => {
     const v = victim({ stuck: true });
     let first = 1;
@@ -228,7 +228,7 @@ describe('a hostile peer that does not keep to its credit', () => {
     expect(v.received).toHaveLength(500);
   });
 
-  it('costs a few windows when it speaks version 1: it cost whatever it sent', () => {
+  it('costs at most a few windows when it uses version 1', () => {
     const v = victim({ stuck: true, version: 1 });
     for (let first = 1; v.downs.length === 0 && first < 1_000; first++) v.say(KIND.data, { first }, v.codec.encode(['x'.repeat(60_000)]));
     expect(verdict(v)).toContain(`More than ${4 * DEFAULT_LIMITS.windowBytes} bytes are not consumed`);
@@ -241,7 +241,7 @@ describe('a hostile peer that does not keep to its credit', () => {
     expect(verdict(v)).toContain('are not consumed');
   });
 
-  it('is let on when the owner has consumed', async () => {
+  it('may continue when the owner has consumed', async () => {
     const v = victim({ stuck: true });
     for (let first = 1; first < 100; first++) {
       v.say(KIND.data, { first }, v.codec.encode(['x'.repeat(60_000)]));
@@ -252,7 +252,7 @@ describe('a hostile peer that does not keep to its credit', () => {
   });
 });
 
-describe('a hostile peer that lies about what it got', () => {
+describe('a hostile peer that lies about what it received', () => {
   it('claims frames or messages that were never sent', () => {
     const frames = victim();
     frames.say(KIND.ack, { heard: 1 });
@@ -271,7 +271,7 @@ describe('a hostile peer that lies about what it got', () => {
     expect(verdict(v)).toContain('claims 200000 bytes of a message');
   });
 
-  it('never says what it heard: no more than the flight is sent, and nothing grows', async () => {
+  it('never confirms a frame: at most flightBytes are sent, and nothing grows', async () => {
     const v = victim({ before: (conversation) => void conversation.send({ body: new Uint8Array(8_000_000) }) });
     await v.host.settle();
     const bytes = v.replies.reduce((sum, reply) => sum + reply.length, 0);
@@ -279,7 +279,7 @@ describe('a hostile peer that lies about what it got', () => {
     expect(v.conversation.send({ n: 1 })).toBe('full');
   });
 
-  it('asks and asks and does not read the answers: it is dropped', () => {
+  it('keeps pinging without reading the replies: it is dropped', () => {
     const v = victim();
     for (let i = 0; i < 10; i++) v.say(KIND.ping, {});
     expect(v.replies).toHaveLength(10);
@@ -291,7 +291,7 @@ describe('a hostile peer that lies about what it got', () => {
 });
 
 describe('hostile bytes', () => {
-  it('in what was a true conversation end it as a violation of the protocol, once, or change a value', () => {
+  it('in a valid conversation end it once as a protocol violation, or change a value', () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), { maxLength: 4 }), fc.nat(30), (changes, broken) => {
         const v = victim();

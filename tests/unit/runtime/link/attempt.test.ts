@@ -29,8 +29,8 @@ afterEach(async () => {
   pairs = [];
 });
 
-describe('the client at the door', () => {
-  it('says nothing to a server that shows another key', async () => {
+describe('the handshake of the client', () => {
+  it('sends nothing to a server that shows another key', async () => {
     const pair = await openPair({ client: { serverKey: otherKey.publicKey } });
     await pair.host.advance(3_000);
     expect(pair.events[0]).toBe('refused wrong-server');
@@ -54,7 +54,7 @@ describe('the client at the door', () => {
       expect(wire.sent.filter((frame) => frame.from === 'client' && frame.data[0] !== HANDSHAKE.hello2)).toEqual([]);
   });
 
-  it('does not believe a refusal that the server did not sign', async () => {
+  it('ignores a refusal that the server did not sign', async () => {
     const pair = await openPair({
       wire: {
         tamper: (data, from) => {
@@ -68,7 +68,7 @@ describe('the client at the door', () => {
     expect(pair.client.state()).toBe('connecting');
   });
 
-  it('does not believe a welcome that was recorded', async () => {
+  it('rejects a replayed welcome', async () => {
     let recorded: Uint8Array | undefined;
     const pair = await openPair({
       wire: {
@@ -85,7 +85,7 @@ describe('the client at the door', () => {
     expect(new Set(pair.events.slice(2))).toEqual(new Set(['unreachable']));
   });
 
-  it('believes the fifth refusal in a row, and then stops', async () => {
+  it('treats the fifth refusal in a row as final', async () => {
     const pair = await openPair({ client: { key: otherKey } });
     pair.client.send({ n: 1 });
     await pair.host.advance(60_000);
@@ -96,7 +96,7 @@ describe('the client at the door', () => {
     expect(pair.lost).toEqual([{ n: 1 }]);
   });
 
-  it('counts refusals in a row only: a welcome in between starts the count anew', async () => {
+  it('counts only consecutive refusals: a welcome resets the count', async () => {
     let known = false;
     const pair = await openPair({
       server: { authenticate: async () => (known ? { publicKey: pair.clientKey.publicKey } : { refuse: 'not yet' }) },
@@ -113,7 +113,7 @@ describe('the client at the door', () => {
     expect(pair.events).not.toContain('refused unauthenticated for good');
   });
 
-  it('goes on trying while the server cannot look it up, and gets in when it can', async () => {
+  it('keeps retrying while the server cannot look it up, and connects when it can', async () => {
     let away = true;
     const pair = await openPair({
       server: {
@@ -131,7 +131,7 @@ describe('the client at the door', () => {
     expect(pair.events.at(-1)).toBe('open');
   });
 
-  it('waits longer from attempt to attempt, each time a bit differently, up to about 5 s', async () => {
+  it('backs off with jitter, up to about 5 s', async () => {
     const at: number[] = [];
     const pair = await openPair({
       connect({ host }) {
@@ -150,7 +150,7 @@ describe('the client at the door', () => {
     expect(new Set(pauses).size).toBe(pauses.length);
   });
 
-  it('gives a connection up that does not get anywhere in 5 s, and closes one that comes too late', async () => {
+  it('abandons a connection that makes no progress in 5 s, and closes one that opens too late', async () => {
     let open: (() => void) | undefined;
     const pair = await openPair({
       async connect({ dial }) {
@@ -169,7 +169,7 @@ describe('the client at the door', () => {
     expect(pair.sessions).toEqual([]);
   });
 
-  it('takes a hello that is too large for a failed attempt', async () => {
+  it('treats an oversized hello as a failed attempt', async () => {
     const failures: unknown[] = [];
     await openPair({
       client: { hello: () => ({ large: new Uint8Array(3_000_000) }), onUnreachable: (error) => void failures.push(error) },
@@ -177,7 +177,7 @@ describe('the client at the door', () => {
     expect(String(failures[0])).toContain('The hello has 3000');
   });
 
-  it('starts anew when the server resumes a session that is not ours', async () => {
+  it('starts a new session when the server resumes one that is not ours', async () => {
     const hellos: (string | null)[] = [];
     const faults: unknown[] = [];
     const pair = await openPair({

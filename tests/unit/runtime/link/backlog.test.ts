@@ -22,7 +22,7 @@ function link(rooms: { [L in Lane]: number }, most = 10) {
   return { backlog, sent, rooms, state };
 }
 
-describe('messages that wait for room in the window', () => {
+describe('messages that wait for the window', () => {
   it('go in the order of their lane, and a full lane does not hold up the other', () => {
     const { backlog, sent, rooms } = link({ control: 1, data: 1 });
     for (const message of ['d1', 'd2', 'c1', 'c2', 'd3']) expect(backlog.send(message)).toBe('accepted');
@@ -31,7 +31,7 @@ describe('messages that wait for room in the window', () => {
     Object.assign(rooms, { data: 1 });
     backlog.room();
     expect(sent).toEqual(['d1', 'c1', 'd2']);
-    // Room that came meanwhile is for those who wait longest.
+    // Capacity that became free meanwhile goes to the oldest messages.
     Object.assign(rooms, { data: 1 });
     backlog.send('d4');
     expect(sent).not.toContain('d4');
@@ -41,7 +41,7 @@ describe('messages that wait for room in the window', () => {
     expect(backlog).toMatchObject({ size: 0, moved: 4 });
   });
 
-  it('tell their sender when the link has them', () => {
+  it('notify their sender when the link has accepted them', () => {
     const { backlog, rooms } = link({ control: 1, data: 0 });
     const taken: string[] = [];
     for (const message of ['c1', 'c2']) backlog.send(message, () => taken.push(message));
@@ -51,7 +51,7 @@ describe('messages that wait for room in the window', () => {
     expect(taken).toEqual(['c1', 'c2']);
   });
 
-  it('go once, and hold up nobody, when the link cannot carry one of them: those before it went again and again', () => {
+  it('are sent once and block nothing when the link cannot carry one of them', () => {
     const { backlog, sent, rooms } = link({ control: 0, data: 0 });
     const taken: string[] = [];
     for (const message of ['d1', 'd2!', 'd3', 'c1']) backlog.send(message, () => taken.push(message));
@@ -63,7 +63,7 @@ describe('messages that wait for room in the window', () => {
     expect(backlog.size).toBe(0);
   });
 
-  it('are so many at most, can be taken back, and go nowhere once the link is closed', () => {
+  it('are bounded, can be removed, and are dropped once the link is closed', () => {
     const { backlog, sent, rooms, state } = link({ control: 0, data: 0 }, 2);
     expect(['c1', 'd1', 'd2'].map((message) => backlog.send(message))).toEqual(['accepted', 'accepted', 'full']);
     expect(backlog.remove((message) => message === 'c1')).toBe(true);

@@ -236,7 +236,7 @@ describe('a few messages', () => {
   /** Numbers of the first messages of all frames with messages. */
   const firsts = (replies: readonly Header[]): number[] => replies.filter(({ kind }) => kind === KIND.data).map(({ first }) => first);
 
-  it('share a frame while the one before them is on its way, and go at once when it is heard', async () => {
+  it('share a frame while the previous one is in transit, and are sent as soon as it is confirmed', async () => {
     const { channel, host, replies, send } = setUp({}, 2);
     send('a');
     await host.settle();
@@ -275,7 +275,7 @@ describe('urgent messages', () => {
   it.each([
     [2, 0],
     [3, 1],
-  ])('wait for the event loop to go round, unless they are many: of %d so many frames have left by then: %d', async (count, frames) => {
+  ])('wait for the next turn of the event loop unless they are many: of %d, the frames sent before it are %d', async (count, frames) => {
     const { host, replies, send } = setUp({ promptMessages: 3 }, 2);
     const left: number[] = [];
     host.scheduler.yieldThen(() => void left.push(replies().length));
@@ -295,7 +295,7 @@ describe('silence', () => {
     expect(downs).toEqual([{ kind: 'lost', reason: 'silent' }]);
   });
 
-  it('that is our own does not count: after a pause of the process the peer gets its chance', async () => {
+  it('of our own process does not count: after a pause the peer gets time to reply', async () => {
     const { downs, host, replies, pauseProcess, channel } = setUp();
     await host.advance(500);
     pauseProcess(60_000);
@@ -307,7 +307,7 @@ describe('silence', () => {
     expect(downs).toEqual([]);
   });
 
-  it('is not believed before the event loop has read what lies in the socket', async () => {
+  it('is not assumed before the event loop has read the socket', async () => {
     const { downs, host, pauseProcess, unread } = setUp();
     await host.advance(1_100);
     pauseProcess(60_000);

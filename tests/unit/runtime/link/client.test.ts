@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 
 import { type Note, openPair } from '#tests/support/link-pair.ts';
 
-it('stays closed when the last of what waits cannot be sent: it dialled again', async () => {
+it('stays closed when its final flush fails', async () => {
   const pair = openPair();
   await pair.host.advance(10);
   const note: { n: number; text?: unknown } = { n: 1 };

@@ -42,7 +42,7 @@ const message: fc.Arbitrary<unknown> = fc.letrec<{ value: unknown }>((tie) => ({
 })).value;
 
 describe('the codec', () => {
-  it('carries every message that messageSize accepts, over one connection, within the size that it foretold', () => {
+  it('carries every message that messageSize accepts, over one connection, within the predicted size', () => {
     fc.assert(
       fc.property(fc.array(fc.array(message, { minLength: 1, maxLength: 5 }), { minLength: 1, maxLength: 12 }), (batches) => {
         const sender = createCodec();
@@ -217,7 +217,7 @@ describe('hostile bytes', () => {
     for (const input of claims) expect(() => decode(input)).toThrow('in the middle of a value');
   });
 
-  it('cannot use records that were not defined, or stuff the table of records', () => {
+  it('cannot use undefined records, or overfill the record table', () => {
     expect(() => decode(bytes(0x41, 1))).toThrow('never defined');
     expect(() => decode(bytes(0xd4, 0x72, 0x20, 0x90))).toThrow('has the id 32');
     expect(() => decode(bytes(0xd4, 0x72, 0x40, 0xdc, 0, MAX_RECORD_KEYS + 1))).toThrow('too many keys');
@@ -230,7 +230,7 @@ describe('hostile bytes', () => {
     expect(() => decode(bytes(0xd4, 0x72, 0x40, 0x91, 0x01, 0x01))).toThrow('not a string');
   });
 
-  it('cannot swell: values and nesting are counted before anything is made of them', () => {
+  it('cannot expand: values and nesting are counted before anything is decoded', () => {
     const swollen = Buffer.concat([bytes(0xdd, 0, 0x20, 0, 0), Buffer.alloc(0x200000, 0x80)]);
     expect(() => decode(swollen)).toThrow(`more than ${MAX_VALUES} values`);
     expect(() => decode(Buffer.alloc(100_000, 0x91))).toThrow('nested deeper');

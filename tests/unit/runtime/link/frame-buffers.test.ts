@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { createFrameBuffers } from '#runtime/link/frame-buffers.ts';
 
 describe('frame buffers', () => {
-  it('are used again once they came back, and never before', () => {
+  it('are reused after they were returned, and never before', () => {
     const buffers = createFrameBuffers(1_000, 4);
     const one = buffers.take(1_000);
     const two = buffers.take(900);
@@ -23,7 +23,7 @@ describe('frame buffers', () => {
     expect(buffers.take(1_000).buffer).not.toBe(two.buffer);
   });
 
-  it('are made anew for what is larger or much smaller, and such ones are not kept', () => {
+  it('are allocated for larger and much smaller frames, and such ones are not kept', () => {
     const buffers = createFrameBuffers(1_000, 4);
     for (const size of [1_001, 124]) {
       const odd = buffers.take(size);

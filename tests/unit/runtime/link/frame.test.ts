@@ -18,7 +18,7 @@ const header = fc.record({
   controlAck: u48,
   ack: u48,
 });
-/** Version 1 has no word for the rest. */
+/** Version 1 has none of the other fields. */
 const inVersion = (version: number, full: Header): Header => (version === 1 ? { ...full, lane: 'data', heard: 0, controlAck: 0 } : full);
 
 describe.each([1, 2])('frames of version %i', (version) => {

@@ -21,7 +21,7 @@ async function openPair(options: PairOptions = {}): Promise<LinkPair> {
   return pair;
 }
 
-/** A server to knock at; its own client does not get in the way. */
+/** A server for raw connections; its own client does not interfere. */
 function openServer(options: PairOptions = {}): Promise<LinkPair> {
   return openPair({ ...options, connect: () => new Promise<never>(() => undefined) });
 }
@@ -31,8 +31,8 @@ afterEach(async () => {
   pairs = [];
 });
 
-describe('the server at the door', () => {
-  it('lets in who proves the enrolled key, and proves its own', async () => {
+describe('the handshake of the server', () => {
+  it('accepts a peer that proves the enrolled key, and proves its own', async () => {
     const pair = await openServer();
     const stranger = await callAsStranger(pair);
     const frame = stranger.hello();
@@ -43,7 +43,7 @@ describe('the server at the door', () => {
     expect(pair.session().session.hello).toEqual({ who: 'stranger' });
   });
 
-  it('tells an unknown peer, a wrong key and a changed hello the same', async () => {
+  it('gives the same refusal for an unknown peer, a wrong key and a changed hello', async () => {
     const pair = await openServer();
     const answers: unknown[] = [];
     const attempts: ((stranger: Awaited<ReturnType<typeof callAsStranger>>) => Uint8Array)[] = [
@@ -73,7 +73,7 @@ describe('the server at the door', () => {
     expect(pair.sessions).toEqual([]);
   });
 
-  it('does not take a recorded hello', async () => {
+  it('rejects a replayed hello', async () => {
     const pair = await openServer();
     const first = await callAsStranger(pair);
     const recorded = first.hello();
@@ -99,7 +99,7 @@ describe('the server at the door', () => {
     }
   });
 
-  it('names a version that it does not speak, and a look-up that failed', async () => {
+  it('reports an unsupported version and a failed lookup', async () => {
     const pair = await openServer({ server: { authenticate: () => Promise.reject(new Error('the database is away')) } });
     const modern = await callAsStranger(pair);
     await modern.send(modern.hello({ protocol: 7 }));
@@ -120,7 +120,7 @@ describe('the server at the door', () => {
     expect(pair.refusals).toEqual(['the handshake took too long']);
   });
 
-  it('drops who sends anything else, without an answer', async () => {
+  it('drops a client that sends anything else, without a reply', async () => {
     const pair = await openServer();
     const hellos = [
       new Uint8Array(0),
@@ -137,7 +137,7 @@ describe('the server at the door', () => {
     }
   });
 
-  it('does not read a hello that is too large, true as it may be', async () => {
+  it('does not read an oversized hello, even a valid one', async () => {
     const pair = await openServer({ limits: { helloBytes: 10_000 } });
     const stranger = await callAsStranger(pair);
     await stranger.send(stranger.hello({ payload: writePayload(new Uint8Array(10_000)) }));
@@ -145,7 +145,7 @@ describe('the server at the door', () => {
     expect(pair.refusals[0]).toContain('over the limit of 10000');
   });
 
-  it('decodes no more of a stranger than a few fields, and says little of them: a hello of 1 MB held everybody up for 250 ms', async () => {
+  it('decodes only a few fields from an unauthenticated client, and logs little of them', async () => {
     const pair = await openServer();
     const fields = Object.fromEntries(Array.from({ length: 50 }, (_, i) => [`${i}${'x'.repeat(1_000)}`, i]));
     const swollen = createCodec().encode(Array.from({ length: 100_000 }, () => ({})));
@@ -161,7 +161,7 @@ describe('the server at the door', () => {
     }
   });
 
-  it("looks into the owner's part of a hello only when its key is proved", async () => {
+  it('decodes the payload of a hello only after its key is proved', async () => {
     const pair = await openServer();
     const payload = Uint8Array.of(0xc1);
     for (const key of [otherKey, pair.clientKey]) {
@@ -216,7 +216,7 @@ describe('the server at the door', () => {
     expect(pair.sessions).toHaveLength(1);
   });
 
-  it('lets in who has a word to say, though strangers hold every place without one: they kept a whole fleet out', async () => {
+  it('accepts a real peer although silent clients hold every handshake slot', async () => {
     const pair = await openServer({ limits: { handshakes: 2 } });
     const silent = [await callAsStranger(pair), await callAsStranger(pair)];
     await pair.host.advance(600);
@@ -250,7 +250,7 @@ describe('the server at the door', () => {
     expect(pair.session().events).toEqual([]);
   });
 
-  it('forgets a stranger who left while it was being looked up', async () => {
+  it('forgets a client that disconnected during its lookup', async () => {
     let open: (() => void) | undefined;
     const pair = await openServer({
       server: {

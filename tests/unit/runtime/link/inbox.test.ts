@@ -10,7 +10,7 @@ function at(last: number): Inbox {
 }
 
 describe('Inbox', () => {
-  it('drops what was delivered before', () => {
+  it('drops messages that were delivered before', () => {
     const inbox = at(5);
     expect(inbox.repeated(6, 3)).toBe(0);
     expect(inbox.repeated(4, 3)).toBe(2);

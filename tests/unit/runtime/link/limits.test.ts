@@ -3,12 +3,12 @@ import { describe, expect, it } from 'vitest';
 import { DEFAULT_LIMITS, largestFrame, linkLimits } from '#runtime/link/limits.ts';
 
 describe('linkLimits', () => {
-  it('answers the defaults, or what was changed', () => {
+  it('returns the defaults, with any changes', () => {
     expect(linkLimits()).toEqual(DEFAULT_LIMITS);
     expect(linkLimits({ pingAfterMs: 200 })).toEqual({ ...DEFAULT_LIMITS, pingAfterMs: 200 });
   });
 
-  it('names the field that makes no sense', () => {
+  it('names an invalid field', () => {
     const wrong = [
       { windowBytes: 0 },
       { ackAfterMs: -1 },

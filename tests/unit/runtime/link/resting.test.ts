@@ -4,7 +4,7 @@ import { frameLayout, KIND } from '#runtime/link/frame.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { type LinkPair, openPair } from '#tests/support/link-pair.ts';
 
-/** Two ends that wait for nothing. */
+/** Two idle ends. */
 async function resting(): Promise<LinkPair> {
   const pair = openPair();
   onTestFinished(() => pair.close());
@@ -19,8 +19,8 @@ function pingsOf(pair: LinkPair): number {
   return frames.filter(({ data }) => frameLayout(2).read(data, 1 << 20).header.kind === KIND.ping).length;
 }
 
-describe('a line that is silently dead', () => {
-  it('is pinged rarely while both ends rest, and found by that', async () => {
+describe('a silently dead connection', () => {
+  it('is pinged rarely while both ends are idle, and is detected by that', async () => {
     const pair = await resting();
     await pair.host.advance(180_000);
     expect(pair.events).toEqual(['open']);
@@ -32,7 +32,7 @@ describe('a line that is silently dead', () => {
     expect(pair.session().events).toContain('suspended');
   });
 
-  it('is found within 3 s from when something was sent, though both ends rest', async () => {
+  it('is detected within 3 s after a message is sent, although both ends are idle', async () => {
     const pair = await resting();
     await pair.host.advance(5_000);
     pair.wire().freeze();
@@ -43,7 +43,7 @@ describe('a line that is silently dead', () => {
     expect(pair.session().events).toEqual([]);
   });
 
-  it.each(['client', 'server'] as const)('is found within 3 s from when the %s rests no more', async (who) => {
+  it.each(['client', 'server'] as const)('is detected within 3 s after the %s stops being idle', async (who) => {
     const pair = await resting();
     const { session, events } = pair.session();
     await pair.host.advance(5_000);

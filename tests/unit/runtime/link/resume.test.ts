@@ -4,7 +4,7 @@ import type { LinkLimits } from '#runtime/link/limits.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { type LinkPair, type Note, numbers, openPair } from '#tests/support/link-pair.ts';
 
-/** Random weather over a link: messages both ways while the wire is cut, frozen, slow and repeats itself. */
+/** Random faults on a link: messages flow both ways while the connection is cut, frozen, slow and duplicating. */
 interface Weather {
   readonly cuts: number;
   readonly freezes: number;
@@ -50,7 +50,7 @@ async function storm(pair: LinkPair, seed: number, cuts: number): Promise<Weathe
     // Often the next cut comes in the middle of the reconnection.
     if (random() < 0.4) await pair.host.advance(upTo(80));
   }
-  // The storm is over: everything that waits gets through.
+  // The faults are over, so all queued messages get through.
   await pair.host.advance(25_000);
   return { cuts, freezes, sent };
 }
@@ -59,7 +59,7 @@ function weatherPair(seed: number, limits: Partial<LinkLimits> = {}): LinkPair {
   return openPair({ seed, limits, wire: { delayMs: [0, 30], repeat: 0.05 } });
 }
 
-describe('a link in a storm', () => {
+describe('a link under random faults', () => {
   it(`loses, repeats and reorders nothing in either direction over ${SEEDS * CUTS_PER_SEED} cuts`, async () => {
     let cuts = 0;
     let messages = 0;
@@ -86,7 +86,7 @@ describe('a link in a storm', () => {
     expect(messages).toBeGreaterThan(10_000);
   });
 
-  it('hands back whatever it could not deliver when sessions expire, and still repeats and reorders nothing', async () => {
+  it('returns whatever it could not deliver when sessions expire, and still repeats and reorders nothing', async () => {
     let sessions = 0;
     let handedBack = 0;
     for (let seed = 101; seed <= 115; seed++) {

@@ -17,8 +17,8 @@ afterEach(async () => {
   pairs = [];
 });
 
-describe('whoever found the window full hears of room', () => {
-  it('also when the peer consumed all while the wire was cut: the lane stood still for ever', async () => {
+describe('a sender that found the window full is notified when it opens', () => {
+  it('also when the peer consumed everything while the connection was cut', async () => {
     const consuming: (() => void)[] = [];
     const backlog: Backlog<Note> = new Backlog({ send: (note) => pair.client.send(note), lane: () => 'data', most: 10 });
     const pair = open({
@@ -37,7 +37,7 @@ describe('whoever found the window full hears of room', () => {
     expect([backlog.size, numbers(pair.session().received)]).toEqual([0, [1, 2, 3, 4, 5]]);
   });
 
-  it('also when the full lane became one with the other, for a server of version 1', async () => {
+  it('also when the full lane was merged with the other, for a server of version 1', async () => {
     const pair = open({ limits: { windowMessages: 3 }, client: { lane: () => 'control' }, server: { versions: { min: 1, max: 1 } } });
     expect(notes(1, 4).map((note) => pair.client.send(note))).toEqual(['accepted', 'accepted', 'accepted', 'full']);
     await pair.host.advance(1_000);

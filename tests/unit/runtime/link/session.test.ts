@@ -44,7 +44,7 @@ describe('an open session', () => {
     expect(numbers(pair.received)).toEqual(numbers(notes(1, 500)));
   });
 
-  it('sends what one turn of the event loop says in one frame', async () => {
+  it('sends the messages of one turn of the event loop in one frame', async () => {
     const pair = await openPair();
     for (const note of notes(1, 50)) pair.client.send(note);
     await pair.host.advance(100);
@@ -114,7 +114,7 @@ describe('acknowledgements', () => {
     expect(headerOf(pair.wire().sent.findLast((frame) => frame.from === 'server')?.data ?? new Uint8Array(0)).ack).toBe(1);
   });
 
-  it('ride on what is sent anyway', async () => {
+  it('are carried by frames that are sent anyway', async () => {
     const pair = await openPair({ onServerMessage: (note, session) => void session.send(note) });
     pair.client.send({ n: 1 });
     await pair.host.advance(DEFAULT_LIMITS.ackAfterMs * 1.5);
@@ -127,13 +127,13 @@ describe('acknowledgements', () => {
     for (const note of notes(1, 4)) pair.client.send(note);
     await pair.host.advance(20_000);
     expect(numbers(pair.sessions[0]?.received ?? [])).toEqual([1, 2]);
-    // 2 was delivered, so it is acknowledged with the farewell; 3 and 4 come back.
+    // 2 was delivered, so the close frame acknowledges it; 3 and 4 are returned.
     expect(numbers(pair.lost)).toEqual([2, 3, 4]);
   });
 });
 
 describe('the window', () => {
-  it('is full beyond its bytes or messages, and tells when there is room', async () => {
+  it('is full beyond its bytes or messages, and signals when it opens', async () => {
     const pair = await openPair({ limits: { windowMessages: 10 } });
     const admissions = notes(1, 12).map((note) => pair.client.send(note));
     expect(admissions).toEqual([...Array.from({ length: 10 }, () => 'accepted'), 'full', 'full']);
@@ -144,7 +144,7 @@ describe('the window', () => {
     expect(numbers(pair.session().received)).toEqual([...numbers(notes(1, 10)), 13]);
   });
 
-  it('fills while the other side is away, and no further', async () => {
+  it('fills while the other side is disconnected, and no further', async () => {
     const pair = await openPair();
     pair.wire().freeze();
     const text = 'x'.repeat(10_000);
@@ -179,7 +179,7 @@ describe('a lost socket', () => {
     ]);
   });
 
-  it('is found by pings after 3 s of silence, though it never closes', async () => {
+  it('is detected by pings after 3 s of silence, although it never closes', async () => {
     const pair = await openPair();
     pair.wire().freeze();
     await pair.host.advance(DEFAULT_LIMITS.deadAfterMs - 50);
@@ -191,7 +191,7 @@ describe('a lost socket', () => {
     expect(pair.session().events).toEqual(['suspended', 'resumed']);
   });
 
-  it('is found when only one direction is dead', async () => {
+  it('is detected when only one direction is dead', async () => {
     for (const end of ['client', 'server'] as const) {
       const pair = await openPair();
       pair.wire().freeze(end);
@@ -204,7 +204,7 @@ describe('a lost socket', () => {
     }
   });
 
-  it('stays for as long as somebody answers pings', async () => {
+  it('stays while pings are answered', async () => {
     const pair = await openPair();
     await pair.host.advance(60_000);
     expect(pair.wires).toHaveLength(1);
@@ -237,7 +237,7 @@ describe('a lost socket', () => {
     expect(numbers(pair.session().received)).toEqual([2]);
   });
 
-  it('before the welcome arrived costs no message of the client, and the server hears what it sent in vain', async () => {
+  it('before the welcome arrived loses no message of the client, and the server gets its undelivered messages back', async () => {
     let first = true;
     const pair = await openPair({
       wire: {
@@ -262,7 +262,7 @@ describe('a lost socket', () => {
 });
 
 describe('a newer session of the same peer', () => {
-  it('closes the older one on both sides for good', async () => {
+  it('permanently closes the older one on both sides', async () => {
     const pair = await openPair();
     const older = pair.session();
     const { clientKey, serverKey } = pair;
@@ -306,7 +306,7 @@ describe('a newer session of the same peer', () => {
 });
 
 describe('what breaks a session', () => {
-  it('a message that decode refuses: both sides hear it, the next session is new', async () => {
+  it('a message that decode refuses: both sides are notified, and the next session is new', async () => {
     const pair = await openPair();
     pair.client.send({ n: 'one' } as unknown as Note);
     await pair.host.advance(1_000);
@@ -317,7 +317,7 @@ describe('what breaks a session', () => {
     expect(pair.lost).toHaveLength(1);
   });
 
-  it('a message that the client refuses: it does not come back for the same one, even when the server did not hear the goodbye', async () => {
+  it('a message that the client refuses: it does not resume that session, even if the server missed the close', async () => {
     const pair = await openPair();
     pair.wire().freeze('server');
     pair.session().session.send({ n: 'one' } as unknown as Note);
@@ -355,7 +355,7 @@ describe('what breaks a session', () => {
     expect(pair.faults).toEqual([new Error('a defect')]);
   });
 
-  it('a session without onMessage is a defect that shows', async () => {
+  it('a session without onMessage is reported as a defect', async () => {
     const pair = await openPair({ server: { onSession: () => undefined } });
     pair.client.send({ n: 1 });
     await pair.host.advance(10);
@@ -392,7 +392,7 @@ describe('what breaks a session', () => {
     expect(pair.faults).toEqual([new Error('a defect'), new Error('another defect')]);
   });
 
-  it('frames that are none', async () => {
+  it('malformed frames', async () => {
     const frames: [string, Uint8Array][] = [
       ['empty', new Uint8Array(0)],
       ['short', Uint8Array.of(KIND.data, 0)],
@@ -411,7 +411,7 @@ describe('what breaks a session', () => {
   });
 });
 
-describe('goodbye', () => {
+describe('closing', () => {
   it('of the client: what it sent before arrives, and the session is over at once', async () => {
     const pair = await openPair();
     for (const note of notes(1, 10)) pair.client.send(note);
@@ -439,12 +439,12 @@ describe('goodbye', () => {
     }
   });
 
-  it('of a client that nobody answers takes a second, not for ever', async () => {
+  it('of a client that gets no reply takes one second', async () => {
     const pair = await openPair();
     pair.wire().freeze();
     let done = false;
     void pair.client.close().then(() => (done = true));
-    await pair.host.advance(DEFAULT_LIMITS.farewellMs - 1);
+    await pair.host.advance(DEFAULT_LIMITS.closeTimeoutMs - 1);
     expect(done).toBe(false);
     await pair.host.advance(2);
     expect(done).toBe(true);
@@ -462,12 +462,12 @@ describe('goodbye', () => {
     expect(pair.events.slice(2).every((event) => event === 'unreachable')).toBe(true);
   });
 
-  it('of a server that nobody answers takes a second, and drops the sockets', async () => {
+  it('of a server that gets no reply takes one second, and drops the sockets', async () => {
     const pair = await openPair();
     pair.wire().freeze();
     let done = false;
     void pair.server.close().then(() => (done = true));
-    await pair.host.advance(DEFAULT_LIMITS.farewellMs - 1);
+    await pair.host.advance(DEFAULT_LIMITS.closeTimeoutMs - 1);
     expect([done, pair.wire().closedAt('server')]).toEqual([false, false]);
     await pair.host.advance(2);
     expect([done, pair.wire().closedAt('server')]).toEqual([true, true]);

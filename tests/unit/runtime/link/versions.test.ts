@@ -50,7 +50,7 @@ function steadyHost(): VirtualHost {
 }
 
 describe('a peer one release back', () => {
-  it('that is a server: our client says to it, byte for byte, what its own release said', async () => {
+  it('that is a server receives from our client exactly the bytes that its own release sent', async () => {
     const host = steadyHost();
     const received: number[] = [];
     const events: string[] = [];
@@ -78,7 +78,7 @@ describe('a peer one release back', () => {
     expect(host.pendingTimers).toBe(0);
   });
 
-  it('that is a client: our server takes it in and speaks its version', async () => {
+  it('that is a client is accepted by our server, which uses its version', async () => {
     const host = steadyHost();
     const received: number[] = [];
     const events: string[] = [];
@@ -122,7 +122,7 @@ describe('a peer one release back', () => {
     expect(host.pendingTimers).toBe(0);
   });
 
-  it('speaks with us in both directions through cuts, also when it is told of two lanes', async () => {
+  it('exchanges messages in both directions through cuts, also when two lanes are configured', async () => {
     for (const side of ['client', 'server'] as const) {
       const pair = await openPair({
         [side]: { versions: { min: 1, max: 1 } },
@@ -156,7 +156,7 @@ describe('a peer one release back', () => {
     expect([pair.sessions.length, pair.session().received.length, pair.faults]).toEqual([1, 30, []]);
   });
 
-  it('gets what was said before anybody knew that it has one lane only', async () => {
+  it('receives messages that were queued before it was known to have only one lane', async () => {
     const pair = openPairUnchecked({
       server: { versions: { min: 1, max: 1 } },
       client: { lane: (note) => (note.n > 1 ? 'control' : 'data') },
@@ -176,7 +176,7 @@ describe('the version', () => {
     .tuple(fc.integer({ min: 1, max: 255 }), fc.integer({ min: 1, max: 255 }))
     .map(([a, b]): VersionRange => ({ min: Math.min(a, b), max: Math.max(a, b) }));
 
-  it('is the highest that both speak, the same from either side', () => {
+  it('is the highest that both support, the same from either side', () => {
     fc.assert(
       fc.property(range, range, (one, other) => {
         const common = commonVersion(one, other);
@@ -216,12 +216,12 @@ describe('the version', () => {
     expect(pair.events[0]).toBe(`refused ${both}`);
     expect(pair.refusals[0]).toBe(`the socket closed: ${both}`);
     await pair.host.advance(5_000);
-    // Not for good: whichever end is older may be upgraded meanwhile.
+    // The refusal is not final, because the older end may be upgraded.
     expect(pair.client.state()).toBe('connecting');
     expect(pair.wires.length).toBeGreaterThan(3);
   });
 
-  it('cannot be talked down by somebody on the way', async () => {
+  it('cannot be downgraded by an intermediary', async () => {
     const pair = await openPair({
       wire: {
         tamper(data, from) {

@@ -102,7 +102,7 @@ describe('a link over WebSockets', () => {
     expect(sessions).toHaveLength(1);
   });
 
-  it('takes a server that is not there for a failed attempt, and finds it when it is', async () => {
+  it('treats a missing server as a failed attempt, and connects once it is there', async () => {
     let calls = 0;
     const nowhere = 'ws://127.0.0.1:1';
     openClient(() => {
@@ -137,7 +137,7 @@ describe('a link over WebSockets', () => {
     expect((await closed)[0]).toBe(1000);
   });
 
-  it('tells when what it was given to send may be used again', async () => {
+  it('signals when the bytes that it sent may be reused', async () => {
     const sent = new Promise<void>((resolve) => {
       const ws = dial();
       ws.once('open', () => wsSocket(ws).send(new Uint8Array(100_000), resolve));
