@@ -2,21 +2,21 @@ import { sha256 } from '#runtime/identity/digest.ts';
 
 import type { NodeRow, PartitionRow } from './cluster-store.ts';
 
-/** The partition of an entity, for ever: the first byte of the SHA-256 of its id. At most 256 partitions. */
+/** The partition of an entity: the first byte of the SHA-256 of its id. It never changes. There are at most 256 partitions. */
 export function partitionOfEntity(id: string, partitions: number): number {
   return (sha256(new TextEncoder().encode(id))[0] ?? 0) % partitions;
 }
 
-/** The first byte of a hash says the partition of an entity: there are no more. */
-const MOST_PARTITIONS = 256;
+/** One byte of a hash selects the partition, so there cannot be more. */
+const MAX_PARTITIONS = 256;
 const KEPT_NODES = 256;
 const draws = new Map<string, Float64Array>();
 
-/** For each partition the logarithm of a number uniform in (0, 1), a function of both names. Every look asks for them all. */
+/** For each partition, the logarithm of a number that is uniform in (0, 1) and derived from both names. Every poll needs all of them. */
 function drawsOf(node: string): Float64Array {
   let known = draws.get(node);
   if (known === undefined) {
-    known = Float64Array.from({ length: MOST_PARTITIONS }, (_, partition) => {
+    known = Float64Array.from({ length: MAX_PARTITIONS }, (_, partition) => {
       const hash = sha256(new TextEncoder().encode(`${partition} ${node}`));
       return Math.log((new DataView(hash.buffer, hash.byteOffset).getUint32(0) + 1) / (2 ** 32 + 1));
     });
@@ -27,18 +27,18 @@ function drawsOf(node: string): Float64Array {
 }
 
 /**
- * Which node shall own a partition: weighted rendezvous hashing (Thaler and Ravishankar 1998; weights by -w / ln u). All nodes
- * come to the same answer without asking each other, and a node that comes or goes moves only the partitions it wins or had.
- * Undefined when nobody is up.
+ * The node that should own a partition, by weighted rendezvous hashing (Thaler and Ravishankar 1998; weights by -w / ln u). All nodes
+ * compute the same result independently, and a node that joins or leaves moves only the partitions that it wins or had. Undefined if no
+ * node is up.
  */
 function targetOf(partition: number, candidates: readonly Candidate[]): string | undefined {
   let best: string | undefined;
-  let most = 0;
+  let bestScore = 0;
   for (const { id, weight, logs } of candidates) {
     const score = -weight / (logs[partition] ?? -Infinity);
-    if (score > most) {
+    if (score > bestScore) {
       best = id;
-      most = score;
+      bestScore = score;
     }
   }
   return best;
@@ -49,13 +49,16 @@ interface Candidate extends Pick<NodeRow, 'id' | 'weight'> {
 }
 
 export interface Moves {
-  /** Mine by the hash, and free or left by the dead. */
+  /** Partitions that the hash assigns to this node, and that are free or whose owner is dead. */
   readonly take: readonly number[];
-  /** Mine by the row, somebody else's by the hash. */
+  /** Partitions that this node owns, and that the hash assigns to another. */
   readonly give: readonly number[];
 }
 
-/** What this node has to do so that everybody owns what the hash says. Rows whose owner is alive are the owner's to give. */
+/**
+ * The moves by which this node converges on the assignment of the hash. A partition with a live owner moves only when that owner releases
+ * it.
+ */
 export function movesOf(me: string, nodes: readonly NodeRow[], partitions: readonly PartitionRow[]): Moves {
   const alive = new Map(nodes.map((node) => [node.id, node.incarnation]));
   const candidates = nodes.filter(({ status }) => status === 'up').map(({ id, weight }) => ({ id, weight, logs: drawsOf(id) }));

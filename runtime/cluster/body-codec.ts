@@ -4,7 +4,7 @@ import { Refusal, type RefusalDetail } from '#runtime/actor/errors.ts';
 import { ActorRef } from '#runtime/actor/ref.ts';
 import { GridError, isListed } from '#runtime/errors.ts';
 
-/** How an actor's address travels: who holds the actor, and under what name it knows it. */
+/** The serialized form of an actor ref: the node of the actor, and its name there. */
 export interface RemoteAddress {
   readonly node: string;
   readonly name: string;
@@ -13,7 +13,7 @@ export interface RemoteAddress {
 
 export interface BodyCodec {
   encode(value: unknown): Uint8Array;
-  /** @throws when the bytes are none of `encode` */
+  /** @throws if `encode` did not produce the bytes */
   decode(bytes: Uint8Array): unknown;
 }
 
@@ -21,14 +21,14 @@ const MARK = '$actor';
 const REFUSAL = '$refusal';
 
 /**
- * Payloads as bytes. Plain data, byte arrays, maps and refusals go as they are; addresses of actors, wherever they stand, are replaced
- * by what another node can make an address of.
+ * Serializes payloads. Plain data, byte arrays, maps and refusals are encoded as they are. Actor refs, at any depth, are replaced by
+ * addresses from which another node can create a ref.
  */
 export function createBodyCodec(addresses: {
   readonly toAddress: (ref: ActorRef) => RemoteAddress;
   readonly toRef: (address: RemoteAddress) => ActorRef;
 }): BodyCodec {
-  // Records that live no longer than their message: objects stay objects, and maps stay maps.
+  // Record definitions last only for their message. Objects stay objects, and maps stay maps.
   const packr = new Packr({ useRecords: true, maxSharedStructures: 0, mapsAsObjects: false, copyBuffers: true });
 
   function outgoing(value: unknown): unknown {
@@ -59,7 +59,10 @@ export function createBodyCodec(addresses: {
   };
 }
 
-/** The object with its fields changed: itself when none does, as in most messages. Copies cost more than all else here. */
+/**
+ * Maps the fields of an object. If none changes, as in most messages, it returns the object itself, because copying is the largest cost
+ * here.
+ */
 function fields(object: object, change: (value: unknown) => unknown): object {
   const before = object as Record<string, unknown>;
   let after = before;

@@ -1,52 +1,54 @@
 /**
- * What several coordinators agree on, as verbs: who lives, and who owns which partition at which epoch. Leases are measured by the
- * database's calendar, which may be set forward or back: then they run out early or late. See `renewals.ts` for the late ones.
+ * The shared state of several coordinators: which nodes are alive, and which owns each partition at which epoch. Leases are measured by the
+ * database's wall clock, so they expire early or late if that is changed. `renewals.ts` handles the late ones.
  *
- * Leases are for liveness, epochs for safety. Two nodes may believe for a moment that they own a partition; only the one with
- * the higher epoch can write, because every write names its epoch. `memory/` and `postgres/` implement this file, and one
- * contract suite holds them equal.
+ * Leases provide liveness, and epochs safety. Two nodes may briefly both believe that they own a partition, but only the one with the
+ * higher epoch can write, because every write names its epoch. `memory/` and `postgres/` implement this interface, and one contract suite
+ * checks both.
  */
 export interface ClusterStore {
-  /** Begins a life. Older lives of the same id, or of the same address on the same host, are over: that process is gone. */
+  /**
+   * Starts an incarnation. It ends older incarnations with the same id, or with the same address on the same host, because that process is
+   * gone.
+   */
   join(node: NewNode, ttlMs: number): Promise<Joined>;
-  /** Prolongs the lease. False: somebody declared this life over, and nothing that it owns may be used any more. */
+  /** Extends the lease. False means that another node has ended this incarnation, which must no longer use anything that it owns. */
   renew(life: NodeLife, ttlMs: number): Promise<boolean>;
-  /** From now on it is given nothing more, and hands off what it has. */
+  /** Marks the node as draining: it gets no further partitions and hands over those that it has. */
   drain(life: NodeLife): Promise<void>;
-  /** Ends the life by itself: its partitions are free. */
+  /** Ends the node's own incarnation, and frees its partitions. */
   leave(life: NodeLife): Promise<void>;
   /**
-   * Ends the life of another one, on good suspicion: its partitions can be taken before its lease has run out, and its open
-   * transactions are ended, so that they hold nobody up. A false suspicion costs one needless move. With `renewal`: only if that
-   * is still the last one. False: it was over, or has renewed its lease since.
+   * Ends the incarnation of a suspected node. Its partitions can then be taken before its lease expires, and its open transactions are
+   * terminated. A false suspicion costs one needless move. With `renewal`, it applies only if that is still the last renewal. Returns false
+   * if the incarnation had already ended or has renewed since.
    */
   expire(life: NodeLife, renewal?: string): Promise<boolean>;
-  /** The nodes whose lease runs. */
+  /** The nodes with a valid lease. */
   nodes(): Promise<readonly NodeRow[]>;
   /** All partitions, in order. */
   partitions(): Promise<readonly PartitionRow[]>;
   /**
-   * Takes those of the partitions that are free or whose owner's life is over, one by one, while the taker's own lease runs. An owner
-   * whose lease has only run out loses its life with them: it could renew it, and would go on with what others have now.
-   * Each gets an epoch above all before it, and not below the milliseconds since 1970: a database that lost its last commits
-   * still never gives the same epoch twice. And above those that were `seen`: the calendar may have been set back as well. Waits
-   * for writes that hold a partition at its old epoch, and ends those of the dead.
+   * Takes those of the partitions that are free or whose owner's incarnation has ended, while the taker's own lease is valid. An owner
+   * whose lease has merely expired is ended too, because it could otherwise renew and continue.
+   *
+   * Each partition gets an epoch above all earlier ones and at least the current time in milliseconds, so that a database that lost its
+   * last commits never issues an epoch twice. The epoch is also above those in `seen`, in case the clock was set back as well. The call
+   * waits for writes that hold a partition at its old epoch, and terminates those of dead nodes.
    */
   takeOver(life: NodeLife, partitions: readonly number[], seen?: ReadonlyMap<number, number>): Promise<ReadonlyMap<number, number>>;
   /** Frees those of the partitions that it still owns at these epochs. */
   release(life: NodeLife, epochs: ReadonlyMap<number, number>): Promise<void>;
 }
 
-/** One life of one node: a process that was declared dead and finds itself alive begins a new one. */
+/** One incarnation of a node. A process that was declared dead but is still running starts a new one. */
 export interface NodeLife {
   readonly id: string;
   readonly incarnation: number;
 }
 
 export interface Joined extends NodeLife {
-  /**
-   * Some owner's lease has run out and nobody has ended its life: if the database was away, it renews the lease in a moment.
-   */
+  /** Some owner's lease has expired but its incarnation has not been ended. If the database was down, that owner will renew shortly. */
   readonly othersLapsed: boolean;
 }
 
@@ -54,9 +56,9 @@ export interface NewNode {
   readonly id: string;
   /** Where the other nodes reach it. */
   readonly address: string;
-  /** The machine, so that two that both call themselves localhost are not taken for one. */
+  /** The machine, so that two nodes with the same localhost address are not confused. */
   readonly host: string;
-  /** Ed25519, 64 hex digits: the database vouches for it. */
+  /** An Ed25519 key in 64 hex digits. Nodes trust it because it is in the database. */
   readonly publicKey: string;
   /** Its share of the partitions, against those of the others. */
   readonly weight: number;
@@ -64,22 +66,22 @@ export interface NewNode {
 
 export interface NodeRow extends NewNode, NodeLife {
   readonly status: 'up' | 'draining';
-  /** Names the last renewal of its lease: after the next one it is another. */
+  /** Identifies the last renewal of its lease, and changes with each renewal. */
   readonly renewal: string;
 }
 
 export interface PartitionRow {
   readonly id: number;
   readonly epoch: number;
-  /** The life that took it last; null: free. Its lease may be over. */
+  /** The incarnation that took it last, whose lease may have expired; null if the partition is free. */
   readonly owner: NodeLife | null;
 }
 
-/** State of one entity, and who may write it: the basis of entities that keep nothing but this. */
+/** Stores the state of an entity and fences its writers, for entities that have no other tables. */
 export interface EntityStore {
   /** Claims the entity for this epoch and reads it. Null: a higher epoch has claimed it, so the caller is a zombie. */
   claim(entity: EntityKey, epoch: number): Promise<EntityState | null>;
-  /** Writes the next version. False: another epoch or version stands there; nothing was written. */
+  /** Writes the next version. Returns false, and writes nothing, if the stored epoch or version differs. */
   write(entity: EntityKey, expected: { readonly epoch: number; readonly version: number }, state: Uint8Array): Promise<boolean>;
 }
 
@@ -98,15 +100,15 @@ export interface EntityState {
 /** Timers that outlive every process. */
 export interface TimerStore {
   /**
-   * Sets or replaces the timer; it comes due `inMs` from now by the database's clock. Answers its version, which grows
-   * with each that is set under this name: whoever is woken by the same version twice was woken by one timer. Null: the partition is at another epoch; nothing was written.
+   * Sets or replaces the timer, which is due `inMs` from now by the database's clock. Returns its version, which rises each time that this
+   * name is set, so that a repeated firing can be recognized. Returns null, and writes nothing, if the partition is at another epoch.
    */
   set(timer: NewTimer, epoch: number): Promise<number | null>;
   /** False: there is none, or the partition is at another epoch. */
   cancel(entity: EntityKey, timer: string, epoch: number): Promise<boolean>;
   /** Timers that are due, of partitions that still are at these epochs; the earliest first. */
   due(epochs: ReadonlyMap<number, number>, limit: number): Promise<readonly DueTimer[]>;
-  /** The entity has handled it: it is gone, unless it was set anew meanwhile. */
+  /** Deletes a timer that its entity has handled, unless it was set again meanwhile. */
   done(timer: DueTimer): Promise<void>;
 }
 

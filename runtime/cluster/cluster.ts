@@ -23,31 +23,31 @@ import type { SlicedHost } from './slices.ts';
 /**
  * This process as a node of a cluster. States:
  *
- * - outside: before `start`. Messages wait, nothing is owned.
- * - member: it has a lease. Looks at the database each second, alone every few, and at once when another node says so or dials:
- *   takes and hands off partitions, dials who is new, declares dead who is. Lease lost (somebody declared *this* life over, as of a process that was
- *   frozen) -> outside, everything dropped, and after a pause a new life.
- * - leaving: by `stop`: drains, hands off, leaves. Final.
+ * - outside: before `start`. Messages wait, and nothing is owned.
+ * - member: it has a lease. It polls the database every second (less often when alone), and at once when another node asks it to or
+ *   connects. It then takes and hands over partitions, dials new nodes and declares dead ones. If its own incarnation was ended, for
+ *   example while the process was frozen -> outside; it drops everything and rejoins after a delay.
+ * - leaving: after `stop`, it drains, hands over and leaves. This state is final.
  */
 export interface Cluster {
   readonly id: string;
-  /** Joins. Settles when what this node shall own at first is active. */
+  /** Joins the cluster. Resolves when this node's initial partitions are active. */
   start(): Promise<void>;
-  /** Of every partition whose owner is known. Claims and other writes under an owner's epoch may come from any node. */
+  /** The epoch of every partition whose owner is known. Any node may make claims and other writes under an owner's epoch. */
   readonly epochs: ReadonlyMap<number, number>;
-  /** Of the partitions that are active here. */
+  /** The epochs of the partitions that are active here. */
   readonly owned: ReadonlyMap<number, number>;
-  /** To an entity, wherever it lives. 'accepted' may also mean that it waits for its partition's owner. */
+  /** Sends to an entity on any node. 'accepted' may also mean that the message is waiting for its partition's owner. */
   tell(kind: string, id: string, name: string, payload: unknown): Admission;
   ask(kind: string, id: string, name: string, payload: unknown, timeoutMs: number): Promise<unknown>;
   readonly actors: RemoteActors;
   /** Ids of the other nodes. */
   readonly peers: readonly string[];
-  /** Whether that other node lives and can be reached from here, as of the last 1.5 s. */
+  /** Whether that node was alive and reachable from here within the last 1.5 s. */
   answers(node: string): boolean;
   /** A socket that another node opened. */
   accept(socket: SocketLike): void;
-  /** What the database says may be news. */
+  /** Polls the database now. */
   look(): void;
   readonly isHeld: boolean;
   counts(): RouterCounts;
@@ -60,17 +60,17 @@ export interface ClusterTimes {
   readonly renewMs: number;
   /** The lease is given up this long before the database would. */
   readonly marginMs: number;
-  /** Nothing may hang on a lost word: look at the database this often. */
+  /** The interval for polling the database, so that nothing depends on a message that may be lost. */
   readonly pollMs: number;
-  /** This often while no other node is there and all is as it should be. */
+  /** The polling interval while this node is alone and has nothing to do. */
   readonly alonePollMs: number;
-  /** And this often while a node is silent. */
+  /** The polling interval while a node is silent. */
   readonly suspectPollMs: number;
-  /** Before a new life begins. */
+  /** The delay before a new incarnation starts. */
   readonly rejoinMs: number;
   /**
-   * After the database failed, others are not judged by their leases for this long: they, too, could not renew. One that asked just before
-   * it came back waits for its answer until that is given up, 2 s, and then asks again.
+   * After a database outage, other nodes are not judged by their leases for this long, because they could not renew either. A renewal that
+   * was sent just before the recovery times out after 2 s, and is then retried.
    */
   readonly graceMs: number;
 }
@@ -86,13 +86,13 @@ export const CLUSTER_TIMES: ClusterTimes = {
   graceMs: 3_000,
 };
 
-/** Who leaves goes when nothing came for so long and nothing waits, or after so many times that: 5 s. */
+/** A leaving node exits when nothing has arrived for this long and nothing is queued, or after 5 s at most. */
 const QUIET_MS = 50;
-const MOST_QUIETS = 100;
+const MAX_QUIET_WAITS = 100;
 
 export interface ClusterOptions {
   readonly host: Host;
-  /** The one that `system` runs on. */
+  /** The host that `system` runs on. */
   readonly slices: Pick<SlicedHost, 'onSlice'>;
   readonly system: System;
   readonly store: ClusterStore;
@@ -100,14 +100,14 @@ export interface ClusterOptions {
   readonly key: KeyPair;
   readonly partitions: number;
   readonly hosts: ReadonlyMap<string, EntityHost>;
-  /** Of the actors whose addresses travel inside of messages. */
+  /** The protocols of the actors whose refs travel inside messages. */
   readonly protocols: readonly Protocol[];
   readonly dial: (address: string, onRefused: () => void) => SocketLike;
   readonly log: Log;
   readonly onDeadLetter?: (letter: EntityDeadLetter) => void;
-  /** A session of another node broke off: what it told actors here may have been lost. */
+  /** A session of another node broke, so its messages to actors here may have been lost. */
   readonly onBroken?: (node: string) => void;
-  /** The presence store's word on a node, where there is one. */
+  /** Whether the presence store misses a node, if there is such a store. */
   readonly isAbsent?: (node: string) => boolean;
   readonly times?: Partial<ClusterTimes>;
 }
@@ -121,7 +121,7 @@ export function createCluster(options: ClusterOptions): Cluster {
   let known: readonly NodeRow[] = [];
   let looking: Promise<void> | undefined;
   let lookAgain = false;
-  /** The last look went through to its end. */
+  /** Whether the last poll completed. */
   let settled = false;
   let poll: Cancellable | undefined;
   let rejoin: Cancellable | undefined;
@@ -158,7 +158,7 @@ export function createCluster(options: ClusterOptions): Cluster {
       const isPeer = ({ id }: NodeRow): boolean => id === peer;
       const row = known.find(isPeer) ?? (await store.nodes()).find(isPeer);
       if (row !== undefined && !known.some(isPeer)) {
-        // What it asks is answered on our own link to it, and may come before the next look.
+        // Replies to its asks go over our own link to it, and may be needed before the next poll.
         if (life !== undefined) meet([...known, row]);
         look();
       }
@@ -169,7 +169,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     onLost(peer, messages) {
       log.warn({ peer, messages: messages.length }, 'messages to a node were lost');
       router.lost(messages);
-      // Nothing else tells those who watch them.
+      // Their watchers would not be notified otherwise.
       for (const message of messages) if (message.type === 'ended') peers.send(peer, message);
       router.forget(peer);
       asks.nodeLost(peer);
@@ -255,7 +255,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     }
   }
 
-  /** An answer that nobody here understands, as of a newer node, fails its question alone. */
+  /** A reply that cannot be decoded, such as one from a newer node, fails only its own ask. */
   function answered(question: number, body: Uint8Array): void {
     let value: unknown;
     try {
@@ -278,7 +278,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     poll = host.scheduler.after(failures.hasSilent ? times.suspectPollMs : calmMs, look);
   }
 
-  /** Looks now, or once more after the look that is under way. */
+  /** Polls now, or once more after the poll in progress. */
   function look(): void {
     if (state !== 'member' || life === undefined) return;
     if (looking !== undefined) {
@@ -289,7 +289,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     looking = lookOnce(life)
       .catch((error: unknown) => {
         judgeAfter = host.clock.now() + times.graceMs;
-        log.warn({ error }, 'the cluster could not be looked at');
+        log.warn({ error }, 'the cluster state could not be read');
       })
       .finally(() => {
         looking = undefined;
@@ -305,14 +305,14 @@ export function createCluster(options: ClusterOptions): Cluster {
     const asked = host.clock.now();
     const before = known;
     const [nodes, partitions] = await Promise.all([store.nodes(), store.partitions()]);
-    // Who dialled meanwhile may have joined after the database was asked. Then the next look follows at once.
+    // A node that connected meanwhile may have joined after the query. The next poll then follows at once.
     if (life !== current || known !== before || host.clock.now() < judgeAfter) return;
     for (const { id } of known) if (id !== node.id && !nodes.some((one) => one.id === id)) gone(id);
     meet(nodes);
     failures.saw(known, asked);
     router.probeAgain();
     for (const { id, epoch, owner } of partitions) if (owner !== null && epoch > (epochs.get(id) ?? 0)) epochs.set(id, epoch);
-    // A node that is not in the list any more finds out by its lease, and takes nothing until then.
+    // A node that is no longer listed finds that out from its lease, and takes nothing until then.
     if (!nodes.some(({ id, incarnation }) => id === current.id && incarnation === current.incarnation)) return;
     tellOutdated(partitions);
     await ownership.reconcile(current, nodes, partitions, epochs);
@@ -324,7 +324,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     peers.update(nodes);
   }
 
-  /** A database that lost its last commits gives partitions back to owners who may not know that others had them since. */
+  /** A database that lost its last commits returns partitions to owners that may not know that others have had them since. */
   function tellOutdated(partitions: readonly PartitionRow[]): void {
     const outdated = new Map<string, [number, number][]>();
     for (const { id, epoch, owner } of partitions) {
@@ -343,7 +343,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     actors.forget(peer, 'gone');
   }
 
-  /** Who leaves meanwhile waits for it, and is no member when it has settled. */
+  /** A concurrent `stop` waits for the join, and the node is then no member. */
   function join(): Promise<void> {
     joining = joinOnce();
     return joining;
@@ -381,12 +381,12 @@ export function createCluster(options: ClusterOptions): Cluster {
   async function startAnew(): Promise<void> {
     router.died();
     if (isLeaving()) return;
-    log.warn({ node: node.id }, 'this node was declared dead: it begins anew');
+    log.warn({ node: node.id }, 'this node was declared dead and rejoins the cluster');
     life = undefined;
     state = 'outside';
     poll?.cancel();
-    // Entities that could not be ended can write nothing any more: their epochs are over.
-    await ownership.loseAll().catch((error: unknown) => log.error({ error }, 'what this node owned could not be ended in order'));
+    // Entities that could not be stopped cannot write any more, because their epochs are over.
+    await ownership.loseAll().catch((error: unknown) => log.error({ error }, 'the partitions of this node could not be stopped cleanly'));
     if (isLeaving()) return;
     rejoin = host.scheduler.after(times.rejoinMs, () => {
       join().then(look, (error: unknown) => {
@@ -397,12 +397,12 @@ export function createCluster(options: ClusterOptions): Cluster {
   }
 
   /**
-   * Others write to us until they have looked, and what was sent from here waits until they own what we handed off, which takes them as
-   * long as their entities need to wake. A link that closes before would lose both.
+   * Other nodes send here until their next poll, and messages from here wait until the new owners have activated their entities. Closing
+   * the links earlier would lose both.
    */
   async function sendOnWhatIsLeft(): Promise<void> {
     let came = -1;
-    for (let waits = 0; waits < MOST_QUIETS && peers.ids.some((peer) => peers.isUp(peer)); waits++) {
+    for (let waits = 0; waits < MAX_QUIET_WAITS && peers.ids.some((peer) => peers.isUp(peer)); waits++) {
       const { received, waiting } = router.counts();
       if (received === came && waiting === 0 && !peers.isSending) return;
       came = received;
@@ -418,7 +418,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     async start() {
       await join();
       look();
-      // Whoever has started serves, and has to own its part by then.
+      // A started node serves requests, so it must own its partitions by then.
       if (judgeAfter > host.clock.now()) await pause(host, judgeAfter - host.clock.now()).then(look);
       await looking;
     },
@@ -440,7 +440,7 @@ export function createCluster(options: ClusterOptions): Cluster {
       state = 'leaving';
       poll?.cancel();
       rejoin?.cancel();
-      // Whoever joins hears of its failure.
+      // The caller of `join` receives that error.
       await joining?.catch(() => {});
       if (wasMember && leaving !== undefined) {
         try {
@@ -452,8 +452,8 @@ export function createCluster(options: ClusterOptions): Cluster {
           await store.leave(leaving);
           peers.sendAll({ type: 'look' });
         } catch (error) {
-          // The lease runs out by itself.
-          log.warn({ error }, 'the cluster could not be left in order');
+          // The lease expires by itself.
+          log.warn({ error }, 'the cluster could not be left cleanly');
         }
       }
       lease?.stop();

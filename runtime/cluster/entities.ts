@@ -28,7 +28,7 @@ export interface EntityKindOptions<P extends Protocol> {
   readonly timersOf: (key: EntityKey, epoch: number) => EntityTimers;
   /** Of the whole cluster. */
   readonly partitions: number;
-  /** An entity that got no message for this long is put away; the next message wakes it again. */
+  /** An entity that receives no message for this long is passivated; the next message activates it again. */
   readonly idleMs: number;
 }
 
@@ -45,9 +45,9 @@ const EntitiesProtocol = protocol('entities', {
   deactivate: tell<{ partitions: readonly number[]; handleMs: number; done: () => void }>(),
 });
 
-/** So long a partition that is handed off waits for what its entities were given. What is left then becomes dead letters. */
+/** How long a handover waits for entities to handle their queued messages. The rest become dead letters. */
 const HANDLE_MS = 5_000;
-/** Between two looks at the mailboxes of those that end. */
+/** The interval for polling the mailboxes of stopping entities. */
 const LOOK_MS = 5;
 
 interface Live<P extends Protocol> {
@@ -55,24 +55,24 @@ interface Live<P extends Protocol> {
   readonly partition: number;
   readonly epoch: number;
   usedAt: number;
-  /** Messages that came while it is being put away. */
+  /** Messages that arrived while it is being passivated. */
   leaving: Delivery[] | undefined;
 }
 
-/** Partitions that are given away, at the epochs at which they are. */
+/** Partitions that are being handed over, with their epochs. */
 interface Ending {
   readonly epochs: ReadonlyMap<number, number | undefined>;
-  /** So long their entities may go on with what they were given. */
+  /** The deadline for their entities to handle their queued messages. */
   readonly until: number;
   readonly done: () => void;
 }
 
-/** Entities that are woken by their first message and put away when nobody needs them: one actor each, under one supervisor. */
+/** Hosts entities that are activated by their first message and passivated when idle: one actor each, under one supervisor. */
 export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>): EntityHost {
   const { system, kind, actor, store, idleMs } = options;
-  /** What the node owns outlives their supervisor, which ends when too many of them fail at once. */
+  /** The owned partitions must survive a restart of the supervisor, which crashes when too many entities fail at once. */
   const epochs = new Map<number, number>();
-  /** And so does what it gives away: whoever waits for that would wait for ever. */
+  /** So must the handovers in progress, or their callers would wait for ever. */
   const endings = new Set<Ending>();
   const entities = system.spawn({
     id: `entities-${kind}`,
@@ -96,7 +96,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
           if (epoch === undefined) return undefined;
           const key = { kind, id, partition };
           const args: EntityArgs = { key, epoch, store, timers: options.timersOf(key, epoch) };
-          // The definition wants exactly these arguments; the conditional type of a spec cannot see it.
+          // The definition takes exactly these arguments, but the conditional type of a spec cannot infer that.
           const ref = context.spawn<P, EntityArgs>({ id: childOf(id), actor, restart: 'transient', args });
           const entity: Live<P> = { ref, partition, epoch, usedAt: 0, leaving: undefined };
           live.set(id, entity);
@@ -143,7 +143,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
             for (const [partition, epoch] of more) epochs.set(partition, epoch);
           },
           deactivate({ partitions, handleMs, done }) {
-            // They may be taken again, at other epochs, before the last entity of this one has ended.
+            // The partitions may be taken again, at other epochs, before the last entity of this handover has stopped.
             const ending = {
               epochs: new Map(partitions.map((partition) => [partition, epochs.get(partition)])),
               until: context.clock.now() + handleMs,
@@ -164,7 +164,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
     async deactivate(partitions, why) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const admission = entities.deactivate({ partitions, handleMs: why === 'lost' ? 0 : HANDLE_MS, done: resolve });
-      // They go on: another node must not begin yet.
+      // The entities are still running, so another node must not start yet.
       if (admission === 'full' && why === 'handed-off') throw new MailboxFull(`the entities of ${kind}`, 'deactivate');
       if (admission !== 'accepted') resolve();
       await promise;
@@ -182,7 +182,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
   };
 }
 
-/** The name of its actor: an entity may be called anything, an actor may not. */
+/** The id of an entity's actor. Entity ids may contain any character, but actor ids may not. */
 function childOf(id: string): string {
   return `:${id.replaceAll('%', '%25').replaceAll('/', '%2F')}`;
 }

@@ -7,23 +7,23 @@ import { createRenewals } from './renewals.ts';
 import { createSuspicions } from './suspicion.ts';
 
 /**
- * Which other nodes are dead, as this one sees it. A life is declared over when nothing listens any more where its link led, when it is silent
- * and others say so too (`Suspicions`), or when it does not renew its lease (`Renewals`). The database has the last word.
+ * Decides which other nodes are dead. An incarnation is ended when its established address refuses connections, when it is silent and
+ * others confirm that (`Suspicions`), or when it does not renew its lease (`Renewals`). The database makes the final decision.
  */
 export interface FailureDetector {
-  /** A node that was reached before says nothing. */
+  /** Whether a node that was reachable has fallen silent. */
   readonly hasSilent: boolean;
-  /** Nothing comes on our link to it. */
+  /** Nothing arrives on our link to the peer. */
   silent(peer: NodeLife): void;
-  /** Our link to it is there (again). */
+  /** Our link to the peer is up. */
   heard(peer: NodeLife): void;
-  /** Nothing listens at its address, where nobody has reached it yet. */
+  /** The peer's address refuses connections, and was never reached. */
   refused(peer: NodeLife): void;
-  /** Nothing listens any more where our link to it led. */
+  /** The peer's address refuses connections, although our link had reached it. */
   dead(peer: NodeLife): void;
-  /** What another node hears of a third one. */
+  /** Receives another node's report about a third one. */
   told(witness: string, message: Extract<NodeMessage, { type: 'silent' | 'heard' }>): void;
-  /** The nodes that there are, as the database answered when it was asked at `asked`. */
+  /** Receives the node list from a database query that started at `asked`. */
   saw(nodes: readonly NodeRow[], asked: number): void;
   /** The node is not in the list any more. */
   forget(peer: string): void;
@@ -36,11 +36,11 @@ export interface FailureDetectorOptions {
   readonly log: Log;
   readonly times: { readonly ttlMs: number; readonly renewMs: number };
   readonly isAbsent: ((node: string) => boolean) | undefined;
-  /** Whether that life is one of the cluster's, and this node one that may judge it. */
+  /** Whether that incarnation is a member, and this node may judge it. */
   readonly mayJudge: (life: NodeLife) => boolean;
   readonly tellAll: (message: NodeMessage) => void;
   readonly onSilent: () => void;
-  /** A life was declared over, or turned out to be over. */
+  /** An incarnation was ended, or was found to have ended. */
   readonly onJudged: () => void;
 }
 
@@ -50,7 +50,7 @@ export function createFailureDetector(options: FailureDetectorOptions): FailureD
   const suspicions = createSuspicions({ clock, isAbsent });
   const silent = new Set<string>();
   const declared = new Set<string>();
-  /** Whom nobody has reached yet, and where nothing listens. */
+  /** Nodes that were never reached and whose address refuses connections. */
   const refused = new Set<string>();
 
   function suspect(suspected: NodeLife, witness: string): void {
@@ -101,13 +101,13 @@ export function createFailureDetector(options: FailureDetectorOptions): FailureD
       else suspicions.heard(life, witness);
     },
     saw(nodes, asked) {
-      // Who was silent a moment ago may be missing in the presence store by now.
+      // A node that was silent a moment ago may be missing from the presence store by now.
       for (const one of nodes) if (silent.has(one.id)) suspect(one, me);
       renewals.saw(nodes, asked);
       for (const one of nodes) {
-        // Whoever lives renews its lease, also where a wrong address or a firewall keeps others out.
-        const patienceMs = refused.has(one.id) ? 1.5 * times.renewMs : times.ttlMs;
-        if (one.id !== me && renewals.missingMs(one) >= patienceMs) declareDead(one, one.renewal);
+        // A live node renews its lease even if a wrong address or a firewall makes it unreachable.
+        const timeoutMs = refused.has(one.id) ? 1.5 * times.renewMs : times.ttlMs;
+        if (one.id !== me && renewals.missingMs(one) >= timeoutMs) declareDead(one, one.renewal);
       }
     },
     forget(peer) {

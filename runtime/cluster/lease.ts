@@ -1,19 +1,19 @@
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 /**
- * This node's lease, as seen from within. States:
+ * This node's view of its own lease. States:
  *
  * - held: the last renewal was sent less than TTL minus margin ago, by this process's monotonic clock.
- * - overdue: it was not. The database may have let the lease run out, so nothing that this node owns may be used. A process
- *   that was frozen finds itself here at its first slice. A renewal that succeeds -> held.
- * - lost: a renewal was refused: the life was declared over. Final; the owner begins a new life.
+ * - overdue: it was not. The lease may have expired in the database, so nothing that this node owns may be used. A process that was frozen
+ *   enters this state at its first slice. A successful renewal -> held.
+ * - lost: a renewal was refused, because the incarnation was ended. This state is final; the owner starts a new incarnation.
  * - ended: by `stop`.
  *
- * The deadline counts from *before* the renewal was sent, so it lies before the database's own, whatever the way took.
+ * The deadline counts from before the renewal was sent, so it precedes the database's deadline whatever the latency was.
  */
 export interface Lease {
   readonly state: 'held' | 'overdue' | 'lost' | 'ended';
-  /** Reads the clock. Call it at the dispatcher's slices, not for each message. Answers whether the lease is held. */
+  /** Returns whether the lease is held. It reads the clock, so call it once per dispatcher slice and not per message. */
   check(): boolean;
   stop(): void;
 }
@@ -23,7 +23,7 @@ export interface LeaseOptions {
   readonly ttlMs: number;
   readonly renewMs: number;
   readonly marginMs: number;
-  /** When the renewal that began this life was sent. */
+  /** When the renewal that started this incarnation was sent. */
   readonly since: number;
   readonly renew: () => Promise<boolean>;
   readonly onOverdue: () => void;
@@ -64,7 +64,7 @@ export function startLease(options: LeaseOptions): Lease {
         alarm.cancel();
         alarm = host.scheduler.after(Math.max(0, deadline - host.clock.now()), () => void check());
         next = host.scheduler.after(renewMs, renew);
-        // An answer that was long under way renews nothing that could be relied on.
+        // A reply that took too long may confirm a lease that has already expired.
         if (state === 'overdue' && host.clock.now() < deadline) {
           state = 'held';
           options.onHeld();

@@ -5,13 +5,13 @@ import { z } from 'zod';
 const Epoch = z.number().int().nonnegative();
 const Partition = z.number().int().min(0).max(65_535);
 const NodeId = z.string().min(1).max(100);
-/** Characters in a refusal. A longer one would end the session of the node that sends it. */
-export const LONGEST_TEXT = 10_000;
+/** The maximum length of a refusal. A longer one would end the sender's session. */
+export const MAX_TEXT_LENGTH = 10_000;
 const Body = z.custom<Uint8Array>((value) => value instanceof Uint8Array);
-/** Numbers the questions of one sender. */
+/** Numbers the asks of one sender. */
 const Question = z.number().int().nonnegative();
 const Lifetime = z.strictObject({ id: NodeId, incarnation: z.number().int().positive() });
-/** Of the trace that the message belongs to, if there is one. For nodes that read it: see `HELLO`. */
+/** The trace that the message belongs to, if any. It is sent only to nodes that support it; see `HELLO`. */
 const Traceparent = z.string().max(100).optional();
 
 const EntityMessage = z.strictObject({
@@ -19,11 +19,11 @@ const EntityMessage = z.strictObject({
   kind: z.string().min(1).max(100),
   id: z.string().min(1).max(500),
   partition: Partition,
-  /** At which the sender believes its receiver to own the partition. */
+  /** The epoch at which the sender believes that the receiver owns the partition. */
   epoch: Epoch,
   name: z.string().min(1).max(100),
   body: Body,
-  /** An ask, which is answered; without it a tell. */
+  /** Present for an ask, and absent for a tell. */
   ask: z.strictObject({ question: Question, timeoutMs: z.number().positive() }).optional(),
   traceparent: Traceparent,
 });
@@ -31,14 +31,14 @@ export type EntityMessage = z.infer<typeof EntityMessage>;
 
 export const NodeMessage = z.discriminatedUnion('type', [
   EntityMessage,
-  /** NotOwner: the very message comes back, and what the answering node knows of the partition. */
+  /** The receiver is not the owner. It returns the message with what it knows about the partition. */
   z.strictObject({ type: z.literal('bounced'), message: EntityMessage, epoch: Epoch, owner: NodeId.nullable() }),
-  /** Answered in order, so that the asker knows that all bounces of what it sent before have come. */
+  /** Probes are answered in order, so the reply shows that all earlier bounces have arrived. */
   z.strictObject({ type: z.literal('probe'), partition: Partition, probe: Question }),
   z.strictObject({ type: z.literal('probed'), partition: Partition, probe: Question }),
   z.strictObject({
     type: z.literal('actor'),
-    /** A name that the receiver published, or one that it gave an address away under. */
+    /** A name that the receiver has published, or under which it has exported a ref. */
     to: z.string().min(1).max(200),
     name: z.string().min(1).max(100),
     body: Body,
@@ -50,28 +50,28 @@ export const NodeMessage = z.discriminatedUnion('type', [
     type: z.literal('refusal'),
     question: Question,
     code: z.string().max(100),
-    message: z.string().max(LONGEST_TEXT),
+    message: z.string().max(MAX_TEXT_LENGTH),
     path: z.string().max(1_000).optional(),
-    fix: z.string().max(LONGEST_TEXT).optional(),
+    fix: z.string().max(MAX_TEXT_LENGTH).optional(),
   }),
-  /** The receiver tells when this actor of its own has ended. */
+  /** Asks the receiver to report when this actor of its own has ended. */
   z.strictObject({ type: z.literal('watch'), to: z.string().min(1).max(200) }),
   z.strictObject({ type: z.literal('ended'), to: z.string().min(1).max(200) }),
   /** The sender owns these partitions now. */
   z.strictObject({ type: z.literal('owned'), life: Lifetime, epochs: z.array(z.tuple([Partition, Epoch])).max(65_536) }),
-  /** The receiver's partitions, and higher epochs than the database gives them: it has lost commits. */
+  /** Reports higher epochs for the receiver's partitions than the database has, which means that the database has lost commits. */
   z.strictObject({ type: z.literal('seen'), epochs: z.array(z.tuple([Partition, Epoch])).max(65_536) }),
-  /** Something changed that is in the database: look. */
+  /** Asks the receiver to poll the database. */
   z.strictObject({ type: z.literal('look') }),
   z.strictObject({ type: z.literal('silent'), life: Lifetime }),
   z.strictObject({ type: z.literal('heard'), life: Lifetime }),
 ]);
 export type NodeMessage = z.infer<typeof NodeMessage>;
 
-/** What a node says of itself when it dials another one. Nodes one release back say null, and end the session over a field they do not know. */
+/** The features that a node announces when it dials. Nodes of the previous release send null, and end the session at an unknown field. */
 export const HELLO = { readsTraces: true };
 
-/** The message as the node can read it that said this; undefined when it has not said anything yet. */
+/** Converts a message for the node that sent this hello, which is undefined if it has sent none yet. */
 export function readableTo(hello: unknown, message: NodeMessage): NodeMessage {
   if (typeof hello === 'object' && hello !== null && 'readsTraces' in hello) return message;
   if (message.type === 'bounced') return { ...message, message: untraced(message.message) };

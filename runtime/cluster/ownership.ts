@@ -6,19 +6,20 @@ import type { Router } from './router.ts';
 /**
  * The partitions of this node: free -> activating -> active -> draining -> free, or at any time lost.
  *
- * Each look compares what the database says with what the hash wants: takes what is free or left by the dead, wakes its hosts,
- * and then tells the others; hands off what is another node's, in batches: stops admitting, lets the hosts finish, frees the
- * rows, and then wakes the others. Never does the new owner begin while the old one still works: it is the rows that say so.
+ * Each poll compares the database with the assignment of the hash. The node takes partitions that are free or whose owner is dead,
+ * activates their hosts, and then notifies the others. It hands over partitions of other nodes in batches: it stops admitting messages,
+ * lets the hosts finish, frees the rows, and then notifies the others. The rows ensure that a new owner never starts while the old one
+ * still works.
  *
- * Whatever fails on the way, in taking or in handing off, is forgotten here and stays ours by its row. So the next look finds it
- * as if it had just been taken: it is woken, and handed off again if it still is another node's.
+ * A partition whose takeover or handover fails is forgotten here but stays ours by its row. The next poll treats it as just taken: it is
+ * activated, and handed over again if it still belongs to another node.
  */
 export interface Ownership {
-  /** Active partitions, by their epochs. The same map for ever. */
+  /** The epochs of the active partitions. It is always the same map object. */
   readonly active: ReadonlyMap<number, number>;
   /**
-   * Acts on what the database said just now; `seen` are the highest epochs that anybody has heard of. Settles when what was
-   * taken is active. One call at a time: what the database says is then never older than what was taken here.
+   * Acts on a fresh database state; `seen` are the highest epochs that any node knows. Resolves when the taken partitions are active. Calls
+   * must not overlap, so that the state is never older than this node's last takeover.
    */
   reconcile(
     life: NodeLife,
@@ -28,7 +29,7 @@ export interface Ownership {
   ): Promise<void>;
   /** Hands everything off: no node is there to take it, or this one leaves. */
   handOffAll(life: NodeLife): Promise<void>;
-  /** This life is over: nothing may be used or written any more. */
+  /** Called when this incarnation has ended. Nothing may be used or written any more. */
   loseAll(): Promise<void>;
 }
 
@@ -42,15 +43,15 @@ export interface OwnershipOptions {
   readonly onFreed: () => void;
 }
 
-/** So many partitions are handed off at once: the others of a node go on while a batch rests. */
+/** The number of partitions that are handed over at once. The node's other partitions keep running meanwhile. */
 const BATCH = 64;
 
 export function createOwnership({ store, hosts, router, onOwned, onFreed }: OwnershipOptions): Ownership {
-  /** Everything that this node holds in memory, by its epoch; `active` is the part that is open. */
+  /** The epochs of all partitions that this node holds in memory; `active` is the subset that admits messages. */
   const held = new Map<number, number>();
   const active = new Map<number, number>();
   let handingOff: Promise<void> | undefined;
-  /** Lives that were lost. */
+  /** The number of lost incarnations. */
   let losses = 0;
 
   async function activate(life: NodeLife, epochs: ReadonlyMap<number, number>): Promise<void> {
@@ -113,8 +114,8 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
   }
 
   /**
-   * A database that lost its last commits may say that a partition is ours at an epoch below what was given since. Nobody who
-   * has seen the higher one obeys us then: it is freed here, and taken anew above both.
+   * A database that lost its last commits may give us a partition at an epoch below one that was issued since. Peers that have seen the
+   * higher epoch would ignore us, so the partition is freed and taken again above both.
    */
   async function claimAgain(
     life: NodeLife,
@@ -135,7 +136,7 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
       const partitions = await claimAgain(life, rows, seen);
       const alive = new Map(nodes.map((node) => [node.id, node.incarnation]));
       const kept: number[] = [];
-      /** Taken before, and the answer was lost, or it could not be woken or handed off then. */
+      /** Partitions that were taken earlier, but whose reply was lost or whose activation or handover failed. */
       const forgotten: [number, number][] = [];
       for (const row of partitions) {
         const { id, epoch, owner } = row;
@@ -144,22 +145,22 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
         else forgotten.push([id, epoch]);
       }
       if (handingOff === undefined && kept.length < held.size) await drop([...held.keys()].filter((p) => !kept.includes(p)));
-      // Most grids have one coordinator, and most of its looks find nothing to do.
+      // Most grids have one coordinator, and most of its polls find nothing to do.
       if (nodes.length === 1 && kept.length === partitions.length && handingOff === undefined) return;
       const { take, give } = movesOf(life.id, nodes, partitions);
       const taken = new Map(await store.takeOver(life, take, seen));
-      // What was taken for a life that ended meanwhile is free again, or another node's.
+      // Partitions that were taken for an incarnation that has since ended are free again, or belong to another node.
       if (losses > before) return;
       if (handingOff === undefined) for (const [p, epoch] of forgotten) if (!held.has(p)) taken.set(p, epoch);
       const giving = give.filter((p) => active.has(p));
       if (giving.length > 0) handingOff ??= handOff(life, giving).finally(() => (handingOff = undefined));
-      // The next look must not begin beside either of them, even when one has failed.
+      // Wait for both, even if one fails, so that the next poll overlaps neither.
       for (const outcome of await Promise.allSettled([activate(life, taken), handingOff])) {
         if (outcome.status === 'rejected') throw outcome.reason;
       }
     },
     async handOffAll(life) {
-      // Whoever waits for that one hears of its failure.
+      // The caller of that handover receives its error.
       await handingOff?.catch(() => {});
       handingOff = handOff(life, [...active.keys()]).finally(() => (handingOff = undefined));
       await handingOff;

@@ -12,22 +12,22 @@ import type { NodeRow } from './cluster-store.ts';
 import { HELLO, NodeMessage, readableTo } from './node-message.ts';
 
 /**
- * The links between the nodes: each node dials each other one and sends on its own link, so that nobody has to agree who dials.
- * Order holds per sender and receiver; answers go the other way, on the other link.
+ * The links between nodes. Each node dials every other one and sends only on its own link, so they need not agree who dials. Order holds
+ * per sender and receiver. Replies use the other node's link.
  */
 export interface Peers {
   /** A socket that another node opened. */
   accept(socket: SocketLike): void;
-  /** Dials those who are new, and hangs up on those who are gone. */
+  /** Dials new nodes, and closes the links to those that are gone. */
   update(nodes: readonly NodeRow[]): void;
   /** 'closed' when there is no such peer. */
   send(node: string, message: NodeMessage): Admission;
   sendAll(message: NodeMessage): void;
   /** False while its link is lost: what is sent then may be lost with its session. */
   isUp(node: string): boolean;
-  /** It has given a sign of life in the last 1.5 s, as every node does that lives and can be reached. */
+  /** Whether the node has sent anything in the last 1.5 s, as every live and reachable node does. */
   answers(node: string): boolean;
-  /** Nodes that are there have not acknowledged all that was sent to them. */
+  /** Whether a current node has not yet acknowledged everything that was sent to it. */
   readonly isSending: boolean;
   readonly ids: readonly string[];
   close(): Promise<void>;
@@ -37,11 +37,11 @@ export interface PeersOptions {
   readonly host: Host;
   readonly id: string;
   readonly key: KeyPair;
-  /** Opens a socket to another node; calls `onRefused` when a process that lives would have been reached and none was. */
+  /** Opens a socket to another node. Calls `onRefused` if the host is reachable but no process listens. */
   readonly dial: (address: string, onRefused: () => void) => SocketLike;
   readonly publicKeyOf: (node: string) => Promise<string | undefined>;
   readonly onMessage: (from: string, message: NodeMessage) => void;
-  /** The link to that node is there (again): what waited can go. */
+  /** The link to that node is up, so queued messages can be sent. */
   readonly onUp: (node: string) => void;
   /** These were sent and not acknowledged, and their session is over: they may have arrived or not. */
   readonly onLost: (node: string, messages: readonly NodeMessage[]) => void;
@@ -49,14 +49,14 @@ export interface PeersOptions {
   readonly onBroken: (node: string) => void;
   readonly onSilent: (node: NodeRow) => void;
   readonly onHeard: (node: NodeRow) => void;
-  /** Nothing listens any more where its link led before. */
+  /** The node's address refuses connections, although its link had reached it. */
   readonly onDead: (node: NodeRow) => void;
-  /** Nothing listens at its address, which never led there: it may be dead, or have told a wrong one. */
+  /** The node's address refuses connections, and was never reached. The node may be dead, or have advertised a wrong address. */
   readonly onRefused: (node: NodeRow) => void;
   readonly onFault: (node: string, error: unknown) => void;
 }
 
-/** A peer that says nothing for three pings is silent. */
+/** A peer that misses three pings is silent. */
 const LIMITS: Partial<LinkLimits> = {
   handshakeMs: 2_000,
   pingAfterMs: 500,
@@ -67,18 +67,18 @@ const LIMITS: Partial<LinkLimits> = {
   windowMessages: 65_536,
   backoffMinMs: 25,
   backoffMaxMs: 500,
-  farewellMs: 500,
+  closeTimeoutMs: 500,
 };
 
-/** Who dialled asks for signs of life; who hears him ask need not ask as well, and does only when that is overdue. */
+/** The dialling side sends the pings. The accepting side pings only when those are overdue. */
 const ACCEPTED: Partial<LinkLimits> = { ...LIMITS, pingAfterMs: 750 };
 
-/** Nobody says these again, and somebody may wait for them for ever: they wait for room on the link. */
+/** These messages are never repeated and may be awaited for ever, so they are queued while the link is full. */
 const WAITING: ReadonlySet<NodeMessage['type']> = new Set(['watch', 'ended', 'answer', 'refusal']);
-const MOST_WAITING = 65_536;
+const MAX_WAITING = 65_536;
 
 interface Dialled {
-  /** The life that the link leads to now: a node that begins another one keeps its link. */
+  /** The incarnation that the link now leads to. A node that starts a new one keeps its link. */
   node: NodeRow;
   readonly link: LinkClient<NodeMessage>;
   readonly backlog: Backlog<NodeMessage>;
@@ -119,7 +119,7 @@ export function createPeers(options: PeersOptions): Peers {
       host,
       limits: LIMITS,
       connect() {
-        // A refusal speaks of the life that was dialled; the next one may have begun when it is heard.
+        // A refusal concerns the incarnation that was dialled; the next one may have started by the time that it arrives.
         const life = dialled.get(node.id)?.node ?? node;
         return options.dial(life.address, () => (wasThere ? options.onDead(life) : options.onRefused(life)));
       },
@@ -127,7 +127,7 @@ export function createPeers(options: PeersOptions): Peers {
       key,
       serverKey: node.publicKey,
       hello: () => HELLO,
-      // Nothing is sent on a link but by the one who dialled it.
+      // Only the dialling side sends on a link.
       decode(raw) {
         throw new Error(`an answer came on a link that carries none: ${typeof raw}`);
       },
@@ -147,7 +147,7 @@ export function createPeers(options: PeersOptions): Peers {
       onRoom: hasRoom,
       onFault: (error) => options.onFault(node.id, error),
     });
-    const backlog = new Backlog<NodeMessage>({ send: (message) => link.send(message), lane: () => 'data', most: MOST_WAITING });
+    const backlog = new Backlog<NodeMessage>({ send: (message) => link.send(message), lane: () => 'data', most: MAX_WAITING });
     function hasRoom(): void {
       try {
         backlog.room();
@@ -173,7 +173,7 @@ export function createPeers(options: PeersOptions): Peers {
       const wanted = new Map(nodes.filter((node) => node.id !== id).map((node) => [node.id, node]));
       for (const peer of dialled.values()) {
         const now = wanted.get(peer.node.id);
-        // A closed link was refused for good: as a life that was declared over, and perhaps is followed by a new one.
+        // A closed link was refused permanently, as that of an ended incarnation. A new incarnation may have followed.
         if (now === undefined || now.address !== peer.node.address || peer.link.state() === 'closed') hangUp(peer);
         else if (now.incarnation !== peer.node.incarnation) peer.node = now;
       }

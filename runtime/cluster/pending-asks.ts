@@ -1,16 +1,16 @@
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
-/** Questions that wait for another node's answer. Each ends: with the answer, a refusal, its deadline, or its node. */
+/** Asks that await another node's reply. Each ends with the reply, a refusal, its deadline, or the loss of its node. */
 export interface PendingAsks {
   open(timeoutMs: number): { readonly question: number; readonly answer: Promise<unknown> };
-  /** Its answer now depends on that node; undefined: on none, as the question came back. */
+  /** Records the node that will reply; undefined if the ask has bounced. */
   sentTo(question: number, node: string | undefined): void;
   answered(question: number, value: unknown): void;
   refused(question: number, error: unknown): void;
-  /** False once it has ended: nobody waits any more. */
+  /** False once the ask has ended. */
   isOpen(question: number): boolean;
-  /** The node is gone, or a session with it, and with it perhaps question or answer. */
+  /** The node or a session with it is lost, and perhaps the ask or its reply too. */
   nodeLost(node: string): void;
   close(): void;
 }

@@ -1,10 +1,10 @@
 import { Refusal } from '#runtime/actor/errors.ts';
 
-import { LONGEST_TEXT, type NodeMessage } from './node-message.ts';
+import { MAX_TEXT_LENGTH, type NodeMessage } from './node-message.ts';
 
 export type RefusalMessage = Extract<NodeMessage, { type: 'refusal' }>;
 
-/** A failed ask on its way to the asker. What is not an expected failure says nothing of the inside. */
+/** Converts the error of an ask for the caller on another node. An unexpected error reveals no internals. */
 export function refusalOf(question: number, error: unknown, message?: string): RefusalMessage {
   if (!Refusal.is(error)) {
     return { type: 'refusal', question, code: 'ACTOR_CLOSED', message: message ?? 'the actor could not answer' };
@@ -14,9 +14,9 @@ export function refusalOf(question: number, error: unknown, message?: string): R
     type: 'refusal',
     question,
     code: error.code,
-    message: error.message.slice(0, LONGEST_TEXT),
+    message: error.message.slice(0, MAX_TEXT_LENGTH),
     ...(path === undefined ? {} : { path }),
-    ...(fix === undefined ? {} : { fix: fix.slice(0, LONGEST_TEXT) }),
+    ...(fix === undefined ? {} : { fix: fix.slice(0, MAX_TEXT_LENGTH) }),
   };
 }
 

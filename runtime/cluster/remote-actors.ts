@@ -14,8 +14,8 @@ import type { PendingAsks } from './pending-asks.ts';
 import { refusalOf } from './refusals.ts';
 
 /**
- * Addresses of actors on other nodes. Each is an actor of this node, a proxy, that sends on what it gets: so it is told, asked
- * and watched like any other, and ends when the actor there ends, or its node.
+ * Refs to actors on other nodes. Each is a local proxy actor that forwards its messages. It can be told, asked and watched like any actor,
+ * and ends when the remote actor or its node does.
  */
 export interface RemoteActors {
   readonly codec: BodyCodec;
@@ -24,7 +24,10 @@ export interface RemoteActors {
   /** The actor that another node published under that name. */
   on<P extends Protocol>(node: string, name: string, protocol: P): Ref<P>;
   receive(from: string, message: Extract<NodeMessage, { type: 'actor' | 'watch' | 'ended' }>): void;
-  /** A session with the node is over: proxies that might miss an end are asked for anew when it lives, ended when it does not. */
+  /**
+   * A session with the node has ended. Proxies might miss a termination, so they renew their watches if the node is alive, and stop
+   * otherwise.
+   */
   forget(node: string, how: 'gone' | 'cut'): void;
 }
 
@@ -43,7 +46,7 @@ export interface RemoteActorsOptions {
 
 type Ask = NonNullable<Extract<NodeMessage, { type: 'actor' }>['ask']>;
 
-/** An actor of this node that others have an address of. */
+/** An actor of this node to which other nodes have a ref. */
 interface Export {
   readonly ref: ActorRef;
   readonly protocol: Protocol;
@@ -119,7 +122,7 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
     if (of === undefined) throw new RangeError(`nobody here knows the protocol '${address.protocol}'`);
     if (address.node !== me) return proxyOf(address, of).ref;
     const known = exports.get(address.name);
-    // It has ended meanwhile. An address of somebody who never lived says the same.
+    // The actor has ended. A ref to an actor that never existed behaves the same.
     return known?.ref ?? ended(of);
   }
 
@@ -170,7 +173,7 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
     return proxy;
   }
 
-  /** @throws when the message cannot leave: there is no link or no room on it, or the link does not carry it */
+  /** @throws if the message cannot be sent: there is no link, its window is full, or it cannot carry the value */
   function post({ node, name: to }: RemoteAddress, name: string, payload: unknown, ask?: Ask): void {
     const traceparent = traceparentOf(currentContext());
     const body = codec.encode(payload);
@@ -189,7 +192,7 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
           Object.fromEntries(
             Object.entries(of.messages).map(([name, { kind }]) => [
               name,
-              // It takes the next message at once: who asks there stands in no line with others.
+              // The proxy takes its next message at once, so that asks do not queue behind each other.
               kind === 'ask'
                 ? (payload: never) => context.answerLater<never>((reply) => proxy.ask(name, payload, reply))
                 : (payload: never) => proxy.tell(name, payload),
@@ -224,7 +227,7 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
     }
     answerOf(known, name, body, ask)
       .then((value) => peers.send(from, { type: 'answer', question: ask.question, body: codec.encode(value) }))
-      // Also of a question that nobody here understands, and of an answer that no link carries.
+      // This also covers an ask that cannot be decoded, and a reply that the link cannot carry.
       .catch((error: unknown) => peers.send(from, refusalOf(ask.question, error)));
   }
 

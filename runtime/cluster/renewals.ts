@@ -3,25 +3,24 @@ import type { Clock } from '#runtime/actor/host.ts';
 import type { NodeLife, NodeRow } from './cluster-store.ts';
 
 /**
- * For how long the nodes have not renewed their leases, by this process's monotonic clock. The database measures leases by its
- * calendar: one that is set back by a minute prolongs them all by a minute, those of the dead as well.
+ * Measures how long each node has not renewed its lease, by this process's monotonic clock. The database uses its wall clock, so setting
+ * that back by a minute extends all leases, including those of dead nodes.
  *
- * Who has not renewed for a whole TTL can be ended, because it relies on nothing any more. Its deadline lies TTL less the margin
- * after the moment in which it sent its last renewal, by its own clock. That was before the renewal was first seen here, and the
- * look that still found no other began a TTL after that. So the deadline has passed by both clocks, unless they go apart by more
- * than the margin's share of the TTL: a quarter, where real ones differ by less than a thousandth. Nor is it prolonged meanwhile:
- * `ClusterStore.expire` ends only who has not renewed since.
+ * A node that has not renewed for a whole TTL can be ended safely. Its deadline is TTL minus margin after it sent its last renewal, by its
+ * own clock. That was before the renewal was first seen here, and the poll that still found no newer one began a TTL after that. The
+ * deadline has therefore passed by both clocks, unless they drift apart by more than the margin's share of the TTL, which is a quarter;
+ * real clocks differ by less than 0.1%. `ClusterStore.expire` ends the node only if it has not renewed since.
  */
 export interface Renewals {
-  /** What the database answered when it was asked at `asked`. */
+  /** Receives the node list from a database query that started at `asked`. */
   saw(nodes: readonly NodeRow[], asked: number): void;
-  /** For how long, at least, this life had not renewed its lease when it was looked at last, in ms. */
+  /** A lower bound, in ms, for how long this incarnation had not renewed its lease at the last poll. */
   missingMs(life: NodeLife): number;
 }
 
 interface Seen {
   readonly renewal: string;
-  /** When it was seen first. */
+  /** When this renewal was first seen. */
   readonly at: number;
   readonly missingMs: number;
 }

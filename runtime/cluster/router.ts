@@ -10,42 +10,43 @@ import type { PendingAsks } from './pending-asks.ts';
 import { errorOf, refusalOf } from './refusals.ts';
 
 /**
- * Brings messages to entities, wherever their partition is owned. A partition, as seen from here:
+ * Routes messages to entities, on whichever node owns their partition. This node sees a partition as:
  *
- * - own: coming (others have read so in the database, and we have not; messages wait) -> activating (they wait) -> active (delivered
- *   at once) -> draining (they wait, those of others go back).
- *   While the lease is overdue an active one is treated as an activating one.
- * - another node's: messages go there with the epoch that we believe in; a node that does not own it at just that epoch sends
- *   them back (`bounced`), in order.
- * - unknown: messages wait, in order, up to a bound; beyond it they are dead letters with the reason `overflow`.
- * - held: the owner changed while messages were on their way to the old one. Until a probe has come back from there, and with it
- *   all bounces, everything waits: nothing overtakes what was sent before it.
+ * - own: coming (others have read that from the database but this node has not; messages wait) -> activating (they wait) -> active (they
+ *   are delivered) -> draining (they wait, and those of other nodes bounce). While the lease is overdue, an active partition is treated as
+ *   activating.
+ * - another node's: messages are sent there with the expected epoch. A node that does not own the partition at exactly that epoch returns
+ *   them (`bounced`), in order.
+ * - unknown: messages wait in order, up to a bound. Beyond it they become dead letters with the reason `overflow`.
+ * - held: the owner changed while messages were in transit to the old one. All messages wait until a probe has returned from there, and
+ *   with it all bounces, so that none overtakes an earlier one.
  *
- * Delivery is at most once. What was on its way to a node that died is lost, counted, and told. Its sender waits for it no more, and what it
- * sends next goes elsewhere. So it stays lost when that node was only taken for dead: it is not passed on from there, nor taken back here.
+ * Delivery is at most once. A message in transit to a node that died is lost, counted and reported, and the sender's next messages go
+ * elsewhere. It therefore stays lost even if that node was wrongly declared dead: it is neither forwarded from there nor taken back here.
  *
- * Order rests on the way back. A tell that a living node cannot send back goes on from there, as that is better than to lose it, and may be overtaken.
+ * Ordering depends on bounces. If a live node cannot return a tell, it forwards it instead of losing it, and later messages may overtake
+ * it.
  */
 export interface Router {
   tell(kind: string, id: string, name: string, payload: unknown): Admission;
   ask(kind: string, id: string, name: string, payload: unknown, timeoutMs: number): Promise<unknown>;
   receive(from: string, message: EntityMessage): void;
-  /** Another node knows a newer owner. What waits here for it goes back before the answer does. */
+  /** Another node knows a newer owner. Its waiting messages are returned before the reply. */
   probe(from: string, probe: Extract<NodeMessage, { type: 'probe' }>): void;
   bounced(from: string, bounce: Extract<NodeMessage, { type: 'bounced' }>): void;
   probed(from: string, partition: number, probe: number): void;
-  /** What is known of a partition from the database or another node; what is older than known is ignored. */
+  /** Records a partition's owner from the database or another node. Older information is ignored. */
   learn(partition: number, epoch: number, owner: string | null): void;
   setLocal(partition: number, local: LocalPartition | null): void;
-  /** Tries what waits for this node, or (undefined) everything. */
+  /** Retries the messages that wait for this node, or all if it is undefined. */
   flush(node?: string): void;
-  /** Asks again where an answer to a probe is due: the other node may have had no way to give it. */
+  /** Repeats unanswered probes, because the other node may have had no link for the reply. */
   probeAgain(): void;
-  /** A session to that node is over: nothing of what was sent there comes back. */
+  /** A session to that node has ended, so no message that was sent there will bounce. */
   forget(node: string): void;
-  /** This node was declared dead: what waits here for others goes back to them now, or nowhere. */
+  /** This node was declared dead. Waiting messages of other nodes are returned now, or dropped. */
   died(): void;
-  /** Messages of a session that is over: those for entities, also on their way back, are dead letters. */
+  /** Takes the undelivered messages of an ended session. Those for entities, including bounces, become dead letters. */
   lost(messages: readonly NodeMessage[]): void;
   counts(): RouterCounts;
 }
@@ -70,9 +71,12 @@ export interface EntityDeadLetter {
   readonly kind: string;
   readonly id: string;
   readonly name: string;
-  /** No room to wait for an owner; lost with a node; the entity did not take it; nobody here knows this kind; no link or codec carries it. */
+  /**
+   * In order: the queue for an owner was full; it was lost with a node; the entity refused it; the kind is unknown here; it cannot be
+   * encoded.
+   */
   readonly reason: 'overflow' | 'lost' | 'refused' | 'no-host' | 'unfit';
-  /** Why it is unfit. */
+  /** Why it cannot be encoded. */
   readonly error?: unknown;
 }
 
@@ -85,7 +89,7 @@ export interface RouterOptions {
   readonly asks: PendingAsks;
   /** Whether this node may use what it owns. */
   readonly isHeld: () => boolean;
-  /** It was declared dead, and has not begun another life yet. */
+  /** Whether this node was declared dead and has not started a new incarnation yet. */
   readonly isDead: () => boolean;
   readonly onDeadLetter: (letter: EntityDeadLetter) => void;
   /** Messages that may wait per partition. */
@@ -94,7 +98,7 @@ export interface RouterOptions {
 
 const CAPACITY = 4_096;
 
-/** A message on its way. Its body is made when it leaves this node, or was made by another one. */
+/** A message in transit. Its body is encoded when it leaves this node, or was encoded by another. */
 interface Parcel {
   readonly kind: string;
   readonly id: string;
@@ -104,21 +108,21 @@ interface Parcel {
   readonly ask: { readonly question: number; readonly timeoutMs: number } | undefined;
   /** Who sent it: another node, or (undefined) this one. */
   readonly from: string | undefined;
-  /** Of whoever sent it: what waits goes on amid the work of others. */
+  /** The sender's trace context, because a waiting message is sent later during unrelated work. */
   readonly context: ReturnType<typeof currentContext>;
 }
 
 interface Route {
   epoch: number;
   owner: string | null;
-  /** The last epoch at which it was ours. Once that is over it does not come again. */
+  /** The last epoch at which this node owned the partition. It never recurs. */
   ours: number;
-  /** Where messages of ours went last, and at which epoch, while that session lasts. */
+  /** The node and epoch to which our messages were last sent, while that session lasts. */
   sentTo: { readonly node: string; readonly epoch: number } | undefined;
-  /** The probe that is under way, and to whom. */
+  /** The outstanding probe, and its recipient. */
   held: { readonly node: string; readonly probe: number } | undefined;
   waiting: Parcel[];
-  /** So many of the waiting came back from an earlier owner; the next one that comes back stands behind them. */
+  /** How many of the waiting messages bounced from an earlier owner. The next bounce is queued after them. */
   returned: number;
 }
 
@@ -153,16 +157,16 @@ export function createRouter(options: RouterOptions): Router {
   }
 
   function enqueue(parcel: Parcel, route: Route, at: number): Admission {
-    // What comes back was admitted before: it is never the one that has to go.
+    // A bounced message was admitted before, so it is never the one that is dropped.
     if (route.waiting.length >= capacity && at === route.waiting.length) {
-      bury(parcel, 'overflow');
+      recordDeadLetter(parcel, 'overflow');
       return 'full';
     }
     route.waiting.splice(at, 0, parcel);
     return 'accepted';
   }
 
-  /** Delivers or sends it, or says that it has to wait. Never throws: others wait behind it. */
+  /** Delivers or sends the message, or reports that it must wait. It never throws, because other messages are queued behind it. */
   function pass(parcel: Parcel, route: Route): Admission | 'wait' {
     if (route.held !== undefined) return 'wait';
     const own = local.get(parcel.partition);
@@ -171,17 +175,17 @@ export function createRouter(options: RouterOptions): Router {
       if (route.owner === null || route.owner === me || !peers.isUp(route.owner)) return 'wait';
       return forward(parcel, route, route.owner);
     } catch (error) {
-      return bury(parcel, 'unfit', error);
+      return recordDeadLetter(parcel, 'unfit', error);
     }
   }
 
   function deliver(parcel: Parcel): Admission {
     const { kind, id, name, ask, from } = parcel;
     const host = hosts.get(kind);
-    if (host === undefined) return bury(parcel, 'no-host');
+    if (host === undefined) return recordDeadLetter(parcel, 'no-host');
     if (ask === undefined) {
       const admission = host.tell(id, name, payloadOf(parcel));
-      if (admission !== 'accepted') bury(parcel, 'refused');
+      if (admission !== 'accepted') recordDeadLetter(parcel, 'refused');
       else counts.delivered += 1;
       return admission;
     }
@@ -192,7 +196,7 @@ export function createRouter(options: RouterOptions): Router {
           if (from === undefined) asks.answered(ask.question, value);
           else peers.send(from, { type: 'answer', question: ask.question, body: codec.encode(value) });
         })
-        // Also of an answer that no link carries.
+        // This also covers a reply that the link cannot carry.
         .catch((error: unknown) => {
           if (from === undefined) asks.refused(ask.question, error);
           else peers.send(from, refusalOf(ask.question, error));
@@ -204,7 +208,7 @@ export function createRouter(options: RouterOptions): Router {
 
   function forward(parcel: Parcel, route: Route, owner: string): Admission | 'wait' {
     const { ask } = parcel;
-    // A full window is room that comes back: the message waits here, where the bound is.
+    // A full window opens again, so the message waits here, where the queue is bounded.
     if (peers.send(owner, messageOf(parcel, route.epoch)) !== 'accepted') return 'wait';
     counts.forwarded += 1;
     if (route.sentTo?.node !== owner || route.sentTo.epoch !== route.epoch) route.sentTo = { node: owner, epoch: route.epoch };
@@ -227,7 +231,7 @@ export function createRouter(options: RouterOptions): Router {
     return 'body' in content ? content.body : codec.encode(content.payload);
   }
 
-  function bury(
+  function recordDeadLetter(
     { kind, id, name, ask, from }: Pick<Parcel, 'kind' | 'id' | 'name' | 'ask' | 'from'>,
     reason: EntityDeadLetter['reason'],
     error?: unknown,
@@ -260,7 +264,7 @@ export function createRouter(options: RouterOptions): Router {
     route.epoch = epoch;
     route.owner = owner;
     hold(partition, route);
-    // It was on its way to us, and is another's.
+    // The partition was coming to this node, but now belongs to another.
     if (wasMine && owner !== me) giveBack(partition);
   }
 
@@ -270,21 +274,21 @@ export function createRouter(options: RouterOptions): Router {
     if (sentTo.node === route.owner && sentTo.epoch === route.epoch) return;
     route.sentTo = undefined;
     const probe = (probes += 1);
-    // Where there is no room for it now, `probeAgain` finds some.
+    // If the window is full now, `probeAgain` retries.
     if (peers.send(sentTo.node, { type: 'probe', partition, probe }) !== 'closed') route.held = { node: sentTo.node, probe };
   }
 
-  /** As told to who sent us what we do not take. Told that a partition which we have lost is still ours, it would send that again at once. */
+  /** The owner to report in a bounce. If this node named itself for a partition that it has lost, the sender would resend at once. */
   function otherOwner({ owner }: Route): string | null {
     return owner === me ? null : owner;
   }
 
-  /** Whether a message of another node that cannot go back to it may go on from here. An answer would not find its way. */
+  /** Whether a message that cannot be returned to its node may be forwarded from here. The reply to an ask could not be routed back. */
   function mayGoOn({ ask }: Pick<Parcel | EntityMessage, 'ask'>): boolean {
     return ask === undefined && !options.isDead();
   }
 
-  /** Sends back what waits for others (for all, or one): they number their questions, and know the order of what they sent. */
+  /** Returns waiting messages to their nodes (all, or one), because those number their asks and know the order of their messages. */
   function giveBack(partition: number, to?: string): void {
     const route = routeOf(partition);
     const { epoch } = route;
@@ -297,7 +301,7 @@ export function createRouter(options: RouterOptions): Router {
       const taken = peers.send(from, { type: 'bounced', message, epoch, owner }) === 'accepted';
       if (taken) counts.returned += 1;
       else if (mayGoOn(parcel)) return true;
-      else bury(parcel, 'lost');
+      else recordDeadLetter(parcel, 'lost');
       return false;
     });
   }
@@ -320,7 +324,7 @@ export function createRouter(options: RouterOptions): Router {
       const { kind, id, name, partition, epoch, body, ask } = message;
       const own = local.get(partition);
       const route = routeOf(partition);
-      // An epoch is given once: who names a newer one has read in the database that it is ours, and we have not had its answer yet.
+      // Epochs are unique, so a sender with a newer one has read that the partition is ours before our own query returned.
       if (own === undefined && epoch > route.epoch) changeOwner(partition, epoch, me);
       const isComing = own === undefined && route.owner === me && route.epoch === epoch && epoch > route.ours && !options.isDead();
       if (!isComing && (own?.epoch !== epoch || own.phase === 'draining')) {
@@ -332,26 +336,27 @@ export function createRouter(options: RouterOptions): Router {
           counts.returned += 1;
           return;
         }
-        if (!mayGoOn(message)) return void bury({ ...message, ask, from }, 'lost');
+        if (!mayGoOn(message)) return void recordDeadLetter({ ...message, ask, from }, 'lost');
       }
       submit({ kind, id, name, partition, content: { body }, ask, from, context: contextOf(message.traceparent) });
     },
     probe(from, { partition, probe }) {
       giveBack(partition, from);
-      // What had no room to go back goes on from here: nothing may overtake it. It is asked again.
+      // Messages that could not be returned are forwarded from here and must not be overtaken. The sender repeats the probe.
       if (!routeOf(partition).waiting.some((parcel) => parcel.from === from)) peers.send(from, { type: 'probed', partition, probe });
     },
     bounced(from, { message, epoch, owner }) {
       const { kind, id, name, partition, body, ask } = message;
       const route = routeOf(partition);
-      // It was counted as sent before; now it is on its way once more.
+      // It was counted as forwarded before, and is now in transit again.
       counts.forwarded -= 1;
-      if (route.sentTo?.node !== from && route.held?.node !== from) return void bury({ ...message, ask, from: undefined }, 'lost');
+      if (route.sentTo?.node !== from && route.held?.node !== from)
+        return void recordDeadLetter({ ...message, ask, from: undefined }, 'lost');
       if (ask !== undefined) asks.sentTo(ask.question, undefined);
       const at = route.returned;
       route.returned += 1;
       enqueue({ kind, id, name, partition, content: { body }, ask, from: undefined, context: contextOf(message.traceparent) }, route, at);
-      // The one who sent it back does not own it at the epoch at which we believed that it did.
+      // The node that bounced it does not own the partition at the expected epoch.
       if (route.owner === from && epoch <= route.epoch && owner !== from) route.owner = null;
       changeOwner(partition, epoch, owner);
       hold(partition, route);
@@ -406,11 +411,11 @@ export function createRouter(options: RouterOptions): Router {
       for (const message of messages) {
         if (message.type === 'entity') {
           counts.forwarded -= 1;
-          bury({ ...message, ask: message.ask, from: undefined }, 'lost');
+          recordDeadLetter({ ...message, ask: message.ask, from: undefined }, 'lost');
         } else if (message.type === 'bounced') {
           counts.returned -= 1;
-          // The number of its question is the other node's.
-          bury({ ...message.message, ask: undefined, from: undefined }, 'lost');
+          // The number of its ask belongs to the other node.
+          recordDeadLetter({ ...message.message, ask: undefined, from: undefined }, 'lost');
         }
       }
     },

@@ -1,6 +1,6 @@
 import type { Host } from '#runtime/actor/host.ts';
 
-/** A host for an actor system, and the place to hang something on the start of each of the dispatcher's slices. */
+/** A host for an actor system, with a hook at the start of each dispatcher slice. */
 export interface SlicedHost {
   readonly host: Host;
   /** Called at the start of each slice, that is at least once in 65,536 messages or 2 ms of work. One listener. */
@@ -8,8 +8,8 @@ export interface SlicedHost {
 }
 
 /**
- * A slice begins where the dispatcher is kicked and where it goes on after it yielded: both go through the scheduler. A process
- * that was frozen thaws in the middle of a slice at worst, so it handles no more than the rest of that slice before it notices.
+ * A slice begins when the dispatcher is kicked or resumes after a yield, and both go through the scheduler. A frozen process therefore
+ * handles at most the rest of one slice before the hook runs.
  */
 export function sliceHost(host: Host): SlicedHost {
   let listener = (): void => undefined;

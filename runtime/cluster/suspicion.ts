@@ -3,17 +3,17 @@ import type { Clock } from '#runtime/actor/host.ts';
 import type { NodeLife } from './cluster-store.ts';
 
 /**
- * When a silent node may be declared dead before its lease has run out. Safety does not depend on it (epochs do): a wrong
- * verdict costs one needless move.
+ * Decides when a silent node may be declared dead before its lease expires. Safety depends on epochs and not on this; a wrong decision
+ * costs one needless move.
  *
  * - Its address refuses connections: the process is gone. One witness is enough, because a frozen machine refuses nothing.
- * - It is silent: two witnesses have to say so within a few seconds, or one witness and the presence store. Alone against one
- *   silent peer nobody can tell whose cable was cut, and the lease decides.
+ * - It is silent: two witnesses must report that within a few seconds, or one witness and the presence store. A single node cannot tell
+ *   which side is disconnected, so then the lease decides.
  */
 export interface Suspicions {
-  /** A witness says that this life is silent. Answers whether it is dead now. */
+  /** Records that a witness finds this incarnation silent. Returns whether it now counts as dead. */
   silent(life: NodeLife, witness: string): boolean;
-  /** A witness heard of it again. */
+  /** Records that a witness has reached it again. */
   heard(life: NodeLife, witness: string): void;
 }
 
@@ -24,7 +24,7 @@ export interface SuspicionsOptions {
 }
 
 const WITNESSES = 2;
-/** What a witness said is worth something for this long. */
+/** How long a witness's report is valid. */
 const FRESH_MS = 5_000;
 
 export function createSuspicions({ clock, isAbsent }: SuspicionsOptions): Suspicions {

@@ -4,8 +4,8 @@ import type { DueTimer, EntityKey, TimerStore } from './cluster-store.ts';
 import type { EntityHost } from './entity-host.ts';
 
 /**
- * Fires durable timers of the partitions that this node owns. A timer is gone when its entity has handled it, so one whose
- * firing was cut short by a crash fires again, with the same version: at least once, and the entity can tell.
+ * Fires the durable timers of the partitions that this node owns. A timer is deleted when its entity has handled it, so it fires at least
+ * once. After a crash it fires again with the same version, by which the entity can recognize it.
  */
 export interface TimerRunner {
   of(key: EntityKey, epoch: number): EntityTimers;
@@ -42,7 +42,7 @@ const HANDLE_MS = 30_000;
 
 export function runTimers(options: TimerRunnerOptions): TimerRunner {
   const { host, store, hosts, owned, pollMs } = options;
-  /** Being handled: not to be fired again by the next look. */
+  /** Timers that are being handled, which the next poll must not fire again. */
   const firing = new Set<string>();
   let stopped = false;
   let next: Cancellable = host.scheduler.after(pollMs, look);
@@ -64,13 +64,13 @@ export function runTimers(options: TimerRunnerOptions): TimerRunner {
     return fresh.length >= BATCH;
   }
 
-  /** One that failed is left alone until the next look that is not in a hurry: else it would hold up those that are due after it. */
+  /** A timer that failed is skipped until the next regular poll, so that it does not block later ones. */
   async function fire(due: DueTimer): Promise<void> {
     const { entity, timer, version, payload } = due;
     const key = keyOf(due);
     firing.add(key);
     const target = hosts.get(entity.kind);
-    // Of a newer coordinator, whose turn comes again: it is not looked at here any more.
+    // This kind of entity belongs to a newer coordinator, so the timer is left for that one.
     if (target === undefined) return;
     try {
       await target.ask(entity.id, 'timerDue', { timer, version, payload } satisfies TimerDue, HANDLE_MS);

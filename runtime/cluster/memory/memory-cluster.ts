@@ -19,7 +19,7 @@ interface StoredTimer extends DueTimer {
   readonly dueAt: number;
 }
 
-/** `clock` is the database's. Only its calendar counts, as in PostgreSQL. */
+/** `clock` is the database's. As in PostgreSQL, only its wall clock counts. */
 export function createMemoryCluster(clock: Clock, count: number): MemoryCluster {
   const nodes = new Map<string, Node>();
   const partitions = Array.from({ length: count }, (_, id): PartitionRow => ({ id, epoch: 0, owner: null }));
@@ -33,7 +33,7 @@ export function createMemoryCluster(clock: Clock, count: number): MemoryCluster 
     return node.status !== 'gone' && node.leaseUntil > clock.wall() ? node : undefined;
   }
 
-  /** The node of this life unless it was declared over. Its lease may have run out. */
+  /** The node of this incarnation, unless that was ended. Its lease may have expired. */
   function standing({ id, incarnation }: NodeLife): Node | undefined {
     const node = nodes.get(id);
     return node?.incarnation === incarnation && node.status !== 'gone' ? node : undefined;

@@ -8,14 +8,13 @@ export function connectionName(nodeId: string): string {
 }
 
 /**
- * How long a statement of this store may take, in ms, for `openOrm`. A renewal that gets no answer leaves time for another one, before
- * the lease is overdue.
+ * The timeout for this store's statements in ms, for `openOrm`. It leaves time to retry an unanswered renewal before the lease is overdue.
  */
 export const CLUSTER_ANSWER_MS = 2_000;
 
 /**
- * A process that froze or vanished keeps its connections, and a transaction that it left open would hold partitions for ever. A node that
- * has begun another life meanwhile keeps them.
+ * A frozen or vanished process keeps its connections, and its open transaction would lock partitions for ever. A node that has started a
+ * new incarnation meanwhile keeps its connections.
  */
 async function endConnections(db: Kysely<unknown>, nodes: readonly string[]): Promise<void> {
   await sql`
@@ -26,13 +25,13 @@ async function endConnections(db: Kysely<unknown>, nodes: readonly string[]): Pr
   `.execute(db);
 }
 
-/** The cluster's memory in PostgreSQL: tables `cluster_nodes` and `partitions`. Every verb is one short transaction. */
+/** The cluster store in PostgreSQL, in the tables `cluster_nodes` and `partitions`. Every method is one short transaction. */
 export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
   return {
     async join({ id, address, host, publicKey, weight }, ttlMs) {
       return db.transaction().execute(async (tx) => {
         const isOver = sql`((address = ${address} and host = ${host}) or lease_until < now() - interval '1 hour')`;
-        // Its own among them, in the order in which takers lock them: else each could wait for the other.
+        // Locks the nodes, including the taker, in one order for all takers, to avoid a deadlock.
         await sql`select id from cluster_nodes where id = ${id} or ${isOver} order by id for update`.execute(tx);
         await sql`delete from cluster_nodes where id <> ${id} and ${isOver}`.execute(tx);
         const { rows } = await sql<{ incarnation: number; othersLapsed: boolean }>`
@@ -109,7 +108,7 @@ export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
       return db.transaction().execute(async (tx) => {
         // One order for all takers; and the next statement sees what was committed while this one waited.
         await sql`select id from partitions where id = any(${[...partitions]}::int[]) order by id for update`.execute(tx);
-        // A renewal that came first leaves its node what it has; one that comes later finds the life over.
+        // A renewal that committed first keeps its node's partitions; a later one finds the incarnation ended.
         await sql`
           with lapsed as (
             select id from cluster_nodes n

@@ -3,8 +3,8 @@ import { sql, type Kysely } from 'kysely';
 import type { EntityStore } from '../cluster-store.ts';
 
 /**
- * Entities in `cluster_entities`. The epoch stands in the row, so the fence of a write is a condition more, and the server plans the
- * write once for each connection: see `cluster_write` in the migrations.
+ * Entities in `cluster_entities`. The epoch is in the row, so fencing a write adds only a condition. The server plans the write once per
+ * connection; see `cluster_write` in the migrations.
  */
 export function createPostgresEntityStore(db: Kysely<unknown>): EntityStore {
   return {

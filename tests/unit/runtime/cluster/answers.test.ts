@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { clusterWorld } from '#tests/support/cluster-world.ts';
 
-it('a cluster says of each other node whether it lives and can be reached', async () => {
+it('a cluster reports for each other node whether it is alive and reachable', async () => {
   const host = virtualHost(1);
   const world = clusterWorld(host);
   const a = await world.join('a', 500);

@@ -43,7 +43,7 @@ async function play(scene: (scene: Scene) => Promise<void>): Promise<void> {
   });
 }
 
-it('a message that no entity knows is refused: it ended them all, and none of them came back', async () => {
+it('an unknown message is refused, and does not stop the entities', async () => {
   await play(async ({ host, entities, notes }) => {
     expect(() => entities.tell('one', 'unheard of', null)).toThrow("no tell 'unheard of'");
     entities.tell('one', 'note', { sender: 'a', n: 1 });
@@ -52,7 +52,7 @@ it('a message that no entity knows is refused: it ended them all, and none of th
   });
 });
 
-it.each(['a/b', '$1', ''])('an entity may be called %o: its first message ended all of its kind', async (id) => {
+it.each(['a/b', '$1', ''])('an entity may be called %o', async (id) => {
   await play(async ({ host, entities, notes }) => {
     entities.tell(id, 'note', { sender: 'a', n: 1 });
     await host.settle();
@@ -60,7 +60,7 @@ it.each(['a/b', '$1', ''])('an entity may be called %o: its first message ended 
   });
 });
 
-it('entities that failed by the thousand are there again afterwards: no message reached any of them from then on', async () => {
+it('entities receive messages again after thousands of them have failed', async () => {
   await play(async ({ host, entities, notes, database, takeCrashes }) => {
     database.isAway = true;
     for (let n = 0; n <= 1_000; n++) entities.tell(`counter-${n}`, 'note', { sender: 'a', n: 1 });
@@ -75,7 +75,7 @@ it('entities that failed by the thousand are there again afterwards: no message 
   });
 });
 
-it('a hand-off ends though the supervisor of the entities fails during it: it was waited for for ever, and the node looked at nothing any more', async () => {
+it('a handover completes even if the supervisor of the entities fails during it', async () => {
   await play(async ({ host, entities, database, takeCrashes }) => {
     database.isAway = true;
     for (let n = 0; n <= 1_000; n++) entities.tell(`counter-${n}`, 'note', { sender: 'a', n: 1 });
@@ -87,7 +87,7 @@ it('a hand-off ends though the supervisor of the entities fails during it: it wa
   });
 });
 
-it('partitions are not handed off while nobody can be told: their entities went on, and what they had accepted was refused to them', async () => {
+it('partitions are not handed over while their entities cannot be told to stop', async () => {
   await play(async ({ host, entities, notes }) => {
     entities.tell('one', 'note', { sender: 'a', n: 1 });
     while (entities.tell('nobody', 'note', { sender: 'a', n: 1 }) === 'accepted');

@@ -25,7 +25,7 @@ async function open() {
 }
 
 describe('a node whose database lost its last commits', () => {
-  it('claims a partition anew, above every epoch that was seen', async () => {
+  it('claims a partition again, above every epoch that was seen', async () => {
     const { host, ownership, look } = await open();
     const [first, other] = [ownership.active.get(0) ?? 0, ownership.active.get(1)];
     await host.advance(20);
@@ -34,7 +34,7 @@ describe('a node whose database lost its last commits', () => {
     expect(ownership.active.get(1)).toBe(other);
   });
 
-  it('gives up what the database does not give it any more, though it says so at an epoch of the past', async () => {
+  it('gives up a partition that the database no longer assigns to it, even at an older epoch', async () => {
     const { ownership, look, life } = await open();
     const [first, other] = [ownership.active.get(0) ?? 0, ownership.active.get(1) ?? 0];
     await look(new Map([[0, first]]), [
@@ -45,9 +45,9 @@ describe('a node whose database lost its last commits', () => {
   });
 });
 
-describe('a hand-off that fails half-way', () => {
-  // The partitions stayed the old owner's by their rows and active nowhere: nobody ever lived for their jobs again.
-  it('is woken where it was, and handed off again', async () => {
+describe('a handover that fails halfway', () => {
+  // Otherwise the partitions stay the old owner's by their rows but are active nowhere, and their jobs never run again.
+  it('is activated on its old owner, and handed over again', async () => {
     const host = virtualHost(1);
     const { store } = createMemoryCluster(host.clock, 8);
     let fails = true;
@@ -82,7 +82,7 @@ describe('a hand-off that fails half-way', () => {
   });
 });
 
-it('nothing is woken for a life that ended while it was being taken: its entities lived here and at their next owner', async () => {
+it('nothing is activated for an incarnation that ended during the takeover', async () => {
   const host = virtualHost(1);
   const { store } = createMemoryCluster(host.clock, 2);
   const ownership = createOwnership({

@@ -8,7 +8,7 @@ import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { seededEntropy } from '#tests/support/link-pair.ts';
 import { createWire, type Wire } from '#tests/support/link-wire.ts';
 
-/** Node `a`, which dials node `b`. Whoever listens at b's address answers as soon as there is somebody. */
+/** Node `a`, which dials node `b`. The dial is answered as soon as something listens at b's address. */
 function scene() {
   const host = virtualHost(1);
   const keys = { a: generateKeyPair(seededEntropy(1)), b: generateKeyPair(seededEntropy(2)) };
@@ -60,7 +60,7 @@ function scene() {
   };
 }
 
-it('a dial that is refused late speaks of the life that was dialled: it declared the next one dead', async () => {
+it('a late refusal of a dial concerns the incarnation that was dialled, not the next one', async () => {
   const { host, a, first, refusals, wires, dead, listen, end } = scene();
   listen(true);
   a.update([first]);
@@ -81,7 +81,7 @@ it('a dial that is refused late speaks of the life that was dialled: it declared
   await end();
 });
 
-it('an address that never led to a node does not tell that it is dead: two that gave wrong ones declared each other dead for ever', async () => {
+it('an address that never reached a node does not prove that the node is dead', async () => {
   const { host, a, first, refusals, dead, unreached, end } = scene();
   a.update([first]);
   await host.advance(3_000);
@@ -92,7 +92,7 @@ it('an address that never led to a node does not tell that it is dead: two that 
   await end();
 });
 
-it('the end of an actor is told once there is room on the link: who watched it from another node waited for ever', async () => {
+it('the end of an actor is reported to a remote watcher once the link has capacity', async () => {
   const { host, a, first, heard, listen, end } = scene();
   listen(true);
   a.update([first]);

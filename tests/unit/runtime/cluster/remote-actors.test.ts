@@ -39,7 +39,7 @@ function remote() {
   return { host, system, asks, link, sent, dropped, actors, echo: actors.on('b', 'echo', EchoProtocol) };
 }
 
-it('a question to an actor elsewhere waits for no other: one slow answer held up all that came after it', async () => {
+it('a slow reply from a remote actor does not delay later asks', async () => {
   const { host, system, sent, echo } = remote();
   const answers = Promise.allSettled([echo.repeat('slow', { timeoutMs: 1_000 }), echo.repeat('quick', { timeoutMs: 1_000 })]);
   echo.say('word');
@@ -50,8 +50,8 @@ it('a question to an actor elsewhere waits for no other: one slow answer held up
   await system.shutdown();
 });
 
-describe('a full link to a coordinator that lives', () => {
-  it('refuses the question that met it, and no other: it ended all that were asked there', async () => {
+describe('a full link to a live coordinator', () => {
+  it('refuses only the ask that found it full', async () => {
     const { host, system, asks, link, sent, echo } = remote();
     const first = echo.repeat('first', { timeoutMs: 1_000 });
     await host.settle();
@@ -66,7 +66,7 @@ describe('a full link to a coordinator that lives', () => {
     await system.shutdown();
   });
 
-  it('says what it drops: tells vanished without a trace', async () => {
+  it('reports the tells that it drops', async () => {
     const { host, system, link, dropped, echo } = remote();
     link.send = () => 'full';
     echo.say('lost');
@@ -76,7 +76,7 @@ describe('a full link to a coordinator that lives', () => {
   });
 });
 
-it('an actor elsewhere outlives a message that no link carries: it could not be reached any more', async () => {
+it('a remote actor stays reachable after a message that the link cannot carry', async () => {
   const { host, system, link, sent, dropped, echo } = remote();
   link.send = () => {
     throw new GridError('TOO_LARGE', 'too large');
@@ -91,7 +91,7 @@ it('an actor elsewhere outlives a message that no link carries: it could not be 
   await system.shutdown();
 });
 
-it('a question that nobody here understands is refused: it ended the session with who asked, and all that was on its way', async () => {
+it('an ask that cannot be decoded is refused, and does not end the session', async () => {
   const { host, system, sent, actors } = remote();
   const echo = system.spawn({
     id: 'echo',
@@ -99,7 +99,7 @@ it('a question that nobody here understands is refused: it ended the session wit
     actor: defineActor({ protocol: EchoProtocol, start: () => ({ say: () => undefined, repeat: (text) => text }) }),
   });
   actors.publish('echo', echo, EchoProtocol);
-  // Of a newer coordinator: it gives the address of an actor whose protocol is not known here.
+  // As a newer coordinator might, it sends the ref of an actor whose protocol is unknown here.
   const body = actors.codec.encode(new Map([['$actor', { node: 'b', name: 'x', protocol: 'newer' }]]));
   actors.receive('b', { type: 'actor', to: 'echo', name: 'repeat', body, ask: { question: 7, timeoutMs: 1_000 } });
   await host.settle();

@@ -15,7 +15,7 @@ const row = (renewal: string): NodeRow => ({
   renewal,
 });
 
-it('a lease is missed from when its last renewal was first seen to when the database was asked, however late it answered', async () => {
+it('a missing renewal is measured from when the last one was first seen to when the query started, however late it returned', async () => {
   const host = virtualHost(1);
   const renewals = createRenewals(host.clock);
   const look = async (renewal: string, answerMs: number): Promise<number> => {

@@ -53,7 +53,7 @@ function route(isUp = true, full = new Set<NodeMessage['type']>()) {
 }
 
 describe('a message that cannot be delivered or carried', () => {
-  it('holds nobody up that waits behind it: its partition stood still for good, and heard what was before it twice', () => {
+  it('does not block the messages behind it, or repeat those before it', () => {
     const { router, heard, letters } = route();
     for (const name of ['first', 'unknown', 'last']) router.tell('job', 'j', name, null);
     for (const phase of ['activating', 'active'] as const) router.setLocal(0, { epoch: 1, phase });
@@ -62,7 +62,7 @@ describe('a message that cannot be delivered or carried', () => {
     expect(letters).toMatchObject([{ name: 'unknown', reason: 'unfit' }]);
   });
 
-  it('is a dead letter with its reason, and refuses who asked', async () => {
+  it('is a dead letter with its reason, and fails its ask', async () => {
     const { host, router, sent, letters } = route();
     const asked = router.ask('job', 'j', 'huge', null, 1_000).catch((error: unknown) => error);
     router.tell('job', 'j', 'small', null);
@@ -74,7 +74,7 @@ describe('a message that cannot be delivered or carried', () => {
   });
 });
 
-it('an answer that no link carries refuses who asked: it ended the process', async () => {
+it('a reply that the link cannot carry fails its ask, and does not end the process', async () => {
   const { host, router, sent, answers } = route();
   answers.set('list', 'long');
   router.setLocal(0, { epoch: 1, phase: 'active' });
@@ -84,7 +84,7 @@ it('an answer that no link carries refuses who asked: it ended the process', asy
   expect(sent).toMatchObject([{ type: 'refusal', question: 7, code: 'TOO_LARGE' }]);
 });
 
-it('what waited for the owner of old goes on from there when who sent it is out of reach: votes were lost without a word', () => {
+it('a tell that waited at the old owner is forwarded from there if its sender is unreachable', () => {
   const { router, sent } = route(false);
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 1, name: 'vote', body: new Uint8Array() } as const;
   router.setLocal(0, { epoch: 1, phase: 'activating' });
@@ -94,7 +94,7 @@ it('what waited for the owner of old goes on from there when who sent it is out 
   expect(sent).toMatchObject([{ ...message, epoch: 2 }]);
 });
 
-it('a question that waited for the owner of old goes back to who asked: sent on from there, its answer reached another question', () => {
+it('an ask that waited at the old owner is returned to its sender, and is not forwarded', () => {
   const { router, sent } = route();
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 1, name: 'cancel', body: new Uint8Array() } as const;
   const ask = { question: 1, timeoutMs: 1_000 };
@@ -102,7 +102,7 @@ it('a question that waited for the owner of old goes back to who asked: sent on 
   router.receive('b', { ...message, ask });
   router.receive('c', message);
   expect(sent).toEqual([]);
-  // `c` has heard of a newer owner. What it sends there now would come before what still waits here.
+  // `c` knows a newer owner. A message that it sent there now would overtake those that still wait here.
   router.probe('c', { type: 'probe', partition: 0, probe: 3 });
   expect(sent.splice(0)).toMatchObject([
     { type: 'bounced', message },
@@ -114,7 +114,7 @@ it('a question that waited for the owner of old goes back to who asked: sent on 
   expect(router.counts()).toMatchObject({ received: 2, returned: 2, forwarded: 0, waiting: 0 });
 });
 
-it('what was sent to the owner of old is waited for though there is no room to ask for it: the next message came before it', () => {
+it('messages sent to the old owner are awaited even if the link is too full for the probe', () => {
   const full = new Set<NodeMessage['type']>();
   const { router, sent } = route(true, full);
   router.learn(0, 1, 'b');
@@ -129,7 +129,7 @@ it('what was sent to the owner of old is waited for though there is no room to a
   expect(sent).toMatchObject([{ name: 'first' }, { type: 'probe' }, { name: 'second', epoch: 2 }]);
 });
 
-it('what comes to the owner of old goes on from there when there is no room to send it back: it was lost without a word', () => {
+it('a message that reaches the old owner is forwarded from there if the link is too full to return it', () => {
   const { router, sent, letters } = route(true, new Set(['bounced']));
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 1, name: 'vote', body: new Uint8Array() } as const;
   router.learn(0, 2, 'd');
@@ -143,7 +143,7 @@ it('what comes to the owner of old goes on from there when there is no room to s
   expect(router.counts()).toMatchObject({ received: 2, forwarded: 1, deadLettered: 1, returned: 0 });
 });
 
-it('who asks whether all came back hears nothing while some of it had no room: what it sent later came before that', () => {
+it('a probe is not answered while some messages could not be returned', () => {
   const full = new Set<NodeMessage['type']>(['bounced']);
   const { router, sent } = route(true, full);
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 1, name: 'first', body: new Uint8Array() } as const;
@@ -156,7 +156,7 @@ it('who asks whether all came back hears nothing while some of it had no room: w
   expect(sent).toMatchObject([{ type: 'bounced', message }, { type: 'probed' }]);
 });
 
-it('a question that a node sends back does not end with it: it waited here, and failed when that node left in order', async () => {
+it('an ask that a node has returned does not fail when that node leaves', async () => {
   const { asks, router, sent } = route();
   router.learn(0, 1, 'b');
   const asked = router.ask('job', 'j', 'read', null, 1_000).catch((error: unknown) => error);
@@ -171,7 +171,7 @@ it('a question that a node sends back does not end with it: it waited here, and 
   expect(await asked).toBe('read');
 });
 
-it('what comes before the database has answered that a partition is ours waits for it: it went back, and came after what was sent later', () => {
+it('a message that arrives before the database has confirmed that its partition is ours waits for that', () => {
   const { router, sent, heard } = route();
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 5, name: 'first', body: new Uint8Array() } as const;
   router.learn(0, 4, 'b');
@@ -183,7 +183,7 @@ it('what comes before the database has answered that a partition is ours waits f
   expect(sent).toEqual([]);
 });
 
-it('what waits for a partition that never came goes back when it is another node’s', () => {
+it('messages that wait for an expected partition are returned when another node gets it', () => {
   const { router, sent } = route();
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 5, name: 'read', body: new Uint8Array() } as const;
   router.receive('b', { ...message, ask: { question: 1, timeoutMs: 1_000 } });
@@ -191,7 +191,7 @@ it('what waits for a partition that never came goes back when it is another node
   expect(sent).toMatchObject([{ type: 'bounced', message: { name: 'read', ask: { question: 1 } }, epoch: 6, owner: 'c' }]);
 });
 
-it('what comes for a partition whose lease has ended here goes back: it waited, and came after what was sent later', () => {
+it('a message for a partition whose lease has ended here is returned', () => {
   const { router, sent } = route();
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 5, name: 'late', body: new Uint8Array() } as const;
   router.setLocal(0, { epoch: 5, phase: 'active' });
@@ -200,10 +200,10 @@ it('what comes for a partition whose lease has ended here goes back: it waited, 
   expect(sent).toMatchObject([{ type: 'bounced', message, epoch: 5, owner: null }]);
 });
 
-describe('a message that was on its way to a node that is taken for dead', () => {
+describe('a message in transit to a node that was declared dead', () => {
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 1, name: 'old', body: new Uint8Array() } as const;
 
-  it('is not taken back from it later: it came behind those that were sent to the next owner since', () => {
+  it('is not accepted back from that node later, which would reorder it', () => {
     const { router, sent, letters } = route();
     router.learn(0, 1, 'b');
     router.tell('job', 'j', 'old', null);
@@ -219,7 +219,7 @@ describe('a message that was on its way to a node that is taken for dead', () =>
     expect(router.counts()).toMatchObject({ sent: 2, forwarded: 1, deadLettered: 1, waiting: 0 });
   });
 
-  it('does not wait there for a partition that was on its way to that node', () => {
+  it('does not wait there for a partition that the node was about to take', () => {
     const { router, sent, life } = route();
     life.isOver = true;
     router.receive('b', message);
@@ -227,7 +227,7 @@ describe('a message that was on its way to a node that is taken for dead', () =>
     expect(router.counts()).toMatchObject({ returned: 1, waiting: 0 });
   });
 
-  it('is a dead letter there when it is lost on its way back', () => {
+  it('is a dead letter there if it is lost while being returned', () => {
     const { router, sent, letters } = route();
     router.learn(0, 2, 'c');
     router.receive('b', message);
@@ -236,7 +236,7 @@ describe('a message that was on its way to a node that is taken for dead', () =>
     expect(router.counts()).toMatchObject({ received: 1, returned: 0, deadLettered: 1 });
   });
 
-  it.each(['before', 'after'])('is not passed on by that node when it came %s the node heard of its death', (when) => {
+  it.each(['before', 'after'])('is not forwarded by that node when it arrived %s the node learned of its death', (when) => {
     const { router, sent, letters, life } = route(true, new Set(['bounced']));
     router.setLocal(0, { epoch: 1, phase: 'activating' });
     if (when === 'before') router.receive('b', message);

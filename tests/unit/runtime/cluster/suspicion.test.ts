@@ -5,7 +5,7 @@ import { createSuspicions } from '#runtime/cluster/suspicion.ts';
 const FROZEN = { id: 'frozen', incarnation: 3 };
 
 describe('a silent node', () => {
-  it('is dead when two witnesses say so within five seconds', () => {
+  it('is dead when two witnesses report it within five seconds', () => {
     let now = 0;
     const suspicions = createSuspicions({ clock: { now: () => now, wall: () => now } });
     expect(suspicions.silent(FROZEN, 'a')).toBe(false);

@@ -8,7 +8,7 @@ import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const POLL_MS = 100;
 
-it('timers that fail by the hundred wait for the next look, and hold up none behind them: the database was asked without a pause', async () => {
+it('hundreds of failing timers wait for the next poll, and do not block later ones', async () => {
   const host = virtualHost(1);
   const { store, timers: real } = createMemoryCluster(host.clock, 1);
   const epochs = await store.takeOver(await store.join({ id: 'a', address: 'a', host: 'a', publicKey: '', weight: 1 }, 60_000), [0]);

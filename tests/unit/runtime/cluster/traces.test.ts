@@ -31,7 +31,7 @@ const ofTrace = (last: string): Context =>
 const here = (): string => trace.getSpanContext(contexts.active())?.traceId.slice(-1) ?? '-';
 const body = new Uint8Array([0xc0]);
 
-it('a trace ended where a message went to an actor of another coordinator', async () => {
+it('a trace continues at an actor of another coordinator', async () => {
   const host = virtualHost(1);
   const system = createSystem({ name: 'a', host, tracing });
   const sent: NodeMessage[] = [];
@@ -63,7 +63,7 @@ it('a trace ended where a message went to an actor of another coordinator', asyn
   await system.shutdown();
 });
 
-it('a message to an entity that waits keeps its trace: it went on in that of whoever made room', () => {
+it('a message to an entity keeps its trace while it waits', () => {
   const sent: NodeMessage[] = [];
   const seen: string[] = [];
   const router = createRouter({
@@ -96,15 +96,15 @@ it('a message to an entity that waits keeps its trace: it went on in that of who
   router.receive('b', { ...theirs, traceparent: traceparent('c') });
   router.receive('b', theirs);
   contexts.with(ofTrace('b'), () => router.setLocal(0, { epoch: 2, phase: 'active' }));
-  // What was on its way to the owner of old is asked after first.
+  // Messages in transit to the old owner are probed for first.
   router.probed('b', 0, 1);
   expect(seen).toEqual(['theirs c', 'theirs -']);
 });
 
-it('only a node that says that it reads traces gets them: one of the release before would end the session', async () => {
+it('only a node that announces support for traces receives them', async () => {
   const host = virtualHost(1);
   const keys = { a: generateKeyPair(seededEntropy(1)), b: generateKeyPair(seededEntropy(2)) };
-  /** The trace of each message that `b` heard. */
+  /** The trace of each message that `b` received. */
   const heard: (string | false)[] = [];
   const nodes = new Map<string, Peers>();
   const row = (id: 'a' | 'b') =>
