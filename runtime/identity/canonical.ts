@@ -1,9 +1,8 @@
 /**
- * Canonical JSON after RFC 8785 (JCS): one value, one text, so that signatures over JSON mean the same on every machine.
- * Pure and safe in browsers.
+ * Canonical JSON (RFC 8785, JCS): each value has one text, so that signatures over JSON verify on every machine. Pure and browser-safe.
  *
- * ECMAScript's own number and string forms are the canonical ones (RFC 8785, 3.2.2), so `JSON.stringify` writes the leaves;
- * this file sorts the members and refuses everything that JSON would change or drop without a word.
+ * ECMAScript's number and string forms are the canonical ones (RFC 8785, 3.2.2), so `JSON.stringify` writes the scalars. This file sorts
+ * the members and refuses everything that JSON would silently change or drop.
  */
 
 /** Deeper values are refused; so are cycles, which end here as well. */

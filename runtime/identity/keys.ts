@@ -20,20 +20,18 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { GridError } from '#runtime/errors.ts';
 
 /**
- * Who a process is: an Ed25519 key that survives restarts, kept as one PKCS#8 PEM file of mode 0600 in a folder of mode 0700,
- * both owned by the user that runs the process. Looked at anew on every start; a file that others can read is refused, because
- * its secret may be out already.
+ * The identity of a process: an Ed25519 key in a PKCS#8 PEM file of mode 0600, in a folder of mode 0700, both owned by the process's user.
+ * The permissions are checked at every start. A file that others can read is refused, because its secret may already have leaked.
  *
- * The file appears whole or not at all: it is written and synced under a temporary name, then linked, which fails when another
- * process was first. Then that one's key is everybody's. Windows has neither modes nor owners in this sense; there the folder's
- * access list protects the key.
+ * The file is created atomically: it is written and synced under a temporary name and then linked. If another process linked its file
+ * first, that key is used. Windows has no such modes or owners; there the folder's access control list protects the key.
  */
 
-/** An Ed25519 key whose secret half stays inside. Node's own constant-time signing; the results are those of RFC 8032. */
+/** An Ed25519 key that does not expose its secret. It uses Node's constant-time signing (RFC 8032). */
 export interface KeyPair {
   /** 64 lower-case hex digits. */
   readonly publicKey: string;
-  /** Answers the 64 bytes of the signature over these bytes. Deterministic. */
+  /** Returns the 64-byte signature of these bytes. It is deterministic. */
   sign(bytes: Uint8Array): Uint8Array;
 }
 
@@ -42,7 +40,7 @@ const PKCS8_PREFIX = Buffer.from('302e020100300506032b657004220420', 'hex');
 const NAME = /^[a-z0-9][a-z0-9-]*$/;
 const POSIX = process.getuid !== undefined;
 
-/** A new key. `random` answers that many unpredictable bytes; tests inject it to get the same key twice. */
+/** Generates a key. `random` returns that many unpredictable bytes; tests inject it to get the same key twice. */
 export function generateKeyPair(random: (count: number) => Uint8Array = randomBytes): KeyPair {
   return keyPairOf(privateKeyFromSeed(random(32)));
 }
@@ -62,9 +60,9 @@ function keyPairOf(privateKey: KeyObject): KeyPair {
 }
 
 export interface KeyFileOptions {
-  /** Answers that many unpredictable bytes. */
+  /** Returns that many unpredictable bytes. */
   readonly random?: (count: number) => Uint8Array;
-  /** The user who must own folder and file: the one who runs this process, unless told otherwise. */
+  /** The user who must own the folder and the file. The default is the user of this process. */
   readonly uid?: number | undefined;
 }
 
@@ -92,10 +90,10 @@ export function loadOrCreateKey(
 }
 
 /**
- * The key of a folder that several processes share by way of `agree`. It is given the 32 secret bytes of the key in the folder, or of a
- * new one, and answers those that count: the first ones that anybody gave. A folder without a key takes them over.
+ * Loads a key that several processes share. `agree` receives the 32 secret bytes of the folder's key, or of a new one, and returns the
+ * first secret that any process offered. A folder without a key stores that secret.
  *
- * @throws GridError CONFLICT when the folder's key is another one; what `loadOrCreateKey` throws
+ * @throws GridError CONFLICT if the folder has a different key; and what `loadOrCreateKey` throws
  */
 export async function shareKey(folder: string, name: string, agree: (secret: Uint8Array) => Promise<Uint8Array>): Promise<KeyPair> {
   const place = resolve(folder);
@@ -123,7 +121,7 @@ function makeFolder(folder: string, uid: number | undefined): void {
   checkAccess(statSync(folder), folder, '700', uid);
 }
 
-/** Null when there is no such file. What is checked is what is read: one descriptor, links not followed. */
+/** Returns null if there is no such file. It checks and reads through one descriptor, and follows no link. */
 function read(file: string, uid: number | undefined): KeyObject | null {
   let descriptor: number;
   try {
@@ -135,7 +133,7 @@ function read(file: string, uid: number | undefined): KeyObject | null {
       throw new GridError('INSECURE_KEY', `the key file ${file} is a symbolic link`, {
         fix: `Put the key itself there, with: chmod 600 ${file}`,
       });
-    // Another user's file cannot even be opened; whose it is says more than EACCES does.
+    // Another user's file cannot be opened, and naming its owner helps more than EACCES.
     if (code === 'EACCES') checkAccess(lstatSync(file), file, '600', uid);
     throw error;
   }
@@ -174,7 +172,7 @@ function checkAccess(stats: Stats, path: string, mode: '600' | '700', uid: numbe
   }
 }
 
-/** Null when another process was first: its key is the key. */
+/** Returns null if another process created the file first. */
 function create(file: string, key: KeyObject): KeyObject | null {
   const temporary = `${temporaryPrefix(file)}${randomBytes(8).toString('hex')}`;
   const descriptor = openSync(temporary, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, 0o600);
@@ -187,7 +185,7 @@ function create(file: string, key: KeyObject): KeyObject | null {
   try {
     linkSync(temporary, file);
   } catch (error) {
-    // ENOENT: the one who was first has cleaned up our temporary file already.
+    // ENOENT: the process that was first has already removed our temporary file.
     if (['EEXIST', 'ENOENT'].includes((error as NodeJS.ErrnoException).code ?? '')) return null;
     throw error;
   } finally {

@@ -1,17 +1,17 @@
 import { bytesToHex, hexToBytes } from '@noble/hashes/utils.js';
 
 /**
- * What an Ed25519 signature must look like before anybody does arithmetic on it. Shared by both verifiers, so that they can
- * differ in nothing but the equation's implementation. Pure and safe in browsers.
+ * The checks on an Ed25519 signature that precede the arithmetic. Both verifiers share them, so that they differ only in how they compute
+ * the equation. Pure and browser-safe.
  *
- * CorpGrid's law of verification, for a public key A, a signature R ‖ S and a message M (RFC 8032, 5.1.7, *cofactorless*):
+ * CorpGrid's verification rules, for a public key A, a signature R ‖ S and a message M (RFC 8032, 5.1.7, *cofactorless*):
  *   1. A and R are 32 bytes each: canonical encodings of points of the curve, and neither point has small order;
  *   2. S is below the group order L;
  *   3. the encoding of S·B − k·A, with k = SHA-512(R ‖ A ‖ M) mod L, equals the 32 bytes of R.
  *
- * Why a law at all: libraries disagree on the edges (Chalkias et al., "Taming the many EdDSAs", 2020), and so do versions of
- * one library: Node refuses points of small order only since nodejs/node#64026. A receipt that one machine accepts
- * and another refuses proves nothing. No honest signer ever makes what is refused here.
+ * The rules are explicit because libraries disagree on edge cases (Chalkias et al., "Taming the many EdDSAs", 2020), and so do versions of
+ * one library: Node refuses points of small order only since nodejs/node#64026. A receipt that one machine accepts and another refuses
+ * proves nothing. No honest signer produces what is refused here.
  */
 
 /** Order of the base point, little-endian: 2^252 + 27742317777372353535851937790883648493. */
@@ -43,8 +43,8 @@ export interface SignatureParts {
 }
 
 /**
- * Rules 1 and 2, save that the points are on the curve (the equation tells). Answers the bytes, or null when the signature cannot be
- * valid. Never throws, whatever it is given.
+ * Checks rules 1 and 2, except that the points are on the curve, which the equation checks. Returns the bytes, or null if the signature
+ * cannot be valid. Never throws.
  *
  * @param signature 64 bytes, or 128 lower-case hex digits
  * @param publicKey 64 lower-case hex digits
@@ -79,7 +79,7 @@ function signatureBytes(signature: string | Uint8Array): Uint8Array | null {
   return signature instanceof Uint8Array && signature.length === 64 ? signature : null;
 }
 
-/** Both little-endian and of equal length. Everything compared here is public, so time may tell. */
+/** Both numbers are little-endian and of equal length. They are public, so the comparison need not take constant time. */
 function below(number: Uint8Array, limit: Uint8Array): boolean {
   for (let i = limit.length - 1; i >= 0; i--) {
     const difference = (number[i] ?? 0) - (limit[i] ?? 0);

@@ -5,11 +5,11 @@ import { bytesToHex, concatBytes } from '@noble/hashes/utils.js';
 import { admissible, type SignatureParts } from './signature-law.ts';
 
 /**
- * Ed25519 verification in plain JavaScript, for pages and wherever the native one is missing: browsers have no WebCrypto on
- * `http://` origins. About 2 ms a signature, so keep it in a worker.
+ * Ed25519 verification in plain JavaScript, for browsers and wherever the native one is missing; browsers have no WebCrypto on `http://`
+ * origins. It takes about 2 ms per signature, so run it in a worker.
  *
- * The library's own `verify` is not used: it multiplies by the cofactor and so accepts signatures with a torsion component,
- * which native verification refuses. Only its point arithmetic serves here; the law stands in `signature-law.ts`.
+ * The library's own `verify` multiplies by the cofactor, and so accepts signatures with a torsion component that native verification
+ * refuses. Only its point arithmetic is used here; `signature-law.ts` has the rules.
  */
 
 const ORDER = Point.CURVE().n;

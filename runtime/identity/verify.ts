@@ -6,12 +6,12 @@ import { verifyPure } from './verify-pure.ts';
 /** DER of a SubjectPublicKeyInfo for Ed25519 up to the key's 32 bytes (RFC 8410). */
 const SPKI_PREFIX = Buffer.from('302a300506032b6570032100', 'hex');
 
-/** Reading a key costs a quarter of a verification, and a fleet signs with the same few thousand keys all day. */
+/** Importing a key costs a quarter of a verification, and a fleet reuses the same few thousand keys. */
 const KEYS_KEPT = 4_096;
 const keys = new Map<string, KeyObject>();
 
 /**
- * True when the signature is valid by the law of `signature-law.ts`. Same verdict as `verifyPure` on every input, tens of times
+ * True if the signature is valid by the rules of `signature-law.ts`. It agrees with `verifyPure` on every input, and is tens of times
  * faster. Never throws on hostile input.
  *
  * @param signature 64 bytes, or 128 lower-case hex digits
@@ -19,13 +19,13 @@ const keys = new Map<string, KeyObject>();
  * @param publicKey 64 lower-case hex digits
  */
 export function verify(signature: string | Uint8Array, message: Uint8Array, publicKey: string): boolean {
-  // The native equation is cofactorless too; which keys and nonces it takes differs between versions, so those end here.
+  // The native equation is cofactorless too, but versions differ in which keys and nonces they accept, so those are checked first.
   const parts = admissible(signature, publicKey);
   if (parts === null) return false;
   try {
     return nativeVerify(null, message, keyObject(publicKey, parts.publicKey), parts.signature);
   } catch {
-    // This build of OpenSSL has no Ed25519 (FIPS builds) or cannot import the key: arithmetic decides.
+    // This build of OpenSSL has no Ed25519 (FIPS builds) or cannot import the key, so use the JavaScript verifier.
     return verifyPure(signature, message, publicKey);
   }
 }
@@ -34,7 +34,7 @@ function keyObject(hex: string, bytes: Uint8Array): KeyObject {
   let key = keys.get(hex);
   if (key === undefined) {
     key = createPublicKey({ key: Buffer.concat([SPKI_PREFIX, bytes]), format: 'der', type: 'spki' });
-    // Keys that nobody enrolled get here too (receipts, enrolment): they must not fill the memory.
+    // Keys that were never enrolled arrive here too (receipts, enrolment), so the cache is bounded.
     if (keys.size >= KEYS_KEPT) keys.clear();
     keys.set(hex, key);
   }

@@ -12,7 +12,7 @@ export interface Log {
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-/** One JSON object per line on stderr, so that stdout stays what a command promises. */
+/** Writes one JSON object per line to stderr, so that stdout has only a command's output. */
 export function createLog(name: string, level: LogLevel): Log {
   return pino(
     {

@@ -1,6 +1,6 @@
 import { type Context, context as contexts, ROOT_CONTEXT, trace } from '@opentelemetry/api';
 
-/** How a trace goes on where no object can be carried: at another coordinator, on another thread. */
+/** Propagates a trace where no object can be passed: to another coordinator or another thread. */
 
 /** As W3C Trace Context writes it: version, trace, span, flags. */
 const TRACEPARENT = /^00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})$/;
@@ -16,7 +16,7 @@ export function traceparentOf(context: Context): string | undefined {
   return span && `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, '0')}`;
 }
 
-/** Of no trace when there is none, or none that can be read. */
+/** Returns the root context if the header is missing or invalid. */
 export function contextOf(traceparent: string | undefined): Context {
   const [, traceId, spanId, flags] = (traceparent !== undefined && TRACEPARENT.exec(traceparent)) || [];
   if (traceId === undefined || spanId === undefined || flags === undefined) return ROOT_CONTEXT;

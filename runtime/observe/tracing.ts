@@ -19,7 +19,7 @@ import { GridError } from '#runtime/errors.ts';
 
 /** Tracing that is bound to OpenTelemetry. */
 export interface OtelTracing extends Tracing {
-  /** Gives OpenTelemetry's global context manager back. */
+  /** Unregisters OpenTelemetry's global context manager. */
   close(): void;
 }
 
@@ -30,7 +30,7 @@ class FrameContexts implements ContextManager, OtelTracing {
   isRecording = false;
   readonly #tracer: Tracer;
   readonly #storage = new AsyncLocalStorage<Context>();
-  /** Of which context `isRecording` tells. */
+  /** The context to which `isRecording` refers. */
   #judged = ROOT_CONTEXT;
 
   constructor(tracer: Tracer) {
@@ -68,7 +68,7 @@ class FrameContexts implements ContextManager, OtelTracing {
     return this.active();
   }
 
-  /** `with` costs two frames and a closure; for messages, which mostly follow each other within one trace, this costs nothing. */
+  /** `with` costs two frames and a closure. This costs nothing while consecutive messages belong to one trace, as most do. */
   enter(carried: unknown): void {
     // It was made by `current`.
     const context = carried as Context;
@@ -104,7 +104,7 @@ class FrameContexts implements ContextManager, OtelTracing {
   private judge(context: Context): void {
     if (context === this.#judged) return;
     this.#judged = context;
-    // Its span may have ended: a handler that told somebody does not wait for him.
+    // The context's span may have ended, because a handler does not wait for the recipient of its tell.
     this.isRecording = ((trace.getSpanContext(context)?.traceFlags ?? TraceFlags.NONE) & TraceFlags.SAMPLED) !== 0;
   }
 
@@ -121,12 +121,12 @@ class FrameContexts implements ContextManager, OtelTracing {
 }
 
 /**
- * Carries OpenTelemetry's context with every tell and ask, and records one span for each message of a trace that is being recorded:
- * `protocol.message`, with the actor's path, ended when the handler has settled, with the error if it failed. A trace that is not
- * sampled is carried on and costs no span.
+ * Propagates OpenTelemetry's context with every tell and ask, and records one span per message of a sampled trace. The span is named
+ * `protocol.message`, has the actor's path and any error, and ends when the handler has settled. A trace that is not sampled is propagated
+ * without spans.
  *
- * @param tracer whose spans these are; by default the global provider's, which an operator's SDK registers
- * @throws {Error} when somebody has registered another context manager: two cannot both know the current context
+ * @param tracer creates the spans; by default that of the global provider, which an operator's SDK registers
+ * @throws {Error} if another context manager is registered
  */
 export function otelTracing(tracer: Tracer = trace.getTracer('corpgrid')): OtelTracing {
   const tracing = new FrameContexts(tracer);
@@ -135,13 +135,13 @@ export function otelTracing(tracer: Tracer = trace.getTracer('corpgrid')): OtelT
 }
 
 /**
- * Tracing for the system of a process in which an operator has started an OpenTelemetry SDK (docs/tracing.md); undefined in any other,
- * which then pays nothing.
+ * Returns the tracing for a process in which an operator has started an OpenTelemetry SDK (docs/tracing.md). Otherwise it returns
+ * undefined, and tracing costs nothing.
  *
- * @throws {GridError} BAD_CONFIGURATION when that SDK has brought a context manager of its own
+ * @throws {GridError} BAD_CONFIGURATION if that SDK has registered its own context manager
  */
 export function tracingOfProcess(): OtelTracing | undefined {
-  // What the API hands out stands for the SDK's provider, and has none behind it as long as none was registered.
+  // The API returns a proxy for the SDK's provider, which has no delegate until one is registered.
   const provider: TracerProvider & { getDelegateTracer?(name: string): unknown } = trace.getTracerProvider();
   if (provider.getDelegateTracer?.('corpgrid') === undefined) return undefined;
   try {

@@ -1,7 +1,4 @@
-/**
- * Random numbers that a seed repeats: uniform in [0, 1), 32 bits each. Not for secrets.
- * Source: Tommy Ettinger's mulberry32.
- */
+/** Seeded random numbers, uniform in [0, 1) with 32 bits each. Not for secrets. Source: Tommy Ettinger's mulberry32. */
 export function seededRandom(seed: number): () => number {
   let state = seed >>> 0;
   return () => {

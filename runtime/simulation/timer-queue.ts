@@ -2,7 +2,7 @@ import type { Cancellable } from '#runtime/actor/host.ts';
 
 /** A timer of a virtual host. */
 export interface VirtualTimer extends Cancellable {
-  /** Also when it had fired before. */
+  /** True after `cancel`, even if the timer had already fired. */
   readonly cancelled: boolean;
 }
 
@@ -33,14 +33,14 @@ export class TimerQueue {
   /** Timers that are neither fired nor cancelled. */
   size = 0;
   readonly #timers: Timer[] = [];
-  /** When each of them is due. Apart from them, so that the way through the heap does not lead all over the memory. */
+  /** The due times, in their own array so that a walk through the heap stays in the CPU cache. */
   readonly #dues: number[] = [];
   #added = 0;
 
   add(due: number, run: () => void): VirtualTimer {
     const timer = new Timer(this, this.#added++, run);
     let at = this.#timers.length;
-    // It is the youngest, so it stays behind those that are due at the same time.
+    // The new timer goes after others that are due at the same time.
     for (let above = (at - 1) >> 1; at > 0 && due < this.#dueAt(above); above = (at - 1) >> 1) {
       this.#put(at, this.#dueAt(above), this.#timerAt(above));
       at = above;
@@ -56,7 +56,7 @@ export class TimerQueue {
     return this.#dues[0];
   }
 
-  /** Takes out the one that `nextDue` has just told of, and runs it. */
+  /** Removes and runs the timer that `nextDue` has just reported. */
   fireNext(): void {
     const timer = this.#timerAt(0);
     const { run } = timer;
@@ -90,7 +90,7 @@ export class TimerQueue {
     this.#timers[at] = timer;
   }
 
-  /** Only places of the heap are asked for, here and in `#timerAt`. */
+  /** Here and in `#timerAt`, the index is always inside the heap. */
   #dueAt(at: number): number {
     return this.#dues[at] as number;
   }

@@ -1,17 +1,14 @@
-/**
- * What happened in a simulation, boiled down to one number, so that two runs can be compared at no cost, and the last
- * happenings in words, for whoever replays a run that went wrong.
- */
+/** A hash of a simulation's events, so that two runs can be compared cheaply, and the last events as text, for debugging a failed run. */
 export interface Trace {
   note(what: string): void;
-  /** The same for the same happenings in the same order: 53 bits as hex. */
+  /** 53 bits in hex, equal for the same events in the same order. */
   readonly hash: string;
   readonly length: number;
   /** The last ones, the oldest first. */
   readonly recent: readonly string[];
 }
 
-/** Source of the mixing: cyrb53 by bryc, public domain. `kept` happenings are remembered in words. */
+/** The mixing function is cyrb53 by bryc, public domain. The last `kept` events are kept as text. */
 export function createTrace(now: () => number, kept = 0): Trace {
   let h1 = 0xdeadbeef;
   let h2 = 0x41c6ce57;

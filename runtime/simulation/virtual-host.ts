@@ -5,7 +5,7 @@ import { TimerQueue, type VirtualTimer } from '#runtime/simulation/timer-queue.t
 const MONOTONIC_START = 1_000;
 /** 2026-01-01T00:00:00Z: far from the monotonic clock, so that mixing them up shows. */
 const WALL_START = 1_767_225_600_000;
-/** Time goes in steps of 1/1024 ms: sums and differences of such times are exact, so that no rest of 1e-13 ms is waited for without end. */
+/** Time advances in steps of 1/1024 ms. Sums and differences are then exact, so no timer waits for ever for a remainder of 1e-13 ms. */
 const TICKS = 1_024;
 /** So many rounds without an end mean actors that keep each other busy for ever. */
 const ENDLESS = 100_000;
@@ -15,12 +15,12 @@ const SETTLED = Promise.resolve();
 const microtask = (run: () => void): void => void SETTLED.then(run);
 
 /**
- * Runs all microtasks and ticks now, those included that they add; not to be called from a microtask. It is what Node does after each
- * callback, and has no public name (DEP0134). The public way there is a microtask that asks for a tick, for each event anew.
+ * Runs all microtasks and ticks now, including those that they add. It must not be called from a microtask. Node does this after each
+ * callback, but has no public name for it (DEP0134). The public alternative is a microtask that requests a tick for each event.
  */
 const { _tickCallback: runMicrotasks } = process as typeof process & { readonly _tickCallback: () => void };
 
-/** A host whose time stands still until it is advanced. For tests and simulations: no sleeping, same seed, same history. */
+/** A host whose time passes only when it is advanced, for tests and simulations. The same seed gives the same history. */
 export interface VirtualHost extends Host {
   readonly scheduler: Omit<Scheduler, 'after'> & { after(ms: number, run: () => void): VirtualTimer };
   /** Timers that are set and neither fired nor cancelled. */
@@ -31,15 +31,12 @@ export interface VirtualHost extends Host {
   readonly advance: (ms: number) => Promise<void>;
   /** Lets `ms` milliseconds pass in which nothing runs, as when a laptop sleeps: what fell due meanwhile runs late, afterwards. */
   readonly freeze: (ms: number) => Promise<void>;
-  /** Sets the calendar forward (or back), as an operator or NTP would. Durations do not notice. */
+  /** Sets the wall clock forward or back, as an operator or NTP would. The monotonic clock is not affected. */
   readonly skewWall: (ms: number) => void;
 }
 
 export interface VirtualHostOptions {
-  /**
-   * Nothing that runs here needs the real event loop, not even by the way: it is left alone, which saves most of what a timer
-   * costs.
-   */
+  /** Set if nothing that runs here needs the real event loop. Bypassing it saves most of a timer's cost. */
   readonly secluded?: boolean;
 }
 
@@ -53,7 +50,7 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
   let wallOffset = WALL_START - MONOTONIC_START;
   let yields: (() => void)[] = [];
   const timers = new TimerQueue();
-  /** Of yields, since the last timer. */
+  /** The number of yields since the last timer. */
   let rounds = 0;
 
   const after = (ms: number, run: () => void): VirtualTimer => {
@@ -78,7 +75,7 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
     return true;
   }
 
-  /** False: the event loop has to go round before more can be run. */
+  /** Returns false if the event loop has to turn before more can run. */
   function turns(end: number): boolean {
     while (turn(end)) {
       if (!secluded) return false;
@@ -87,7 +84,7 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
     return true;
   }
 
-  /** Fires what is due by `end`, one timer after the other, each when nothing moves any more that the one before has moved. */
+  /** Fires the timers that are due by `end`, each after the effects of the previous one have settled. */
   const play = (end: number): Promise<void> =>
     new Promise((resolve, reject) => {
       function go(): void {
@@ -99,7 +96,7 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
         }
       }
       rounds = 0;
-      // Asked for in a microtask, and only then, a tick comes after all microtasks: outside of them it would be before them.
+      // A tick runs after all microtasks only if it is requested in a microtask; otherwise it would run before them.
       microtask(() => (secluded ? process.nextTick(go) : setImmediate(go)));
     });
 

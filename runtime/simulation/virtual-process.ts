@@ -3,31 +3,31 @@ import type { Host } from '#runtime/actor/host.ts';
 import type { VirtualHost } from './virtual-host.ts';
 
 /**
- * One process among several on a virtual host: running ⇄ frozen, and dead from either.
+ * One of several processes on a virtual host: running ⇄ frozen, and dead from either.
  *
- * What comes from outside (timers, sockets, answers of the database) goes through it. While it is frozen, as by SIGSTOP, a
- * sleeping laptop or a long garbage collection, all that waits, and comes late and in order when it is thawed. When it is dead
- * nothing runs any more. Its calendar may be wrong by itself, and its monotonic clock may go a little faster or slower than the world's.
+ * External events (timers, sockets, database replies) go through it. While it is frozen, as by SIGSTOP, a sleeping laptop or a long garbage
+ * collection, they are queued, and run in order when it thaws. When it is dead, nothing runs. Its wall clock may be skewed, and its
+ * monotonic clock may drift.
  */
 export interface VirtualProcess {
   readonly name: string;
   readonly host: Host;
   readonly state: 'running' | 'frozen' | 'dead';
-  /** Runs what came from outside: now, after the thaw, or never. */
+  /** Runs an external event: now, after the thaw, or never. */
   enter(run: () => void): void;
   /** Settles as soon as the process runs; never when it is dead. */
   running(): Promise<void>;
   freeze(): void;
   thaw(): void;
   kill(): void;
-  /** Sets its calendar forward or back. */
+  /** Sets its wall clock forward or back. */
   skewWall(ms: number): void;
 }
 
-/** A share that times of the world can be multiplied with and still be exact, see `virtualHost`. */
+/** Drift is a multiple of 1/SHARES, so that multiplied times stay exact; see `virtualHost`. */
 const SHARES = 1_024;
 
-/** `drift`: by which share of the time its monotonic clock goes ahead of the world's; negative: it falls behind. */
+/** `drift` is the fraction by which its monotonic clock runs ahead of the virtual host's; a negative one runs behind. */
 export function virtualProcess(world: VirtualHost, name: string, drift = 0): VirtualProcess {
   const { clock, scheduler } = world;
   const rate = 1 + Math.round(drift * SHARES) / SHARES;
@@ -52,7 +52,7 @@ export function virtualProcess(world: VirtualHost, name: string, drift = 0): Vir
         yieldThen: (run) => scheduler.yieldThen(() => enter(run)),
         after(ms, run) {
           const timer = scheduler.after(ms / rate, function fire(): void {
-            // While the process was frozen it may have come behind something that cancels it.
+            // While the process was frozen, the timer may have been queued behind an event that cancels it.
             if (process.state !== 'running') enter(fire);
             else if (!timer.cancelled) run();
           });

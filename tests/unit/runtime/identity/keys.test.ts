@@ -80,7 +80,7 @@ describe('a key pair', () => {
 });
 
 describe('a key file', () => {
-  it('is made once, closed to others, and read on the next start', () => {
+  it('is created once, inaccessible to others, and read at the next start', () => {
     const first = loadOrCreateKey(folder, 'device');
     expect(mode(folder)).toBe(0o700);
     expect(mode(file)).toBe(0o600);
@@ -157,7 +157,7 @@ describe('a key file', () => {
     }
   });
 
-  it('leaves no copy of the secret behind from a start that died', () => {
+  it('leaves no copy of the secret behind after a crashed start', () => {
     loadOrCreateKey(folder, 'device');
     writeFileSync(join(folder, '.device.key.new-0011'), 'half a secret', { mode: 0o600 });
     writeFileSync(join(folder, '.grid.key.new-0011'), 'of another key', { mode: 0o600 });

@@ -32,7 +32,7 @@ function verdict(signature: string | Uint8Array, message: Uint8Array, publicKey:
   return fast;
 }
 
-/** The third rule of the law without the first two. */
+/** The third verification rule without the first two. */
 function equationAlone(signature: Uint8Array, message: Uint8Array, publicKey: Uint8Array): boolean {
   const R = signature.subarray(0, 32);
   const k = etc.mod(toNumber(sha512(etc.concatBytes(R, publicKey, message))), L);

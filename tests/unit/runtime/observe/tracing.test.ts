@@ -93,7 +93,7 @@ describe('the context of a trace', () => {
     expect(exporter.getFinishedSpans().map(({ name }) => name)).toEqual(['root', 'hop.pass', 'hop.pass', 'hop.pass']);
   });
 
-  it('does not hold what a timer does, whoever wound up the clock', async () => {
+  it('does not extend to the callback of a timer, whoever set it', async () => {
     const host = virtualHost(1);
     tracing = otelTracing(provider.getTracer('test'));
     const system = createSystem({ name: 'test', host, tracing });
@@ -281,7 +281,7 @@ describe('tracing of a process', () => {
     expect(tracing).not.toBeNull();
   });
 
-  it('refuses an SDK that brought a context manager, and says how to register it without one', () => {
+  it('refuses an SDK that registered a context manager, and says how to register it without one', () => {
     trace.setGlobalTracerProvider(provider);
     tracing = otelTracing();
     expect(() => tracingOfProcess()).toThrow(

@@ -3,7 +3,7 @@ import { seededRandom } from '#runtime/simulation/random.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 describe('the virtual host', () => {
-  it('stands still until it is advanced', async () => {
+  it('does not advance by itself', async () => {
     const host = virtualHost(1);
     const [now, wall] = [host.clock.now(), host.clock.wall()];
     await host.settle();
@@ -73,7 +73,7 @@ describe('the virtual host', () => {
     expect(host.pendingTimers).toBe(0);
   });
 
-  it('can skew the calendar without touching durations', async () => {
+  it('can skew the wall clock without affecting durations', async () => {
     const host = virtualHost(1);
     const wall = host.clock.wall();
     host.skewWall(-5_000);
