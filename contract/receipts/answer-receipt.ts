@@ -8,54 +8,54 @@ import { DeviceId, Label, PublicKey, Sha256, Signature } from '../primitives.ts'
 import type { Sha256Function } from './merkle.ts';
 
 /**
- * What a device signs about an answer of a model, and the paper that proves it afterwards.
+ * The signed statement about a completion, and its receipt.
  *
- *   statement   a device signs: these tokens and this text came from this model for this request
- *   receipt     statement and signature, under the grid's word that this key was this device's, and what an audit found
+ *   statement   a device signs that this model produced these tokens and this text for this request
+ *   receipt     the statement and its signature; the grid signs that the key was this device's, and what an audit found
  *
- * A statement holds hashes only: who has a receipt and not the answer learns nothing of what was said. Whether the tokens are the
- * model's own is no matter of signatures: auditors compute that (see agent/inference/llama-cpp/audit-run.ts). Pure and safe in browsers.
+ * A statement has only hashes, so a receipt reveals nothing of the text. Signatures do not prove that the tokens are the model's own;
+ * auditors check that (agent/inference/llama-cpp/audit-run.ts). This file is pure and browser-safe.
  */
 
 const encoder = new TextEncoder();
 const Count = z.number().int().nonnegative();
 
-/** Of the tokens that may follow an answer. */
-export const MOST_LIKELIHOODS = 20;
+/** The number of next-token likelihoods in a statement. */
+export const MAX_LIKELIHOODS = 20;
 
 export const AnswerStatement = z.strictObject({
-  /** The attempt's own name: no other answer has it, so a statement cannot be used again. */
+  /** The unique id of this run, which prevents reuse of the statement. */
   generation: z.uuid(),
   device: DeviceId,
-  /** Of the model file. */
+  /** The hash of the model file. */
   model: Sha256,
-  /** What changed the model, when something did. */
+  /** The adapter, if any. */
   adapter: AdapterPart.optional(),
-  /** What computed it: library, release, kind of processor. */
+  /** The engine: library, release and kind of processor. */
   engine: z.string().min(1).max(200),
-  /** Of the model's chat template. */
+  /** The hash of the model's chat template. */
   template: Sha256,
   /** As `requestDigestOf` makes it. */
   request: Sha256,
   seed: Count.max(0xffff_ffff),
   temperature: z.number().min(0).max(2),
-  /** Of the prompt's tokens, as `tokensDigestOf` makes it. */
+  /** The hash of the prompt's tokens (`tokensDigestOf`). */
   prompt: Sha256,
   promptTokens: Count,
-  /** Of all tokens of the answer. */
+  /** The hash of all tokens of the completion. */
   tokens: Sha256,
   completionTokens: Count,
-  /** Of the text in UTF-8, behind the first `textFrom` UTF-16 units. */
+  /** The hash of the text in UTF-8, after its first `textFrom` UTF-16 units. */
   text: Sha256,
-  /** Of an answer that began elsewhere: how many tokens and units of text were there already. */
+  /** For a completion that started on another device: how many tokens and units of text already existed. */
   tokensFrom: Count,
   textFrom: Count,
   outcome: z.enum(['stop', 'length']),
   /**
-   * How likely the model found the likeliest tokens behind the last one, likeliest first: natural logarithms, and not which tokens. Another
-   * quantisation says others, though it chose the same answer. Left out by older agents and where an engine cannot tell.
+   * The natural logarithms of the probabilities of the most likely tokens after the last one, in descending order and without their ids.
+   * Another quantization gives other values even if it chose the same tokens. Older agents and some engines leave them out.
    */
-  likelihoods: z.array(z.number().max(0)).max(MOST_LIKELIHOODS).optional(),
+  likelihoods: z.array(z.number().max(0)).max(MAX_LIKELIHOODS).optional(),
 });
 export type AnswerStatement = z.infer<typeof AnswerStatement>;
 
@@ -63,28 +63,28 @@ export type AnswerStatement = z.infer<typeof AnswerStatement>;
 export const SignedAnswer = z.strictObject({ statement: AnswerStatement, signature: Signature });
 export type SignedAnswer = z.infer<typeof SignedAnswer>;
 
-/** What was found when another device computed the answer's likelihoods again. */
+/** The result of recomputing the completion on other devices. */
 export const AuditFinding = z.strictObject({
   verdict: z.enum(['right', 'wrong', 'disputed', 'impossible']),
-  /** One sentence for people. */
+  /** One sentence for users. */
   why: z.string().max(2000),
-  /** Devices that computed it again. */
+  /** The devices that recomputed it. */
   auditors: z.array(DeviceId).max(8),
   /** Milliseconds since 1970. */
   at: Count,
 });
 export type AuditFinding = z.infer<typeof AuditFinding>;
 
-/** The grid's word. */
+/** What the grid adds to the device's statement. */
 export const AnswerManifest = z.strictObject({
   version: z.literal(1),
-  /** Under which the client knows the answer. */
+  /** The id by which the client knows the completion. */
   answer: z.uuid(),
   modelName: z.string().max(120),
   tenant: Label,
   /** Key of the device when it signed. */
   publicKey: PublicKey,
-  /** When the answer ended, in milliseconds since 1970. */
+  /** When the completion ended, in milliseconds since 1970. */
   at: Count,
   audit: AuditFinding.nullable(),
   gridKey: PublicKey,
@@ -104,7 +104,7 @@ export function answerBytes(statement: AnswerStatement): Uint8Array {
   return encoder.encode(`corpgrid.answer.v1\0${canonicalJson(statement)}`);
 }
 
-/** The bytes that the grid's signature covers: its own word, and what the device signed. */
+/** The bytes that the grid's signature covers: its manifest, and what the device signed. */
 export function answerManifestBytes(manifest: AnswerManifest, { statement, signature }: SignedAnswer): Uint8Array {
   return encoder.encode(`corpgrid.answer-manifest.v1\0${canonicalJson({ manifest, statement, signature })}`);
 }

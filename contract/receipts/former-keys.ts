@@ -5,9 +5,9 @@ import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { DeviceId, PublicKey, Signature } from '../primitives.ts';
 
 /**
- * Keys that are no device's key any more, as the grid signs them. When a key ended is said by the log of manifests: `until` is how many
- * jobs were sealed by then. A receipt below that position was sealed while the key was good, and stays good for ever. At or above
- * it, votes of a `rotated` key are old votes of an honest device and still count; those of a `revoked` one do not.
+ * A rotated or revoked device key. `until` is the number of jobs in the manifest log when the key ended. A receipt below that position was
+ * sealed while the key was valid, and stays valid. At or above it, votes of a `rotated` key still count, and those of a `revoked` key do
+ * not.
  */
 export const FormerKey = z.strictObject({
   device: DeviceId,
@@ -35,7 +35,7 @@ export function keyListBytes(list: KeyList): Uint8Array {
   return new TextEncoder().encode(`corpgrid.keys.v1\0${canonicalJson(list)}`);
 }
 
-/** A machine asks for its key to be replaced; signed by both, so that neither can be put in without its holder. */
+/** A device's request to rotate its key. Both keys sign it, so that neither can be named without its holder. */
 export const RotateRequest = z.strictObject({
   device: DeviceId,
   from: PublicKey,
@@ -47,7 +47,7 @@ export const RotateRequest = z.strictObject({
 });
 export type RotateRequest = z.infer<typeof RotateRequest>;
 
-/** What both keys sign. It names the old key: once that is replaced, the request is worth nothing. */
+/** What both keys sign. It names the old key, so it cannot be replayed after the rotation. */
 export function rotateBytes({ device, from, to }: Pick<RotateRequest, 'device' | 'from' | 'to'>): Uint8Array {
   return new TextEncoder().encode(`corpgrid.rotate.v1\0${JSON.stringify([device, from, to])}`);
 }

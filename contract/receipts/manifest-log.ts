@@ -9,9 +9,9 @@ import { verifyConsistency } from './merkle-consistency.ts';
 import { type Sha256Function, verifyInclusion } from './merkle.ts';
 
 /**
- * The log of all manifests: a Merkle tree that only grows, one leaf for each sealed job. The grid signs its head; whoever
- * kept an older head can have it proven that nothing was changed or taken away since, and a receipt can prove that its
- * manifest is in the log, so that a grid cannot show different people different results without being caught.
+ * The manifest log: an append-only Merkle tree with one leaf per sealed job. The grid signs its head. Anyone who kept an older head can
+ * verify that nothing was changed or removed since, and a receipt proves that its manifest is in the log. A grid therefore cannot show
+ * different results to different users undetected.
  */
 
 const MAX_PATH = 64;
@@ -30,7 +30,7 @@ export type LogHead = z.infer<typeof LogHead>;
 export const SignedHead = z.strictObject({ head: LogHead, signature: Signature });
 export type SignedHead = z.infer<typeof SignedHead>;
 
-/** That a manifest is the one at this position of the log. */
+/** Proves that a manifest is at this position of the log. */
 export const LogProof = z.strictObject({
   position: z.number().int().nonnegative(),
   log: SignedHead,
@@ -38,7 +38,7 @@ export const LogProof = z.strictObject({
 });
 export type LogProof = z.infer<typeof LogProof>;
 
-/** That the log of the head is the one of `from` manifests, grown. */
+/** Proves that the log of the head extends the log of `from` manifests. */
 export const LogGrowth = z.strictObject({
   from: z.number().int().min(1),
   log: SignedHead,
@@ -58,7 +58,7 @@ export function headBytes(head: LogHead): Uint8Array {
   return new TextEncoder().encode(`corpgrid.head.v1\0${canonicalJson(head)}`);
 }
 
-/** @throws RangeError when the log is empty: there is nothing to say about it */
+/** @throws RangeError if the log is empty */
 export function signHead({ size, root }: { size: number; root: Uint8Array }, { key, at }: { key: Signer; at: number }): SignedHead {
   if (size === 0) throw new RangeError('the log is empty');
   const head: LogHead = { version: 1, size, root: toHex(root), at, gridKey: key.publicKey };
@@ -71,7 +71,7 @@ export function headProblem({ head, signature }: SignedHead, gridKey: string, ve
   return verify(signature, headBytes(head), gridKey) ? null : 'the signature of the log is wrong';
 }
 
-/** Whether this very manifest stands in the log. */
+/** Whether exactly this manifest is in the log. */
 export function isInLog(
   manifest: { body: string; signature: string },
   { position, log, proof }: LogProof,

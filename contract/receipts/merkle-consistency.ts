@@ -1,12 +1,11 @@
 import { equal, merkleRoot, nodeHash, type Sha256Function, splitOf } from './merkle.ts';
 
 /**
- * Proof that a Merkle tree only grew: that the tree of the first m leaves is where it was in the tree of n
- * (RFC 6962, 2.1.2; checked as RFC 9162, 2.1.4.2 does).
+ * A consistency proof: the tree of the first m leaves is a prefix of the tree of n (RFC 6962, 2.1.2; verified as in RFC 9162, 2.1.4.2).
  *
- * `known`: whether whoever checks has the root of the smaller tree; he has not when both are the end of larger ones.
+ * `known` says whether the verifier has the root of the smaller tree. It does not if both trees are the last part of larger ones.
  *
- * @throws RangeError when the larger tree has not at least one and as many leaves as the smaller
+ * @throws RangeError unless the larger tree has at least one leaf, and at least as many as the smaller
  */
 export function consistencyProof(leafHashes: readonly Uint8Array[], size: number, sha256: Sha256Function, known = true): Uint8Array[] {
   if (!Number.isInteger(size) || size < 1 || size > leafHashes.length)
@@ -15,7 +14,7 @@ export function consistencyProof(leafHashes: readonly Uint8Array[], size: number
   let first = 0;
   let last = leafHashes.length;
   let rest = size;
-  /** Whether the subtree at hand begins where the whole tree does: then its root is known to whoever checks. */
+  /** Whether the current subtree starts at the first leaf, in which case the verifier knows its root. */
   let fromStart = known;
   while (rest !== last - first) {
     const split = splitOf(last - first);
@@ -34,7 +33,7 @@ export function consistencyProof(leafHashes: readonly Uint8Array[], size: number
   return proof.reverse();
 }
 
-/** Two trees, of which the second claims to be the first, grown. */
+/** Two trees, of which the second claims to extend the first. */
 export interface Growth {
   readonly from: { readonly size: number; readonly root: Uint8Array };
   readonly to: { readonly size: number; readonly root: Uint8Array };
@@ -49,7 +48,7 @@ export function verifyConsistency({ from, to, proof }: Growth, sha256: Sha256Fun
   const path = isPowerOfTwo(from.size) ? [from.root, ...proof] : [...proof];
   const [start, ...siblings] = path;
   if (proof.length === 0 || start === undefined || path.some((hash) => hash.length !== 32)) return false;
-  /** The last leaf of each tree, as a position among the nodes of the level at hand. */
+  /** The position of each tree's last leaf among the nodes of the current level. */
   const at = { old: from.size - 1, new: to.size - 1 };
   const up = (): void => {
     at.old = Math.floor(at.old / 2);

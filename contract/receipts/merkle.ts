@@ -37,9 +37,9 @@ export class GrowingTree {
   }
 
   /**
-   * The root over so many leaves at once, in the place of each of them.
+   * Appends the root of a complete subtree in place of its leaves.
    *
-   * @throws RangeError when no complete subtree of this size can begin here: a power of two, after a multiple of itself
+   * @throws RangeError unless `leaves` is a power of two that divides the current size
    */
   pushComplete(subtree: Uint8Array, leaves: number): void {
     if (!Number.isInteger(Math.log2(leaves)) || this.#count % leaves !== 0)
@@ -99,14 +99,14 @@ export class ProvingTree {
   readonly #size: number;
   #count = 0;
 
-  /** `size`: leaves that it will have. */
+  /** `size` is the final number of leaves. */
   constructor(size: number, sha256: Sha256Function) {
     this.#sha256 = sha256;
     this.#size = size;
     for (let nodes = size; nodes > 0; nodes = nodes === 1 ? 0 : Math.ceil(nodes / 2)) this.#levels.push(new Uint8Array(nodes * HASH_BYTES));
   }
 
-  /** @throws RangeError when all of its leaves are there */
+  /** @throws RangeError if the tree is complete */
   push(leaf: Uint8Array): void {
     if (this.#count === this.#size) throw new RangeError(`the tree has its ${this.#size} leaves`);
     let at = this.#count++;
@@ -120,13 +120,13 @@ export class ProvingTree {
     }
   }
 
-  /** Of all leaves. @throws RangeError before the last one has come */
+  /** @throws RangeError if the tree is not complete */
   root(): Uint8Array {
     this.#checkWhole();
     return this.#levels.at(-1) ?? this.#sha256(EMPTY);
   }
 
-  /** The audit path of one leaf, from the bottom up. @throws RangeError when there is no such leaf, or before the last one has come */
+  /** The audit path of one leaf, from the bottom up. @throws RangeError if there is no such leaf, or the tree is not complete */
   proof(index: number): Uint8Array[] {
     this.#checkWhole();
     if (!Number.isInteger(index) || index < 0 || index >= this.#size) throw new RangeError(`no leaf ${index} among ${this.#size}`);
@@ -166,7 +166,7 @@ export function treeOf(
   };
 }
 
-/** Where a leaf claims to stand, and the path that is to prove it. */
+/** The claimed position of a leaf, and its audit path. */
 export interface Inclusion {
   readonly leafHash: Uint8Array;
   readonly index: number;
@@ -218,7 +218,7 @@ export function splitOf(n: number): number {
   return split;
 }
 
-/** What is hashed next. Nobody keeps it, and making it anew each time costs more than the hash. */
+/** A reused buffer for the next hash input, because allocating one costs more than the hash. */
 const scratch = new Uint8Array(4_096);
 
 function join(prefix: number, a: Uint8Array, b: Uint8Array): Uint8Array {
@@ -230,7 +230,7 @@ function join(prefix: number, a: Uint8Array, b: Uint8Array): Uint8Array {
   return joined;
 }
 
-/** Roots are public: time may tell. */
+/** Roots are public, so the comparison need not take constant time. */
 export function equal(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }

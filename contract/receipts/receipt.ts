@@ -13,26 +13,26 @@ import { leafHash, type ProvingTree, type Sha256Function, verifyInclusion } from
 import { signedBytes, VoteBatch } from './vote-batch.ts';
 
 /**
- * What gets signed, and the paper that proves it afterwards.
+ * The signed statements about a job, and its receipts (docs/receipts.md).
  *
- *   vote      a device signs: this output, of this shard, made by this module from this input, under this fence
- *   leaf      one for each shard: the output and the votes that agreed on it
- *   manifest  the grid signs, when a job is sealed: the job, and the root of the Merkle tree over its leaves
- *   receipt   manifest, one leaf, and the path between them: checked offline by `verifyReceipt`
+ *   vote      a device signs that this module produced this output from this input, for this shard and fence
+ *   leaf      one per shard: the output and the votes that agreed on it
+ *   manifest  the grid signs the job and the Merkle root over its leaves when it seals the job
+ *   receipt   the manifest, one leaf and the path between them; `verifyReceipt` checks it offline
  *
- * Every signed text starts with a name of its own and a zero byte, so that no signature can be passed off as another kind.
- * Pure and safe in browsers.
+ * Every signed text starts with its own prefix and a zero byte, so that no signature can be passed off as another kind. This file is pure
+ * and browser-safe.
  */
 
 const encoder = new TextEncoder();
 
-/** Under this much a path of a tree of MAX_SHARDS leaves always fits. */
+/** Enough for any path in a tree of MAX_SHARDS leaves. */
 const MAX_PROOF = 32;
 const MAX_VOTES = 64;
 
 // --- votes ----------------------------------------------------------------------------------------------------------
 
-/** What a device says with its signature. */
+/** The statement that a device signs. */
 export interface VoteStatement {
   readonly job: string;
   readonly shard: number;
@@ -46,7 +46,7 @@ export interface VoteStatement {
 
 /** The bytes that a vote's signature covers. Takes these fields and no others, whatever else the object carries. */
 export function voteBytes({ job, shard, fence, module, inputDigest, output }: VoteStatement): Uint8Array {
-  // Written out because every vote passes here several times; a test holds it equal to canonicalJson.
+  // Written out for speed, because every vote passes here several times. A test compares it with canonicalJson.
   return encoder.encode(
     `corpgrid.vote.v1\0{"fence":{"epoch":${fence.epoch},"seq":${fence.seq}},"inputDigest":${JSON.stringify(inputDigest)},"job":${JSON.stringify(job)},` +
       `"module":${JSON.stringify(module)},"output":{"sha256":${JSON.stringify(output.sha256)},"size":${output.size}},"shard":${shard}}`,
@@ -70,18 +70,18 @@ export function inputDigestOf({ args, inputs, framed }: InputStatement, sha256: 
 
 // --- sealing --------------------------------------------------------------------------------------------------------
 
-/** A vote as the receipt carries it; the rest of its statement stands in the leaf and the manifest. */
+/** A vote as the receipt carries it. The rest of its statement is in the leaf and the manifest. */
 export const SealedVote = z.strictObject({
   device: DeviceId,
   publicKey: PublicKey,
   fence: Fence,
   inputDigest: Sha256,
   signature: Signature,
-  /** What it voted for, when that is not the leaf's output but one that the job's comparator takes for the same result. */
+  /** The vote's own output, if that differs from the leaf's but is equal to it under the job's comparator. */
   output: ObjectRef.optional(),
-  /** The signature covers a batch of votes of this device, and this one stands here in it. */
+  /** The vote's position in its batch, if the signature covers a batch. */
   batch: VoteBatch.optional(),
-  /** How its machine computes, by the grid's word: where only votes of one class are compared. */
+  /** The device's machine class as the grid states it, if the job compares only within one class. */
   machineClass: MachineClass.optional(),
 });
 export type SealedVote = z.infer<typeof SealedVote>;
@@ -90,9 +90,9 @@ export const ReceiptLeaf = z.strictObject({
   shard: z.number().int().min(0).max(MAX_SHARDS),
   output: ObjectRef,
   votes: z.array(SealedVote).min(1).max(MAX_VOTES),
-  /** What decided: so many equal votes, belief in their devices, or the word of a trusted one. From manifests of version 2 on. */
+  /** What decided: a quorum, reputation (`belief`) or a trusted device (`core`). Only in manifests from version 2 on. */
   by: z.enum(['quorum', 'belief', 'core']).optional(),
-  /** How far the result was believed when the job was sealed; null when votes were only counted. */
+  /** The probability that the result is right, at sealing; null if votes were only counted. */
   belief: z.number().min(0).max(1).nullable().optional(),
   /** A retry kept this result. The votes were cast in the job with this id, on the same shard, module and input. */
   inheritedFrom: z.uuid().optional(),
@@ -100,7 +100,7 @@ export const ReceiptLeaf = z.strictObject({
 export type ReceiptLeaf = z.infer<typeof ReceiptLeaf>;
 
 const MANIFEST = {
-  /** As it was signed, and so not `JobId`, which changes capitals. */
+  /** Exactly as it was signed. `JobId` would change the letter case. */
   job: z.uuid(),
   tenant: Label.refine((text) => !/[\ud800-\udfff]/u.test(text), 'expected well-formed Unicode'),
   module: Sha256,
@@ -108,7 +108,7 @@ const MANIFEST = {
   mergeModule: Sha256.nullable(),
   /** As `specDigestOf` makes it. */
   spec: Sha256,
-  /** All of them, the merge shard included: the size of the tree. */
+  /** The number of shards including the merge shard, which is the size of the tree. */
   shards: z
     .number()
     .int()
@@ -146,12 +146,12 @@ export const Receipt = z.strictObject({
   leaf: ReceiptLeaf,
   /** From the leaf up to the root. */
   proof: z.array(Sha256).max(MAX_PROOF),
-  /** Small outputs that the comparator took for the same result, in base64 by their SHA-256: to be compared again. */
+  /** Small outputs that the comparator treated as equal, in base64 by their SHA-256, so that a verifier can compare them again. */
   outputs: z
     .record(Sha256, z.base64().max(2 * INLINE_LIMIT))
     .refine((all) => Object.keys(all).length <= MAX_VOTES + 1)
     .optional(),
-  /** Where the manifest stands in the grid's log of all manifests. */
+  /** The manifest's position in the manifest log. */
   log: LogProof.optional(),
 });
 export type Receipt = z.infer<typeof Receipt>;
@@ -175,7 +175,7 @@ export function leafOf(
 
 /** A leaf as the tree of its manifest holds it: the hash of its canonical JSON. */
 export function leafHashOf({ shard, output, votes, by, belief, inheritedFrom }: ReceiptLeaf, sha256: Sha256Function): Uint8Array {
-  // Written out because every sealed shard passes here; a test holds it equal to canonicalJson.
+  // Written out for speed, because every sealed shard passes here. A test compares it with canonicalJson.
   const decided = `${belief === undefined ? '' : `"belief":${JSON.stringify(belief)},`}${by === undefined ? '' : `"by":"${by}",`}`;
   const inherited = inheritedFrom === undefined ? '' : `"inheritedFrom":${JSON.stringify(inheritedFrom)},`;
   const text = `{${decided}${inherited}"output":${outputText(output)},"shard":${shard},"votes":[${votes.map(voteText).join(',')}]}`;
@@ -227,11 +227,11 @@ function signedText(name: string, value: unknown): Uint8Array {
 
 export interface ReceiptChecks {
   readonly sha256: Sha256Function;
-  /** Ed25519 by the law of runtime/identity: signature in hex, signed bytes, public key in hex. Must not throw. */
+  /** Verifies Ed25519 by the rules of runtime/identity. The signature and the public key are in hex. Must not throw. */
   readonly verify: (signature: string, message: Uint8Array, publicKey: string) => boolean;
-  /** The grid's key as the checker knows it from elsewhere. Without it a receipt proves only that *somebody* sealed it. */
+  /** The grid's key as the verifier knows it from elsewhere. Without it, a receipt proves only that someone sealed it. */
   readonly gridKey?: string;
-  /** Keys that are no device's key any more, as the grid signed them. */
+  /** The signed list of rotated and revoked device keys. */
   readonly formerKeys?: SignedKeyList;
 }
 
@@ -252,12 +252,12 @@ export interface ReceiptCheck {
     | 'output-file'
     | 'audit';
   readonly ok: boolean;
-  /** One sentence for people: what was found. */
+  /** One sentence for users about what was found. */
   readonly detail: string;
 }
 
 export interface ReceiptVerdict {
-  /** True when every check passed. Read the warnings all the same. */
+  /** True if every check passed. There may still be warnings. */
   readonly ok: boolean;
   readonly checks: readonly ReceiptCheck[];
   readonly warnings: readonly string[];
@@ -410,7 +410,7 @@ function checkFormerKeys(receipt: Receipt, { list, signature }: SignedKeyList, {
   const check = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'former-keys', ok, detail });
   if (list.gridKey !== manifest.gridKey || !verify(signature, keyListBytes(list), list.gridKey))
     return check(false, 'the list of former keys is not signed by the grid that sealed this');
-  // Without its place in the log nobody knows what came first.
+  // Without a position in the log, the order of sealing and revocation is unknown.
   const position = log?.position ?? Number.POSITIVE_INFINITY;
   const revoked = new Set(list.keys.flatMap((key) => (key.reason === 'revoked' && position >= key.until ? [key.publicKey] : [])));
   const good = leaf.votes.filter(({ publicKey }) => !revoked.has(publicKey)).length;
@@ -441,7 +441,7 @@ function checkQuorum({ manifest, leaf }: Receipt): ReceiptCheck {
   const votes = `${count} ${count === 1 ? 'vote' : 'votes'}`;
   const decided = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'quorum', ok, detail });
   if (manifest.version === 1) {
-    // The grid never wrote these words under such a manifest.
+    // The grid never wrote these fields under a manifest of version 1.
     if (leaf.by !== undefined || leaf.belief !== undefined) return decided(false, 'a receipt of version 1 cannot say what decided');
     return decided(count >= manifest.quorum, `${votes}, the job asked for ${manifest.quorum}`);
   }

@@ -6,7 +6,7 @@ import type { Sha256Function } from './merkle.ts';
 
 const encoder = new TextEncoder();
 
-/** SHA-256 (hex) of all that an answer depends on. What it resumed, and how urgent it was, is no part of that. */
+/** SHA-256 (hex) of everything that a completion depends on. It excludes the resumed output and the priority. */
 export function requestDigestOf(request: GenerationRequest, sha256: Sha256Function): string {
   const { resume: _resume, priority: _priority, ...rest } = request;
   // Members that are undefined here are left out on the wire.

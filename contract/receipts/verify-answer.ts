@@ -1,7 +1,7 @@
 import { AnswerReceipt, answerBytes, answerManifestBytes, textDigestOf } from './answer-receipt.ts';
 import type { ReceiptChecks, ReceiptVerdict } from './receipt.ts';
 
-/** What is known of the answer besides its receipt. */
+/** What the verifier has besides the receipt. */
 export interface AnswerInHand {
   /** The whole text, as the client got it. */
   readonly text?: string;
@@ -9,14 +9,13 @@ export interface AnswerInHand {
 
 type Check = ReceiptVerdict['checks'][number];
 
-/** Whether a document says of itself that it is the receipt of an answer. */
+/** Whether a document claims to be the receipt of a completion. */
 export function isAnswerReceipt(document: unknown): boolean {
   return typeof document === 'object' && document !== null && 'kind' in document && document.kind === 'answer';
 }
 
 /**
- * Checks the receipt of an answer against nothing but itself, the answer's text when it is there, and the grid's key when it is
- * pinned. Needs no network. Never throws on hostile input.
+ * Verifies the receipt of a completion offline, against its text and the pinned grid key if they are given. Never throws on hostile input.
  */
 export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, { text }: AnswerInHand = {}): ReceiptVerdict {
   const parsed = AnswerReceipt.safeParse(receipt);

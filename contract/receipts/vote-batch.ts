@@ -12,10 +12,10 @@ import { leafHash, rootFrom, treeOf, type Sha256Function } from './merkle.ts';
  * and a grid that is given many small results checks one signature instead of many.
  */
 
-/** Votes under one signature at most. */
+/** The maximum number of votes under one signature. */
 export const MAX_VOTE_BATCH = 4_096;
 
-/** Where a vote stands under the signature of its batch. */
+/** A vote's position in its batch. */
 export const VoteBatch = z.strictObject({
   size: z.number().int().min(2).max(MAX_VOTE_BATCH),
   index: z
@@ -43,7 +43,7 @@ export function batchVotes(votes: readonly Uint8Array[], sha256: Sha256Function)
   return { bytes: batchBytes(tree.root, size), places: leaves.map((_, index) => ({ size, index, proof: pathTo(index) })) };
 }
 
-/** Where a vote stands in a batch of which all votes are known. Its path is made when somebody wants it: see `pathOf`. */
+/** A vote's position in a batch whose votes are all known. `pathOf` computes its path on demand. */
 export interface BatchPlace {
   /** Leaf hashes of all votes of the batch, one after the other. */
   readonly leaves: Uint8Array;
@@ -64,7 +64,7 @@ export function wholeBatch(votes: readonly Uint8Array[], sha256: Sha256Function)
 
 type Paths = (index: number) => string[];
 
-/** Of all votes of a batch, for as long as somebody has its leaves. */
+/** Caches the paths of a batch while its leaves are referenced. */
 const paths = new WeakMap<Uint8Array, Paths>();
 
 /** The paths of a tree share most of their nodes: each is written as text once. */

@@ -1,6 +1,6 @@
 /**
- * The functions of WASI preview 1, all that a module may import: name → parameters, `i` for i32 and `I` for i64.
- * Each answers an i32 (its error number) except `proc_exit`, which answers nothing.
+ * The functions of WASI preview 1, which are all that a module may import: name → parameters, `i` for i32 and `I` for i64. Each returns an
+ * i32 (its error number), except `proc_exit`, which returns nothing.
  *
  * Source: WebAssembly/WASI, legacy/preview1/docs.md.
  */

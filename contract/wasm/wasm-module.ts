@@ -3,13 +3,13 @@ import { checkBody, checkValueType } from './wasm-code.ts';
 import { leb, ModuleRefused, WasmReader } from './wasm-reader.ts';
 
 /**
- * Which WebAssembly modules the grid runs. The coordinator asks at submission and the driver asks again before each
- * run, so an agent never depends on what somebody else checked.
+ * Validates the WebAssembly modules that the grid runs. The coordinator checks at submission and the runner checks again, so an agent never
+ * depends on another party's check.
  *
- * A module is one that gives the same bytes on every machine and cannot take more memory than its limit:
- * it exports `_start` and one memory, imports nothing but WASI preview 1, and uses WebAssembly 2.0 without threads.
+ * A valid module gives the same bytes on every machine and cannot exceed its memory limit: it exports `_start` and one memory, imports only
+ * WASI preview 1, and uses WebAssembly 2.0 without threads.
  *
- * This file and what it imports stay free of other packages: the driver's child may read nothing but a few named files.
+ * This file and its imports use no other package, because they are bundled into the WASM runner.
  */
 
 /** Longer modules are refused unread. */
@@ -27,14 +27,14 @@ export type ModuleVerdict =
   /** `module` is a copy whose memory and tables cannot grow past the limits: run this one, never the original. */
   { ok: true; module: Uint8Array<ArrayBuffer> } | { ok: false; reason: string };
 
-/** What a module may export to be run in steps, and to go on from a checkpoint. */
+/** The optional exports by which a module runs in steps and resumes from a checkpoint. */
 const STEP_TYPES = new Map([
   ['corpgrid_step', typeText([], ['i32'])],
   ['corpgrid_checkpoint', typeText([], [])],
   ['corpgrid_restore', typeText([], [])],
 ]);
 
-/** Section ids in the order in which they must come. 12 (data count) stands before the code; 13 (exceptions) is refused. */
+/** Section ids in their required order. 12 (data count) precedes the code; 13 (exceptions) is refused. */
 const SECTION_ORDER = [1, 2, 3, 4, 5, 6, 7, 8, 9, 12, 10, 11];
 const SECTION = { custom: 0, type: 1, import: 2, function: 3, table: 4, memory: 5, export: 7, start: 8, code: 10 } as const;
 
@@ -51,7 +51,7 @@ export function validateModule(bytes: Uint8Array, limits: { memoryMiB: number })
   }
 }
 
-/** What one section says that a later one is checked against. */
+/** What earlier sections declared, against which later ones are checked. */
 interface Seen {
   /** Where each function type begins. */
   types: number[];
@@ -91,7 +91,7 @@ function inspect(bytes: Uint8Array, memoryMiB: number): Uint8Array<ArrayBuffer> 
   return concatenate(parts);
 }
 
-/** Answers the section's replacement where it has to be bounded. */
+/** Returns a replacement for a section whose limits have to be bounded. */
 function inspectSection(
   id: number,
   section: WasmReader,

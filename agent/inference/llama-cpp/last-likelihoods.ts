@@ -1,11 +1,11 @@
 import type { LlamaContextSequence, Token } from 'node-llama-cpp';
 
-import { MOST_LIKELIHOODS } from '#contract/receipts/answer-receipt.ts';
+import { MAX_LIKELIHOODS } from '#contract/receipts/answer-receipt.ts';
 
 import type { Turns } from './rounds.ts';
 import { FAR } from './token-deviation.ts';
 
-const LIKELIEST = { temperature: 1, topK: MOST_LIKELIHOODS, topP: 1, minP: 0 };
+const LIKELIEST = { temperature: 1, topK: MAX_LIKELIHOODS, topP: 1, minP: 0 };
 /** Digits behind the point: a thousandth of what two machines may differ by. */
 const PRECISION = 1e5;
 /** Less than this counts as this: the engine's floats end soon behind it, on one machine earlier than on another. */

@@ -70,12 +70,12 @@ function ended(n: number, reason: FormerKey['reason'], until: number): FormerKey
 
 const check = (receipt: Receipt, formerKeys: SignedKeyList): boolean => verifyReceipt(receipt, { sha256, verify, formerKeys }).ok;
 
-describe('receipts and keys that ended', () => {
-  it('stay good when a key was replaced, whenever that was', () => {
+describe('receipts with former keys', () => {
+  it('stay valid when a key was rotated, whenever that was', () => {
     for (const until of [0, 5, 6]) expect(check(sealed(3), listOf([ended(0, 'rotated', until)]))).toBe(true);
   });
 
-  it('stay good when a key was revoked after they were sealed', () => {
+  it('stay valid when a key was revoked after they were sealed', () => {
     expect(check(sealed(3), listOf([ended(0, 'revoked', 6)]))).toBe(true);
   });
 
@@ -85,7 +85,7 @@ describe('receipts and keys that ended', () => {
     expect(check(sealed(2), listOf([ended(0, 'revoked', 5), ended(1, 'revoked', 0)]))).toBe(false);
   });
 
-  it('are of no known time without their place in the log: what was revoked at all does not count', () => {
+  it('count no vote of a revoked key if they have no position in the log', () => {
     const { log: _log, ...bare } = sealed(3);
     expect(check(bare, listOf([ended(0, 'revoked', 6)]))).toBe(false);
     expect(check(bare, listOf([ended(0, 'rotated', 6)]))).toBe(true);

@@ -14,8 +14,8 @@ const leaves = manifests.map((manifest) => logLeaf(manifest, sha256));
 const head = (size: number, by = key, of = leaves) => headOf(of.slice(0, size), by, 1_000 + size);
 const growth = (from: number, to: number): LogGrowth => growthOf(leaves.slice(0, to), from, head(to));
 
-describe('the log of manifests', () => {
-  it('proves where a manifest stands, and no other', () => {
+describe('the manifest log', () => {
+  it('proves the position of a manifest, and no other', () => {
     const log = head(12);
     for (const [position, manifest] of manifests.entries()) {
       const proof = entryOf(leaves, position, log);
@@ -26,7 +26,7 @@ describe('the log of manifests', () => {
     }
   });
 
-  it('takes no inner node of its tree for a manifest, nor a manifest for another kind of leaf', () => {
+  it('accepts no inner node as a manifest, and no manifest as another kind of leaf', () => {
     const [left, right] = leaves;
     const joined = Buffer.concat([left ?? new Uint8Array(), right ?? new Uint8Array()]).toString('latin1');
     const log = headOf(leaves.slice(0, 2), key);
@@ -35,7 +35,7 @@ describe('the log of manifests', () => {
     expect(logLeaf({ body: 'a\0b', signature: 'c' }, sha256)).not.toEqual(logLeaf({ body: 'a', signature: 'c' }, sha256));
   });
 
-  it('is in order when it grew, also by nothing', () => {
+  it('is consistent when it has grown or is unchanged', () => {
     for (const [from, to] of [
       [1, 12],
       [5, 6],
@@ -45,7 +45,7 @@ describe('the log of manifests', () => {
       expect(growthProblem(head(from), growth(from, to), tools), `${from} to ${to}`).toBeNull();
   });
 
-  it('is not in order when it was changed, cut, or signed by somebody else', () => {
+  it('is inconsistent when it was changed, truncated or signed with another key', () => {
     const forged = leaves.with(3, leaves[0] ?? new Uint8Array());
     const changed = growthOf(forged, 5, head(12, key, forged));
     expect(growthProblem(head(5), changed, tools)).toMatch(/was changed/);

@@ -10,8 +10,8 @@ const tree = (size: number, of = leaves) => ({ size, root: merkleRoot(of.slice(0
 const grown = (m: number, n: number, proof = consistencyProof(leaves.slice(0, n), m, sha256)) =>
   verifyConsistency({ from: tree(m), to: tree(n), proof }, sha256);
 
-describe('a tree that only grew', () => {
-  it('is proven from every size to every larger one', () => {
+describe('a consistency proof', () => {
+  it('exists from every size to every larger one', () => {
     for (let n = 1; n <= MOST; n++) for (let m = 1; m <= n; m++) expect(grown(m, n), `${m} to ${n}`).toBe(true);
   });
 
@@ -24,7 +24,7 @@ describe('a tree that only grew', () => {
     expect(consistencyProof(seven, 6, sha256)).toEqual([root(4, 6), leaves[6], root(0, 4)]);
   });
 
-  it('is not proven when an old entry was changed, whatever the proof', () => {
+  it('fails when an old entry was changed, whatever the proof', () => {
     const forged = leaves.with(2, leafHash(new Uint8Array([1]), sha256));
     for (const n of [5, 8, 13, 32]) {
       const proof = consistencyProof(forged.slice(0, n), 4, sha256);
@@ -32,7 +32,7 @@ describe('a tree that only grew', () => {
     }
   });
 
-  it('is not proven by a proof that was cut, lengthened, turned or made for other sizes', () => {
+  it('fails when it was truncated, extended, reversed or made for other sizes', () => {
     for (const [m, n] of [
       [3, 7],
       [4, 7],
@@ -52,7 +52,7 @@ describe('a tree that only grew', () => {
     }
   });
 
-  it('answers nonsense with no, and is not asked to prove it', () => {
+  it('rejects impossible sizes when it is verified or made', () => {
     for (const [m, n] of [
       [0, 4],
       [5, 4],

@@ -52,7 +52,7 @@ describe('a whole tree at once', () => {
   });
 });
 
-it('a growing tree takes complete subtrees in the place of their leaves, and only where they can stand', () => {
+it('a growing tree accepts complete subtrees in place of their leaves, and only at valid positions', () => {
   const leaves = leavesOf(21);
   const tree = new GrowingTree(sha256);
   for (const [from, size] of [[0, 8], [8, 4], [12, 4], [16, 4]] as const) tree.pushComplete(merkleRoot(leaves.slice(from, from + size), sha256), size); // prettier-ignore
@@ -61,7 +61,7 @@ it('a growing tree takes complete subtrees in the place of their leaves, and onl
   for (const size of [2, 3, 0]) expect(() => tree.pushComplete(new Uint8Array(32), size)).toThrow(RangeError);
 });
 
-describe('a tree that proves', () => {
+describe('ProvingTree', () => {
   it('hashes each node once, however many paths are asked for', () => {
     let hashes = 0;
     const counting = (bytes: Uint8Array): Uint8Array => {
@@ -90,7 +90,7 @@ describe('a tree that proves', () => {
 });
 
 describe('hex', () => {
-  it('is what bytes become and come back from, and nothing else is read', () => {
+  it('round-trips bytes, and rejects other text', () => {
     fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
         expect(toHex(bytes)).toBe(Buffer.from(bytes).toString('hex'));
@@ -123,7 +123,7 @@ describe('the root', () => {
     expect(toHex(merkleRoot(stream(), sha256))).toBe(ROOTS[7]);
   });
 
-  it('tells a leaf from a node', () => {
+  it('distinguishes a leaf from a node', () => {
     const [left, right] = leavesOf(2);
     const fake = leafHash(Buffer.concat([left ?? new Uint8Array(), right ?? new Uint8Array()]), sha256);
     expect(toHex(merkleRoot([fake], sha256))).not.toBe(toHex(merkleRoot(leavesOf(2), sha256)));
@@ -201,7 +201,7 @@ describe('an inclusion proof', () => {
 });
 
 describe('hex', () => {
-  it('goes both ways and refuses the rest', () => {
+  it('round-trips, and rejects other text', () => {
     expect(toHex(fromHex('00ff10'))).toBe('00ff10');
     expect(fromHex('')).toHaveLength(0);
     for (const wrong of ['0', 'FF', 'zz', '0x00', ' 00']) expect(() => fromHex(wrong)).toThrow(RangeError);

@@ -111,7 +111,7 @@ const check = (receipt: unknown, gridKey?: string): ReceiptVerdict =>
   verifyReceipt(receipt, { sha256, verify, ...(gridKey === undefined ? {} : { gridKey }) });
 const failed = (verdict: ReceiptVerdict): string[] => verdict.checks.filter((c) => !c.ok).map((c) => c.name);
 
-/** A forged leaf 2 inside an otherwise honest job that the grid itself sealed: only the votes' own evidence can speak. */
+/** Puts a forged leaf 2 into an otherwise honest job that the grid sealed, so only the votes can reveal the forgery. */
 function sealedWith(leaf: ReceiptLeaf, over: Partial<Manifest> = {}): Receipt {
   const leaves = honestLeaves();
   leaves[2] = leaf;
@@ -160,7 +160,7 @@ describe('an honest receipt', () => {
     expect(verdict.warnings).toEqual([expect.stringContaining('unverified: one device')]);
   });
 
-  it('holds the merge shard to the merge module', () => {
+  it('checks the merge shard against the merge module', () => {
     expect(moduleOf(sealed.manifest, 4)).toBe(MODULE);
     expect(moduleOf(sealed.manifest, 5)).toBe(MERGE);
     const leaves = honestLeaves();
@@ -173,7 +173,7 @@ describe('an honest receipt', () => {
   });
 });
 
-describe('somebody who alters a receipt', () => {
+describe('a forger', () => {
   const sealed = seal(honestLeaves());
   const altered = (change: (receipt: Receipt) => void, shard = 2): string[] => {
     const receipt = receiptOf(sealed, shard);
@@ -321,7 +321,7 @@ describe('signed bytes', () => {
     );
   });
 
-  it('of the manifest carry a name of their own', () => {
+  it('of the manifest have their own prefix', () => {
     const { manifest } = seal(honestLeaves());
     const text = new TextDecoder().decode(manifestBytes(manifest));
     expect(text.startsWith('corpgrid.manifest.v1\0{"epoch":3,')).toBe(true);
@@ -370,7 +370,7 @@ describe('signed bytes', () => {
     expect(leafOf(2, outputOf('r'), votes.toReversed())).toEqual(leafOf(2, outputOf('r'), votes));
   });
 
-  it('know a spec by its content', () => {
+  it('identify a spec by its content', () => {
     const { name, ...rest } = SPEC;
     expect(specDigestOf({ ...rest, name }, sha256)).toBe(specDigestOf(SPEC, sha256));
     expect(specDigestOf({ ...SPEC, quorum: 3 }, sha256)).not.toBe(specDigestOf(SPEC, sha256));
@@ -392,25 +392,25 @@ describe('a receipt of version 2', () => {
     return { ok: verdict.ok, wrong: verdict.checks.filter((c) => !c.ok).map((c) => c.name), warnings: verdict.warnings };
   };
 
-  it('holds by belief that reaches what the job asked for, with one vote and no warning of it', () => {
+  it('is valid with one vote and no warning if its belief reaches the job’s target', () => {
     const { ok, warnings } = checked(decided('belief', 0.9991), { version: 2, maxError: 1e-3, quorum: 1 });
     expect(ok).toBe(true);
     expect(warnings.some((text) => text.startsWith('unverified'))).toBe(false);
   });
 
-  it('does not hold by less belief, by none, or where the job asked for votes', () => {
+  it('is invalid with too little belief, with none, or if the job asked for a quorum', () => {
     expect(checked(decided('belief', 0.99), { version: 2, maxError: 1e-3, quorum: 1 }).wrong).toEqual(['quorum']);
     expect(checked(decided('belief', null), { version: 2, maxError: 1e-3, quorum: 1 }).wrong).toEqual(['quorum']);
     expect(checked(decided('belief', 1), { version: 2, maxError: null, quorum: 2 }).wrong).toEqual(['quorum']);
   });
 
-  it('holds by the word of a trusted device, and by enough votes, not by too few', () => {
+  it('is valid by a trusted device or by enough votes, but not by too few', () => {
     expect(checked(decided('core', 1), { version: 2, maxError: 1e-3, quorum: 1 }).ok).toBe(true);
     expect(checked(decided('quorum', null, [0, 1]), { version: 2, maxError: null, quorum: 2 }).ok).toBe(true);
     expect(checked(decided('quorum', null), { version: 2, maxError: null, quorum: 2 }).wrong).toEqual(['quorum']);
   });
 
-  it('warns where a trusted device decided instead of as many as the job asked for', () => {
+  it('warns if a trusted device decided instead of the quorum', () => {
     const warned = (votes: number[]): boolean =>
       checked(decided('core', null, votes), { version: 2, maxError: null, quorum: 2 }).warnings.some((text) =>
         text.includes('one that the grid trusts decided'),
@@ -418,11 +418,11 @@ describe('a receipt of version 2', () => {
     expect([warned([0]), warned([0, 1])]).toEqual([true, false]);
   });
 
-  it('lends none of its words to one of version 1', () => {
+  it('has fields that are invalid under a manifest of version 1', () => {
     expect(checked(decided('core', 1), { version: 1, quorum: 2 }).wrong).toEqual(['quorum']);
   });
 
-  it('holds only with votes of one class of machines where the job compares within one', () => {
+  it('is valid only with votes of one machine class if the job requires that', () => {
     const classes = (...names: string[]): ReceiptLeaf[] =>
       decided('quorum', null, [0, 1]).map((leaf) => ({
         ...leaf,
@@ -433,7 +433,7 @@ describe('a receipt of version 2', () => {
     expect(checked(classes('linux-x64, a', 'linux-x64, b'), manifest).wrong).toEqual(['votes-agree']);
   });
 
-  it('does not hold when its belief was raised afterwards', () => {
+  it('is invalid if its belief was raised afterwards', () => {
     const receipt = receiptOf(seal(decided('belief', 0.99), { version: 2, maxError: 1e-3, quorum: 1 }), 1);
     const raised = { ...receipt, leaf: { ...receipt.leaf, belief: 0.9999 } };
     expect(
@@ -444,7 +444,7 @@ describe('a receipt of version 2', () => {
   });
 });
 
-describe('a receipt with its place in the log', () => {
+describe('a receipt with its position in the log', () => {
   const sealed = seal(honestLeaves());
   const manifest = { body: canonicalJson(sealed.manifest), signature: sealed.manifestSignature };
   const leaves = [
@@ -458,14 +458,14 @@ describe('a receipt with its place in the log', () => {
       .checks.filter((c) => !c.ok)
       .map((c) => c.name);
 
-  it('holds, and only there, under the key that sealed it', () => {
+  it('is valid only at that position, under the key that sealed it', () => {
     expect(wrong(logOf(grid))).toEqual([]);
     expect(wrong({ ...logOf(grid), position: 2 })).toEqual(['in-log']);
     expect(wrong({ ...logOf(grid), proof: [] })).toEqual(['in-log']);
     expect(wrong(logOf(generateKeyPair()))).toEqual(['in-log']);
   });
 
-  it('does not hold with the place of another manifest', () => {
+  it('is invalid with the position of another manifest', () => {
     const other = entryOf(leaves, 0, headOf(leaves, grid));
     expect(wrong(other)).toEqual(['in-log']);
   });

@@ -61,7 +61,7 @@ describe('a batch of votes', () => {
     expect(pathOf(place(3), sha256)).toEqual(place(3));
   });
 
-  it('signs these very bytes', () => {
+  it('signs exactly these bytes', () => {
     const [a, b] = ['a', 'b'].map((text) => new TextEncoder().encode(text));
     const two = batchVotes([a ?? new Uint8Array(), b ?? new Uint8Array()], sha256);
     expect(new TextDecoder().decode(two.bytes)).toBe(
@@ -92,7 +92,7 @@ describe('a batch of votes', () => {
     expect(proves(votes[0] ?? new Uint8Array(), other.places[4])).toBe(false);
   });
 
-  it('takes neither an inner node for a vote nor its own text for one', () => {
+  it('accepts neither an inner node nor its own text as a vote', () => {
     const [a, b] = votes.map((vote) => leafHash(vote, sha256));
     const node = Buffer.concat([a ?? new Uint8Array(), b ?? new Uint8Array()]);
     const shorter = { size: 3, index: 0, proof: place(0).proof.slice(1) };
@@ -104,7 +104,7 @@ describe('a batch of votes', () => {
     expect(new TextDecoder().decode(votes[0]).startsWith('corpgrid.vote.v1\0')).toBe(true);
   });
 
-  it('has between two and so many votes', () => {
+  it('has at least two votes and at most the maximum', () => {
     expect(() => batchVotes(votes.slice(0, 1), sha256)).toThrow(RangeError);
     expect(VoteBatch.safeParse({ size: MAX_VOTE_BATCH + 1, index: 0, proof: [] }).success).toBe(false);
     expect(VoteBatch.safeParse({ size: 1, index: 0, proof: [] }).success).toBe(false);

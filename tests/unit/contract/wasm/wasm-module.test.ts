@@ -54,7 +54,7 @@ describe('modules that run', () => {
     }
   });
 
-  it('takes no constant for an instruction: 0xfe inside a number is no thread', () => {
+  it('does not mistake a constant for an instruction: 0xfe inside a number is no atomic', () => {
     expect(validateModule(buildModule({ start: [...i32(0x7e), 0x1a, 0x41, 0xfe, 0x00, 0x1a] }), LIMITS).ok).toBe(true);
   });
 
@@ -69,7 +69,7 @@ describe('modules that run', () => {
   });
 });
 
-describe('what would not run the same everywhere', () => {
+describe('non-deterministic features', () => {
   // Each of these is valid for the engine: the refusal is ours.
   it.each([
     ['an atomic fence', [0xfe, 3, 0], /threads/],
@@ -83,7 +83,7 @@ describe('what would not run the same everywhere', () => {
     expect(reasonFor(module)).toMatch(reason);
   });
 
-  it('finds the instruction behind a longer spelling of its number', () => {
+  it('finds an instruction whose number has a redundant encoding', () => {
     // 0x80 0x82 0x00: relaxed SIMD 0x100 with a needless third byte.
     expect(reasonFor(buildModule({ start: [0xfd, 0x80, 0x82, 0x00] }))).toMatch(/relaxed SIMD/);
   });
@@ -115,7 +115,7 @@ describe('imports and exports', () => {
     expect(reasonFor(buildModule({ imports }))).toMatch(/imports env\.abort, wasi_snapshot_preview1\.fd_reed;/);
   });
 
-  it('knows no import by a name of JavaScript', () => {
+  it('does not resolve an import to a property of a JavaScript object', () => {
     for (const name of ['toString', '__proto__', 'constructor']) {
       expect(reasonFor(buildModule({ imports: [{ name, parameters: [], results: [] }] }))).toContain(name);
     }
@@ -136,7 +136,7 @@ describe('imports and exports', () => {
     expect(reasonFor(buildModule({ sections: { 2: imported } }))).toMatch(/env\.memory, which is no function/);
   });
 
-  it('wants _start, of the right type, and memory', () => {
+  it('requires _start of the right type, and a memory', () => {
     const memory = [...text('memory'), 2, 0];
     expect(reasonFor(buildModule({ exports: vector([memory]) }))).toMatch(/no function `_start`/);
     expect(reasonFor(buildModule({ exports: vector([[...text('_start'), 0, 0]]) }))).toMatch(/no memory named `memory`/);
@@ -146,7 +146,7 @@ describe('imports and exports', () => {
 });
 
 describe('bombs', () => {
-  it('refuses more memory to begin with than the limit', () => {
+  it('refuses an initial memory above the limit', () => {
     expect(reasonFor(buildModule({ memory: [1, 0, ...leb(PAGES + 1)] }))).toMatch(/wants 17 MiB .* limits\.memoryMiB is 16/);
   });
 
@@ -182,7 +182,7 @@ describe('bombs', () => {
 });
 
 describe('damage', () => {
-  it('refuses every beginning of a module', () => {
+  it('refuses every truncated module', () => {
     const whole = buildModule({ imports: [WASI.fd_read], start: [...i32(1), 0x1a] });
     for (let length = 0; length < whole.length; length++) expect(validateModule(whole.subarray(0, length), LIMITS).ok).toBe(false);
   });
