@@ -11,21 +11,21 @@ import { GridError } from '#runtime/errors.ts';
 import { readCpuFamily } from './cpu-family.ts';
 import { memoryBytes } from './memory.ts';
 
-/** What this machine says about itself. `slots` defaults to its cores; an agent that only serves models has none. */
+/** The capabilities that this machine advertises. `slots` defaults to its cores; an agent that only serves models has none. */
 export function readCapabilities(options: {
   version: string;
   slots: number | undefined;
   models: readonly (OfferedModel | OfferedUpstream)[];
-  /** Takes model files from the grid. */
+  /** Whether it downloads model files from the grid. */
   takesModels: boolean;
   /** Generations at once per model. */
   sequences: number;
   gpus: Capabilities['gpus'];
-  /** Where the machine stands; undefined: nobody said. */
+  /** The machine's site; undefined if none was configured. */
   site?: string | undefined;
   /** Kinds of jobs that it runs when it has slots for them. */
   kinds: readonly JobKind[];
-  /** How well it shuts in what it runs; undefined: it runs nothing. */
+  /** The grade of its sandbox; undefined if it runs no jobs. */
   sandbox?: SandboxGrade | undefined;
 }): Capabilities {
   const cores = availableParallelism();

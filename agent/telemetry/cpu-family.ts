@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 
-/** Longest name that is told. */
+/** The maximum length of the reported name. */
 const MAX_NAME = 120;
 
-/** The processor's family, for telling which machines compute alike; undefined when the system does not say. */
+/** The processor's family, which identifies machines that compute identically; undefined if the system does not report it. */
 export function readCpuFamily(platform: NodeJS.Platform): string | undefined {
   const name = platform === 'linux' ? linuxFamily(readCpuInfo()) : platform === 'win32' ? windowsFamily(process.env) : undefined;
-  // Of a Mac the model is the family; elsewhere it is finer than that, but better than nothing.
+  // On a Mac the model is the family. Elsewhere it is more specific than needed, but better than nothing.
   return (name ?? cpus()[0]?.model.trim())?.slice(0, MAX_NAME) || undefined;
 }
 
@@ -28,7 +28,7 @@ export function linuxFamily(cpuinfo: string): string | undefined {
   return arm.every((part) => part !== undefined) ? `ARM implementer ${arm[0]} part ${arm[1]}` : undefined;
 }
 
-/** `Intel64 Family 6 Model 143 Stepping 8, GenuineIntel`: the same words as on Linux. */
+/** Parses `Intel64 Family 6 Model 143 Stepping 8, GenuineIntel` into the same form as on Linux. */
 export function windowsFamily({ PROCESSOR_IDENTIFIER: text = '' }: NodeJS.ProcessEnv): string | undefined {
   const [, family, model, vendor] = /Family (\d+) Model (\d+) Stepping \d+, (\w+)/.exec(text) ?? [];
   return vendor === undefined ? undefined : `${vendor} family ${family} model ${model}`;

@@ -1,10 +1,10 @@
 import type { Clock } from '#runtime/actor/host.ts';
 
 /**
- * Where a reading starts a program, that costs more than all else that is read: it is taken anew only when the last one is too old.
+ * Caches a reading that has to start a program, which costs more than all other readings.
  *
  * @param read never rejects
- * @param holdsMs how long a reading is good for
+ * @param holdsMs how long a reading is valid
  */
 export function holdReading<T>(clock: Clock, read: () => Promise<T>, holdsMs: (reading: T) => number): () => Promise<T> {
   let last: { readonly reading: T; readonly until: number } | undefined;

@@ -9,11 +9,11 @@ import { run } from './run.ts';
 import type { WindowsWatch } from './windows.ts';
 
 /**
- * Whether somebody uses this machine. He comes first: the grid gives it nothing new then, and moves the answers of models elsewhere.
+ * Whether someone is using this machine. That user has priority: the machine gets no new work, and its completions move elsewhere.
  *
- * - Linux: a session at the machine's own seat that is neither locked nor idle, by what logind says. Desktops tell it when they lock or
- *   darken the screen. Who is logged in over the network is no owner, nor is anybody on a machine without logind (`unwatched`).
- * - macOS and Windows: a key, a mouse or a touch in the last five minutes.
+ * - Linux: logind reports a session on a local seat that is neither locked nor idle. Desktops report when they lock or blank the screen.
+ *   Remote logins do not count, and a machine without logind is `unwatched`.
+ * - macOS and Windows: there was keyboard, mouse or touch input in the last five minutes.
  */
 export type Owner = Vitals['owner'];
 
@@ -25,16 +25,16 @@ export interface OwnerWatch {
 export interface OwnerOptions {
   readonly clock: Clock;
   readonly platform: NodeJS.Platform;
-  /** Where /run lies; a test gives a made-up tree. */
+  /** The root of /run; tests pass a fake tree. */
   readonly root?: string | undefined;
-  /** Answers what a program prints. */
+  /** Runs a program and returns its output. */
   readonly ask?: (program: string, args: readonly string[]) => Promise<string>;
-  /** What Windows says, where that is the platform. */
+  /** The source of readings on Windows. */
   readonly windows?: Pick<WindowsWatch, 'read'> | undefined;
 }
 
 const AWAY_AFTER_MS = 300_000;
-/** Whoever comes back is noticed by the next reading. One who sits there is seldom asked for. */
+/** A returning user is noticed by the next reading. While a user is present, the check runs only this often. */
 const PRESENT_HOLDS_MS = 5_000;
 const SESSION_FIELDS = ['Seat', 'Class', 'Active', 'IdleHint', 'LockedHint'];
 
@@ -49,7 +49,7 @@ export function watchOwner({ clock, platform, root = '/', ask = run, windows }: 
   return { read: holdReading(clock, read, (owner) => (owner === 'away' ? 0 : PRESENT_HOLDS_MS)) };
 }
 
-/** -1: the system does not say it. */
+/** -1 means that the system does not report the idle time. */
 function byIdleness(ms: number): Owner {
   if (ms < 0) return 'unknown';
   return ms < AWAY_AFTER_MS ? 'present' : 'away';
@@ -61,7 +61,7 @@ async function linuxOwner(root: string, ask: NonNullable<OwnerOptions['ask']>): 
     throw error;
   });
   if (names === null) return 'unwatched';
-  // Beside each session there may be a pipe that ends with it.
+  // A session may also have a pipe in this folder, which is skipped.
   const sessions = names.filter((name) => /^[0-9a-z]+$/i.test(name));
   if (sessions.length === 0) return 'away';
   return ownerOfSessions(await ask('loginctl', ['show-session', ...sessions, ...SESSION_FIELDS.map((field) => `--property=${field}`)]));
@@ -76,7 +76,7 @@ export function ownerOfSessions(text: string): Owner {
       session.has('Active=yes') &&
       session.has('IdleHint=no') &&
       !session.has('LockedHint=yes') &&
-      // Who comes over the network has none.
+      // A remote session has no seat.
       !session.has('Seat='),
   );
   return isPresent ? 'present' : 'away';

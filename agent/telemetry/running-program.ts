@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline';
 
 import type { Clock } from '#runtime/actor/host.ts';
 
-/** How long a program that died or fell silent is left alone. */
+/** The delay before a program that died or fell silent is restarted. */
 const PAUSE_MS = 60_000;
 
 export interface RunningProgramOptions {
@@ -14,8 +14,8 @@ export interface RunningProgramOptions {
 }
 
 /**
- * A program that goes on running and prints a reading now and then: to start it for each reading would cost more than all else that is
- * read. One that died or fell silent is started again, at most once a minute, when `keepRunning` is called.
+ * A long-running program that prints readings periodically, because starting it for each reading would be too expensive. `keepRunning`
+ * restarts one that died or fell silent, at most once a minute.
  */
 export class RunningProgram {
   readonly #options: RunningProgramOptions;
@@ -47,13 +47,13 @@ export class RunningProgram {
     try {
       child = spawn(program, [...args], { stdio: ['ignore', 'pipe', 'ignore'], windowsHide: true });
     } catch {
-      // A machine without memory for it. It is tried again after a pause.
+      // The machine has no memory for the process. It is retried after the delay.
       return;
     }
     this.#child = child;
     const gone = (): void => void (this.#child = undefined);
     child.once('exit', gone).once('error', gone);
-    // A machine without a file to spare has made no pipe, and says so by the error.
+    // Without a free file descriptor there is no pipe, and the 'error' event reports that.
     if (child.stdout === null || child.stdout === undefined) return;
     createInterface({ input: child.stdout }).on('line', (line) => {
       this.#heardAt = clock.now();

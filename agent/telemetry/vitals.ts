@@ -12,15 +12,15 @@ export interface VitalsOptions {
   /** Where attempts write. */
   readonly folder: string;
   readonly platform: NodeJS.Platform;
-  /** Root of /sys; a test gives a made-up tree. */
+  /** The root of /sys; tests pass a fake tree. */
   readonly root?: string;
-  /** Of each GPU that the agent has told the grid of. */
+  /** Reads each GPU that the agent has advertised. */
   readonly readGpus?: () => Promise<readonly GpuReading[]>;
-  /** What Windows says, where that is the platform. */
+  /** The source of readings on Windows. */
   readonly windows?: Pick<WindowsWatch, 'read'> | undefined;
 }
 
-/** Reads all of the machine's vitals but its owner. What cannot be read is said to be unknown; it never throws. */
+/** Reads all telemetry except the user's presence. Unreadable values are reported as unknown; it never throws. */
 export async function readVitals({ folder, platform, root = '/', readGpus, windows }: VitalsOptions): Promise<Omit<Vitals, 'owner'>> {
   const [power, sensors, disk, gpus = []] = await Promise.all([
     windows?.read().power ?? readPower(platform, root).catch(() => 'unknown' as const),
@@ -50,11 +50,11 @@ export function macPower(text: string): Vitals['power'] {
   return text.includes("'Battery Power'") ? 'battery' : 'unknown';
 }
 
-/** A supply on line is mains. Without one a battery of the system that is there, whatever its charge, is not. */
+/** An online supply means mains power. Otherwise any system battery means battery power, whatever its charge. */
 async function linuxPower(root: string): Promise<Vitals['power']> {
   const folder = path.join(root, 'sys/class/power_supply');
   const supplies = await readdir(folder).catch((error: unknown) => {
-    // A kernel that knows no supplies (servers, virtual machines) knows no battery; /sys itself has to be there.
+    // A kernel without power supplies (servers, virtual machines) has no battery, provided that /sys itself exists.
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return readdir(path.join(root, 'sys/class')).then(() => []);
     throw error;
   });
@@ -64,7 +64,7 @@ async function linuxPower(root: string): Promise<Vitals['power']> {
   for (const supply of supplies) {
     const type = await read(supply, 'type');
     if (type === 'Battery') {
-      // A mouse's battery is no supply of the machine.
+      // The battery of a mouse does not power the machine.
       if ((await read(supply, 'scope').catch(() => 'System')) === 'Device') continue;
       battery = true;
       if ((await read(supply, 'status').catch(() => '')) === 'Discharging') return 'battery';

@@ -3,23 +3,23 @@ import type { Host } from '#runtime/actor/host.ts';
 
 import { readAgain } from './watch-vitals.ts';
 
-/** Whoever pauses his machine has it back within a second. */
+/** A user who pauses the machine gets it back within a second. */
 const LOOK_MS = 500;
 
-/** Tells a machine's vitals until what it answers is called. */
+/** Reports a machine's telemetry until the returned function is called. */
 type Watch = (heard: (vitals: Vitals) => void) => () => void;
 
 export interface PauseOptions {
-  /** What the sensors said last, and whether the machine was paused then. */
+  /** The last sensor reading, and whether the machine was paused then. */
   readonly sensed: Vitals;
   readonly paused: Pause | null;
-  /** What the sensors say from then on. */
+  /** The source of further sensor readings. */
   readonly sensors: Watch;
   /** Never rejects. */
   readonly read: () => Promise<Pause | null>;
 }
 
-/** Adds to what the sensors say whether the owner has paused the machine, and tells it as soon as he has. */
+/** Adds the user's pause to the sensor readings, and reports a change of it at once. */
 export function watchPause(host: Pick<Host, 'scheduler'>, { sensors, read, ...last }: PauseOptions): Watch {
   return (heard) => {
     let { sensed, paused } = last;
@@ -40,7 +40,7 @@ export function watchPause(host: Pick<Host, 'scheduler'>, { sensors, read, ...la
   };
 }
 
-/** A paused machine is in use, whoever sits there. */
+/** A paused machine counts as in use, whether or not someone is present. */
 export function pausedBy(vitals: Vitals, pause: Pause | null): Vitals {
   return pause === null ? vitals : { ...vitals, owner: 'present', paused: pause };
 }

@@ -1,24 +1,24 @@
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-/** Whoever comes back to his machine has it within a second: the rest of that is for telling the grid, and for its answer. */
+/** A returning user gets the machine back within a second. The rest of that second is for the round trip to the coordinator. */
 const EVERY_MS = 750;
 
 /**
- * Reads a machine's vitals again and again.
+ * Polls a machine's telemetry.
  *
  * @param read never rejects
- * @returns how to end it
+ * @returns a function that stops the polling
  */
 export function watchVitals(host: Pick<Host, 'scheduler'>, read: () => Promise<Vitals>, heard: (vitals: Vitals) => void): () => void {
   return readAgain(host, EVERY_MS, read, heard);
 }
 
 /**
- * One reading after the other, with a pause between two.
+ * Polls with a delay between the end of one reading and the next.
  *
  * @param read never rejects
- * @returns how to end it
+ * @returns a function that stops the polling
  */
 export function readAgain<T>(
   { scheduler }: Pick<Host, 'scheduler'>,

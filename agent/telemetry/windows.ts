@@ -3,7 +3,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 
 import { RunningProgram } from './running-program.ts';
 
-/** What Windows says of a machine. */
+/** One reading on Windows. */
 export interface WindowsReading {
   /** Since the last input of this session; -1: unknown. */
   readonly idleMs: number;
@@ -16,10 +16,10 @@ export interface WindowsWatch {
 }
 
 const UNKNOWN: WindowsReading = { idleMs: -1, power: 'unknown' };
-/** An older reading says nothing. */
+/** An older reading counts as unknown. */
 const STALE_MS = 10_000;
 
-/** Prints the milliseconds since the last input and the state of the mains, five times a second, until nobody reads them any more. */
+/** Prints the idle time in milliseconds and the AC power state five times a second, until its output is closed. */
 const SCRIPT = `$ErrorActionPreference = 'Stop'
 Add-Type @'
 using System; using System.Runtime.InteropServices;
@@ -39,7 +39,7 @@ public static class Machine {
 '@
 while ($true) { [Console]::Out.WriteLine([Machine]::Read()); [Console]::Out.Flush(); Start-Sleep -Milliseconds 200 }`;
 
-/** One program says all of it for as long as the agent runs: each start of PowerShell costs about a second of a processor. */
+/** One program provides all readings while the agent runs, because starting PowerShell costs about a second of CPU time. */
 export function watchWindows(clock: Clock): WindowsWatch {
   let heard: { readonly reading: WindowsReading; readonly at: number } | null = null;
   const program = new RunningProgram({
@@ -57,7 +57,7 @@ export function watchWindows(clock: Clock): WindowsWatch {
   };
 }
 
-/** `2500 1`. The mains are 0: off line, 1: on line, 255: unknown. */
+/** Parses `2500 1`. The AC state is 0 (offline), 1 (online) or 255 (unknown). */
 export function parseWindowsLine(line: string): WindowsReading {
   const [, idle, mains] = /^(-?\d+) (\d+)$/.exec(line.trim()) ?? [];
   if (idle === undefined) return UNKNOWN;

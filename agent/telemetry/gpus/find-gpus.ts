@@ -8,14 +8,14 @@ import { findPciGpus, readPciGpu } from './pci-gpus.ts';
 
 export interface GpuSearch {
   readonly platform: NodeJS.Platform;
-  /** Root of /sys; a test gives a made-up tree. */
+  /** The root of /sys; tests pass a fake tree. */
   readonly root?: string | undefined;
-  /** A program that has not answered by then is ended. */
+  /** A program that has not answered by then is killed. */
   readonly withinMs?: number;
 }
 
 export interface GpusFound {
-  /** NVIDIA's first, each maker's in the order of their PCI addresses. */
+  /** NVIDIA's first, and each vendor's in the order of their PCI addresses. */
   readonly gpus: readonly FoundGpu[];
   /** What could not be found out, and why. */
   readonly problems: readonly string[];
@@ -24,7 +24,7 @@ export interface GpusFound {
 /** Without its persistence daemon NVIDIA's driver wakes each GPU first, which takes a second or two for each. */
 const WITHIN_MS = 20_000;
 
-/** Looks once for the GPUs of this machine. Never throws: what goes wrong is a problem that people read. */
+/** Detects this machine's GPUs once. It never throws: failures are returned as `problems`. */
 export async function findGpus({ platform, root = '/', withinMs = WITHIN_MS }: GpuSearch): Promise<GpusFound> {
   const ask = ([program, ...args]: readonly [string, ...string[]]): Promise<string> => run(program, args, withinMs);
   const problems: string[] = [];
@@ -45,7 +45,7 @@ export async function findGpus({ platform, root = '/', withinMs = WITHIN_MS }: G
     ),
   ]);
   if (Array.isArray(nvidia)) return { gpus: [...nvidia, ...others], problems };
-  // A machine without NVIDIA's driver lacks nothing, unless it has one of its GPUs.
+  // A missing NVIDIA driver is a problem only if the machine has an NVIDIA GPU.
   if (!isMissing(nvidia)) problems.push(`nvidia-smi ${whyNot(nvidia, withinMs)}`);
   else if (hasNvidia) problems.push('there is a GPU of NVIDIA, but no nvidia-smi, which comes with its driver');
   return { gpus: others, problems };
@@ -59,12 +59,12 @@ function whyNot(error: unknown, withinMs: number): string {
   if (!(error instanceof Error)) return 'failed';
   if ('killed' in error && error.killed === true) return `did not answer within ${withinMs / 1_000} s`;
   if (isMissing(error)) return 'is not there';
-  // It tells its reason on its standard output.
+  // nvidia-smi prints its errors on standard output.
   const said = ['stdout', 'stderr'].map((name) => String(Reflect.get(error, name) ?? '').trim()).find((text) => text !== '');
   return `failed: ${(said ?? error.message).split('\n')[0]?.slice(0, 200)}`;
 }
 
-/** Reads what changes on GPUs that were found. */
+/** Reads the changing values of the detected GPUs. */
 export interface GpuWatch {
   read(): Promise<readonly GpuReading[]>;
   stop(): void;

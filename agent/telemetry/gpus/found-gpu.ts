@@ -1,19 +1,19 @@
-/** A GPU that this machine has, whether or not anything of ours computes on it. */
+/** A GPU of this machine, whether or not an engine can use it. */
 export interface FoundGpu {
   readonly name: string;
-  /** What its programs are written for. */
+  /** The API through which programs use it. */
   readonly backend: 'cuda' | 'vulkan' | 'metal';
-  /** Of its own; 0 when it works in the machine's memory. */
+  /** Its dedicated memory; 0 if it uses main memory. */
   readonly memoryBytes: number;
-  /** Made for screens: part of a processor, with no memory of its own or hardly any. */
+  /** Whether it is part of a processor, with little or no dedicated memory. */
   readonly integrated: boolean;
   readonly driver: string | null;
   readonly uuid: string | null;
-  /** Like `0000:01:00.0`; null where the system does not tell. */
+  /** Such as `0000:01:00.0`; null if the system does not report it. */
   readonly pci: string | null;
 }
 
-/** What changes on it. Unknown is null. */
+/** The changing values of a GPU. Null means unknown. */
 export interface GpuReading {
   /** By all programs together. */
   readonly usedBytes: number | null;

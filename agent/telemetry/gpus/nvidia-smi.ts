@@ -8,19 +8,19 @@ import { type FoundGpu, type GpuReading, MIB, UNREAD } from './found-gpu.ts';
 const FIELDS = ['uuid', 'pci.bus_id', 'name', 'driver_version', 'memory.total', 'memory.used', 'temperature.gpu'];
 export const NVIDIA_QUERY: readonly string[] = [`--query-gpu=${FIELDS.join(',')}`, '--format=csv,noheader,nounits'];
 
-/** What one line says; null for a line that is none of a GPU, such as an error. */
+/** Parses one line; null for a line that describes no GPU, such as an error. */
 export function parseNvidiaLine(line: string): { readonly gpu: FoundGpu; readonly reading: GpuReading } | null {
   const [uuid = '', address = '', name = '', driver = '', total = '', used = '', celsius = ''] = line.split(',').map((part) => part.trim());
   if (!uuid.startsWith('GPU-') || name === '') return null;
   const pci = /([0-9a-f]{4}:[0-9a-f]{2}:[0-9a-f]{2}\.[0-9a-f])$/i.exec(address)?.[1]?.toLowerCase() ?? null;
   return {
-    // One that works in the machine's memory, like the GB10, says that it has none.
+    // A GPU with unified memory, such as the GB10, reports no memory size.
     gpu: { name, backend: 'cuda', memoryBytes: (figure(total) ?? 0) * MIB, integrated: false, driver: words(driver), uuid, pci },
     reading: { usedBytes: times(figure(used), MIB), celsius: figure(celsius) },
   };
 }
 
-/** Figures that the driver does not have come as `[N/A]`, `[Not Supported]` or an error in brackets. */
+/** Unavailable values appear as `[N/A]`, `[Not Supported]` or an error in brackets. */
 function figure(text: string): number | null {
   return /^\d+(\.\d+)?$/.test(text) ? Number(text) : null;
 }
@@ -33,11 +33,11 @@ function times(value: number | null, factor: number): number | null {
   return value === null ? null : Math.round(value * factor);
 }
 
-/** How often the driver is asked, and how long its answer holds. */
+/** How often the driver is queried, and how long a reading is valid. */
 const EVERY_SECONDS = 5;
 const HOLDS_MS = 20_000;
 
-/** Readings of all NVIDIA GPUs from one program that goes on running. */
+/** Readings of all NVIDIA GPUs from one long-running program. */
 export class NvidiaReadings {
   readonly #clock: Clock;
   readonly #program: RunningProgram;
@@ -56,7 +56,7 @@ export class NvidiaReadings {
     });
   }
 
-  /** The newest reading of the GPU with this UUID, as long as it holds. */
+  /** The newest reading of the GPU with this UUID, while it is valid. */
   of(uuid: string): GpuReading {
     this.#program.keepRunning();
     const known = this.#readings.get(uuid);

@@ -12,7 +12,7 @@ const Displays = z.object({
   ),
 });
 
-/** @throws Error when it is no report of displays */
+/** @throws Error if the JSON is not a display report */
 export function parseMacDisplays(json: string): FoundGpu[] {
   return Displays.parse(JSON.parse(json)).SPDisplaysDataType.map((card) => {
     const isApple = card.spdisplays_vendor?.endsWith('Apple') === true;
@@ -33,7 +33,7 @@ export const WINDOWS_QUERY = [
     "ForEach-Object { '{0}|{1}|{2}|{3}' -f $_.MatchingDeviceId, $_.DriverDesc, $_.DriverVersion, $_.'HardwareInformation.qwMemorySize' }",
 ] as const;
 
-/** Those of AMD and Intel; NVIDIA's own program tells more of the others. */
+/** Returns only AMD and Intel adapters, because nvidia-smi reports more about NVIDIA's. */
 export function parseWindowsAdapters(text: string): FoundGpu[] {
   return text.split(/\r?\n/).flatMap((line) => {
     const [id = '', name = '', driver = '', size = ''] = line.trim().split('|');

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { type FoundGpu, type GpuReading, MIB } from './found-gpu.ts';
 
-/** GPUs of AMD and Intel as Linux shows them in /sys. Their drivers are part of the kernel; no program is asked. */
+/** AMD and Intel GPUs as Linux shows them in /sys. Their drivers are part of the kernel, so no program is needed. */
 
 export interface PciGpu extends FoundGpu {
   readonly pci: string;
@@ -11,14 +11,14 @@ export interface PciGpu extends FoundGpu {
 
 export interface PciGpus {
   readonly gpus: readonly PciGpu[];
-  /** GPUs of NVIDIA are there, whose figures only their own driver knows. */
+  /** Whether there are NVIDIA GPUs, whose values only their own driver reports. */
   readonly hasNvidia: boolean;
 }
 
 const DEVICES = 'sys/bus/pci/devices';
 const MAKERS: Readonly<Record<string, string>> = { '1002': 'AMD', '8086': 'Intel' };
 const NVIDIA = '10de';
-/** A part of a processor keeps less than this for itself. */
+/** An integrated GPU has less dedicated memory than this. */
 const INTEGRATED_BYTES = 1024 * MIB;
 
 export async function findPciGpus(root: string): Promise<PciGpus> {
@@ -51,14 +51,14 @@ export async function findPciGpus(root: string): Promise<PciGpus> {
 
 export async function readPciGpu(root: string, pci: string): Promise<GpuReading> {
   const folder = path.join(root, DEVICES, pci);
-  // Intel's drivers tell nobody but root how much is in use.
+  // Intel's drivers report memory use only to root.
   const used = await numberOf(folder, 'mem_info_vram_used');
   const [sensors] = await readdir(path.join(folder, 'hwmon')).catch(() => []);
   const milli = sensors === undefined ? null : await numberOf(path.join(folder, 'hwmon', sensors), 'temp1_input');
   return { usedBytes: used, celsius: milli === null ? null : milli / 1_000 };
 }
 
-/** amdgpu and xe tell it beside the device, i915 beside the card. */
+/** amdgpu and xe report it in the device's folder, and i915 in the card's. */
 async function ownMemory(folder: string): Promise<number> {
   const amd = await numberOf(folder, 'mem_info_vram_total');
   if (amd !== null) return amd;

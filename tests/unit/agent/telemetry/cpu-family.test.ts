@@ -16,7 +16,7 @@ describe('the family of a processor', () => {
     expect(linuxFamily('processor\t: 0\nCPU implementer\t: 0x41\nCPU part\t: 0xd4f\n')).toBe('ARM implementer 0x41 part 0xd4f');
   });
 
-  it('is unknown where nothing says it, and known of this machine', () => {
+  it('is unknown where the system does not report it, and known on this machine', () => {
     expect(linuxFamily('')).toBeUndefined();
     expect(windowsFamily({})).toBeUndefined();
     expect(readCpuFamily(process.platform)).toMatch(/\S/);

@@ -12,7 +12,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 const GIB = 1024 ** 3;
 
-/** A folder that stands for / and, with a script, a program of NVIDIA's on the path. */
+/** Creates a folder that stands for /, and optionally a fake nvidia-smi on the path. */
 async function machine({ files = {}, nvidiaSmi }: { files?: Record<string, string>; nvidiaSmi?: string }): Promise<string> {
   const root = await temporaryFolder('gpus');
   for (const [name, text] of Object.entries(files)) {
@@ -48,7 +48,7 @@ const RADEON = {
     '1001  Kolter\n1002  AMD/ATI\n\t73bf  Navi 21\n\t744c  Navi 31 [Radeon RX 7900 XTX]\n\t\t1002 0e3b  RX 7900\n10de  NVIDIA',
 };
 
-describe('GPUs of NVIDIA', () => {
+describe('NVIDIA GPUs', () => {
   it('are read line by line, with what the driver does not know left unknown', () => {
     const [first = ''] = NVIDIA_SERVER.split('\n');
     expect(parseNvidiaLine(first)).toEqual({
@@ -67,13 +67,13 @@ describe('GPUs of NVIDIA', () => {
     expect(parseNvidiaLine(NVIDIA_BROKEN)).toBeNull();
   });
 
-  it('are found by the driver’s own program', async () => {
+  it('are detected by nvidia-smi', async () => {
     const root = await machine({ nvidiaSmi: says(NVIDIA_SERVER) });
     const { gpus, problems } = await findGpus({ platform: 'linux', root });
     expect([gpus.map(({ pci: address }) => address), problems]).toEqual([['0000:17:00.0', '0000:65:00.0'], []]);
   });
 
-  it('cost a bounded time when that program hangs, and a reason each time it fails', async () => {
+  it('cost a bounded time when nvidia-smi hangs, and give a reason whenever it fails', async () => {
     const hangs = await machine({ nvidiaSmi: 'exec sleep 60' });
     expect(await findGpus({ platform: 'linux', root: hangs, withinMs: 50 })).toEqual({
       gpus: [],
@@ -83,14 +83,14 @@ describe('GPUs of NVIDIA', () => {
     expect((await findGpus({ platform: 'linux', root: fails })).problems).toEqual([expect.stringContaining("couldn't communicate")]);
   });
 
-  it('are missed only where there is one without its driver', async () => {
+  it('are reported as a problem only if one has no driver', async () => {
     const none = await machine({});
     expect(await findGpus({ platform: 'linux', root: none })).toEqual({ gpus: [], problems: [] });
     const bare = await machine({ files: pci('0000:01:00.0', { class: '0x030200', vendor: '0x10de', device: '0x27b8' }) });
     expect((await findGpus({ platform: 'linux', root: bare })).problems).toEqual([expect.stringContaining('comes with its driver')]);
   });
 
-  it('are read by one program that goes on, and unknown once it has been silent for long', async () => {
+  it('are read by one long-running program, and are unknown after it has been silent for too long', async () => {
     const root = await machine({ nvidiaSmi: `${says(NVIDIA_SERVER)}\nexec sleep 60` });
     let now = 0;
     const readings = new NvidiaReadings({ now: () => now, wall: () => now }, path.join(root, 'nvidia-smi'));
@@ -100,13 +100,13 @@ describe('GPUs of NVIDIA', () => {
     expect(readings.of(uuid)).toEqual({ usedBytes: 1_423 * 1024 ** 2, celsius: 45 });
     now = 20_001;
     expect(readings.of(uuid)).toEqual({ usedBytes: null, celsius: null });
-    // Silent for a minute: it is ended, and started anew.
+    // After a minute of silence it is killed and restarted.
     now = 60_000;
     await waitUntil('another one has answered', () => readings.of(uuid).usedBytes !== null);
   });
 });
 
-describe('GPUs of others', () => {
+describe('other GPUs', () => {
   it('are found and read in /sys', async () => {
     const root = await machine({ files: RADEON });
     const { gpus } = await findGpus({ platform: 'linux', root });
@@ -125,7 +125,7 @@ describe('GPUs of others', () => {
     expect(await watch.read()).toEqual([{ usedBytes: GIB, celsius: 52 }]);
   });
 
-  it('tell their memory in the way of each driver, and those of processors have none', async () => {
+  it('report their memory as each driver does, and integrated ones have none', async () => {
     const intel = { class: '0x030000', vendor: '0x8086', device: '0xe20b' };
     const files = {
       ...pci('0000:00:02.0', { ...intel, device: '0x4680' }),

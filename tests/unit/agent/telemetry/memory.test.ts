@@ -35,7 +35,7 @@ Pages stored in compressor:              300000.
 Pages occupied by compressor:            120000.
 `;
 
-it('a Mac whose memory is full of old files has room: it was said to have 100 MiB, and got no work', async () => {
+it('the file cache of a Mac counts as free memory', async () => {
   const asked: string[] = [];
   const ask = async (program: string): Promise<string> => {
     asked.push(program);
@@ -45,12 +45,12 @@ it('a Mac whose memory is full of old files has room: it was said to have 100 Mi
   expect(asked).toEqual(['vm_stat']);
 });
 
-it('a Mac that does not say it has unknown room, which is 0', async () => {
+it('the free memory of a Mac that does not report it is unknown, which is 0', async () => {
   expect(await readFreeMemory({ platform: 'darwin', ask: () => Promise.reject(new Error('no such program')) })).toBe(0);
   expect(await readFreeMemory({ platform: 'darwin', ask: async () => 'something else' })).toBe(0);
 });
 
-it('a container promises what it may have, and not the memory of its host', () => {
+it('a container offers its own limit, not the memory of its host', () => {
   expect(memoryBytes(counts({ limit: 4 * GIB }))).toBe(4 * GIB);
   // Nobody set a limit.
   expect([memoryBytes(counts()), memoryBytes(counts({ limit: 2 ** 64 }))]).toEqual([256 * GIB, 256 * GIB]);
@@ -64,14 +64,14 @@ it.each([
   ['of the newer version', '0::/\n', 'memory.stat', `anon 5\ninactive_file ${GIB}\nactive_file 7\n`],
   ['of a service', '0::/system.slice/grid.service\n', 'system.slice/grid.service/memory.stat', `inactive_file ${GIB}\n`],
   ['of the older version', '5:cpu:/c\n4:memory:/c\n0::/\n', 'memory/memory.stat', `inactive_file 5\ntotal_inactive_file ${GIB}\n`],
-])('a control group %s has the room below its limit, and that of files which nobody reads', async (_, groups, stat, text) => {
+])('a control group %s has the memory below its limit plus its reclaimable cache', async (_, groups, stat, text) => {
   const root = await temporaryFolder('memory');
   const file = async (name: string, content: string): Promise<void> => {
     await mkdir(path.dirname(path.join(root, name)), { recursive: true });
     await writeFile(path.join(root, name), content);
   };
   const free = (container: Parameters<typeof counts>[0]) => readFreeMemory({ platform: 'linux', root, counts: counts(container) });
-  // A full one says so: 0 would mean that nobody knows.
+  // A full cgroup must not report 0, which means unknown.
   expect(await free({ limit: 4 * GIB, belowLimit: 0 })).toBe(1);
   await file('proc/self/cgroup', groups);
   await file(path.join('sys/fs/cgroup', stat), text);

@@ -11,7 +11,7 @@ const AT_HIS_DESK = ['Seat=seat0', 'Class=user', 'Active=yes', 'IdleHint=no', 'L
 const session = (...changes: string[]): string =>
   AT_HIS_DESK.map((line) => changes.find((change) => change.startsWith(`${line.split('=')[0]}=`)) ?? line).join('\n');
 
-describe('the owner of a Linux machine', () => {
+describe('the user of a Linux machine', () => {
   it('is present while one of its sessions is neither locked nor idle', () => {
     expect(ownerOfSessions(`${session()}\n`)).toBe('present');
     expect(ownerOfSessions(`${session('LockedHint=yes')}\n\n${session()}\n`)).toBe('present');
@@ -40,7 +40,7 @@ describe('the owner of a Linux machine', () => {
       now += 5_000;
       return watch.read();
     };
-    // Nobody keeps sessions: a container, a small server.
+    // No logind, as in a container or on a small server.
     expect(await watch.read()).toBe('unwatched');
     await mkdir(path.join(root, 'run/systemd/sessions'), { recursive: true });
     expect(await watch.read()).toBe('unwatched');
@@ -55,7 +55,7 @@ describe('the owner of a Linux machine', () => {
     expect(asked).toHaveLength(2);
   });
 
-  it('is noticed by the first reading when he comes back, and seldom asked for while he sits there: it took up to three seconds', async () => {
+  it('is noticed by the first reading after returning, and is checked rarely while present', async () => {
     const root = await temporaryFolder('owner');
     await mkdir(path.join(root, 'run/systemd/sessions'), { recursive: true });
     await writeFile(path.join(root, 'run/systemd/sessions/7'), '');
@@ -79,7 +79,7 @@ describe('the owner of a Linux machine', () => {
   });
 });
 
-describe('the owner elsewhere', () => {
+describe('the user on other systems', () => {
   it('is present for five minutes after the last input of a Mac', async () => {
     expect(macIdleMs('    | |   "HIDIdleTime" = 2500000000\n')).toBe(2_500);
     let idleNs = 299e9;
@@ -95,7 +95,7 @@ describe('the owner elsewhere', () => {
     expect(await watch.read()).toBe('away');
   });
 
-  it('is unknown when a Mac does not say it, and not looked for on other systems', async () => {
+  it('is unknown when a Mac does not report it, and is not watched on other systems', async () => {
     const clock = { now: () => 0, wall: () => 0 };
     expect(await watchOwner({ clock, platform: 'darwin', ask: async () => 'nothing' }).read()).toBe('unknown');
     expect(await watchOwner({ clock, platform: 'freebsd' }).read()).toBe('unwatched');

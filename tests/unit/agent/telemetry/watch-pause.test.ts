@@ -4,7 +4,7 @@ import { watchPause } from '#agent/telemetry/watch-pause.ts';
 import { type Pause, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
-it('tells within half a second that the owner has paused or resumed his machine, however slow its sensors are', async () => {
+it('reports a pause or a resume within half a second, however slow the sensors are', async () => {
   const host = virtualHost(1);
   const away: Vitals = { ...UNKNOWN_VITALS, owner: 'away' };
   let paused: Pause | null = null;

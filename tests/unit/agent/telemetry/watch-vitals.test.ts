@@ -4,7 +4,7 @@ import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
-it('tells the vitals again and again, one reading after the other, until it is ended', async () => {
+it('reports telemetry repeatedly, one reading at a time, until it is stopped', async () => {
   const host = virtualHost(1);
   const heard: Vitals[] = [];
   const readings: ((vitals: Vitals) => void)[] = [];

@@ -8,14 +8,14 @@ import { readVitals } from '#agent/telemetry/vitals.ts';
 import { parseWindowsLine, watchWindows } from '#agent/telemetry/windows.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-it('a Windows machine is on its battery whenever it has no mains: a low battery was taken for the mains', () => {
+it('a Windows machine is on battery whenever it has no AC power, also if the battery is low', () => {
   expect(parseWindowsLine('2500 0\r')).toEqual({ idleMs: 2_500, power: 'battery' });
   expect(parseWindowsLine('0 1')).toEqual({ idleMs: 0, power: 'mains' });
   expect(parseWindowsLine('-1 255')).toEqual({ idleMs: -1, power: 'unknown' });
   expect(parseWindowsLine('Access denied')).toEqual({ idleMs: -1, power: 'unknown' });
 });
 
-it('one PowerShell says all that is read of a Windows machine, however often: one was started every five seconds', async () => {
+it('one PowerShell process provides all readings of a Windows machine', async () => {
   const folder = await temporaryFolder('windows');
   const program = path.join(folder, 'powershell');
   await writeFile(program, `#!/bin/sh\necho started >> ${folder}/starts\necho '400000 0'\nexec sleep 60\n`);
