@@ -36,7 +36,7 @@ const PIECE = 1024 * 1024;
 const MIB = 1024 * 1024;
 
 /** The maximum size of a checkpoint under these limits. */
-export function mostCheckpointBytes({ memoryMiB, outputMiB }: CheckpointLimits): number {
+export function maxCheckpointBytes({ memoryMiB, outputMiB }: CheckpointLimits): number {
   return HEAD + DIGEST + (memoryMiB * MIB * STORED_PAGE) / PAGE + outputMiB * MIB;
 }
 
@@ -129,7 +129,7 @@ export function readCheckpoint(file: number, owner: CheckpointOwner, limits: Che
   const version = head.readUInt32LE(8);
   if (version !== CHECKPOINT_VERSION)
     throw new CheckpointRefused(`it is of version ${version}; this agent reads version ${CHECKPOINT_VERSION}`);
-  if (size > mostCheckpointBytes(limits)) throw new CheckpointRefused('it is larger than the limits of the job');
+  if (size > maxCheckpointBytes(limits)) throw new CheckpointRefused('it is larger than the limits of the job');
   if (!isWhole(file, end)) throw new CheckpointRefused('it is damaged: its bytes do not have its hash');
   if (head.toString('hex', 12, 44) !== owner.module) throw new CheckpointRefused('it is of another module');
   if (head.toString('hex', 44, 76) !== owner.inputDigest) throw new CheckpointRefused('it is of another input');

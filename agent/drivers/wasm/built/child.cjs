@@ -590,7 +590,7 @@ var DIGEST = 32;
 var STORED_PAGE = 65540;
 var PIECE = 1048576;
 var MIB = 1048576;
-function mostCheckpointBytes({ memoryMiB, outputMiB }) {
+function maxCheckpointBytes({ memoryMiB, outputMiB }) {
 	return 164 + memoryMiB * MIB * STORED_PAGE / PAGE + outputMiB * MIB;
 }
 var CheckpointRefused = class extends Error {
@@ -637,7 +637,7 @@ function readCheckpoint(file, owner, limits) {
 	if (!head.subarray(0, 8).equals(MAGIC)) throw new CheckpointRefused("it is no checkpoint");
 	const version = head.readUInt32LE(8);
 	if (version !== 1) throw new CheckpointRefused(`it is of version ${version}; this agent reads version 1`);
-	if (size > mostCheckpointBytes(limits)) throw new CheckpointRefused("it is larger than the limits of the job");
+	if (size > maxCheckpointBytes(limits)) throw new CheckpointRefused("it is larger than the limits of the job");
 	if (!isWhole(file, end)) throw new CheckpointRefused("it is damaged: its bytes do not have its hash");
 	if (head.toString("hex", 12, 44) !== owner.module) throw new CheckpointRefused("it is of another module");
 	if (head.toString("hex", 44, 76) !== owner.inputDigest) throw new CheckpointRefused("it is of another input");

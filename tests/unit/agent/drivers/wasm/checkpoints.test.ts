@@ -32,7 +32,7 @@ const LIMITS = { memoryMiB: 1, timeoutSeconds: 60, outputMiB: 1 };
 const OWNER = { module: createHash('sha256').update(WALK).digest('hex'), inputDigest: '1'.repeat(64) };
 const driver = createWasmDriver({ host: realHost(), sandbox: bareProcess });
 
-/** Writes one byte in each step, and has no last one. */
+/** Writes one byte in each step, and never finishes. */
 const ENDLESS = buildModule({
   imports: [WASI.fd_write],
   functions: [
@@ -100,14 +100,14 @@ async function resumed(bytes: Buffer, limits = LIMITS): Promise<Walk> {
   return walk({ from }, '5', limits);
 }
 
-/** The hash at the end put right, as somebody would who forges one. */
+/** Corrects the trailing hash, as a forger would. */
 function rehashed(bytes: Buffer): Buffer {
   const body = bytes.subarray(0, -32);
   return Buffer.concat([body, createHash('sha256').update(body).digest()]);
 }
 
 describe('checkpoints of a module that runs in steps', () => {
-  it('are made between its steps, and another process goes on from one to the same bytes', async () => {
+  it('are made between its steps, and another process resumes from one with the same output', async () => {
     const { whole, bytes } = await second();
     expect(whole.made.map(({ steps }) => steps)).toEqual([1, 2, 3, 4]);
     expect(whole.output.split('\n')).toHaveLength(6);
@@ -118,11 +118,11 @@ describe('checkpoints of a module that runs in steps', () => {
     expect(rest.made.map(({ steps }) => steps)).toEqual([3, 4]);
   });
 
-  it('are not made before it is time', async () => {
+  it('are not made before the interval is over', async () => {
     expect((await walk({ everyMs: 3_600_000 })).made).toEqual([]);
   });
 
-  it('are made before it is time when somebody asks, once for each time', async () => {
+  it('are made early on request, once per request', async () => {
     const asked = await walk({ everyMs: 3_600_000, started: (makeOne) => makeOne() });
     expect(asked.made).toHaveLength(1);
     expect(asked.output).toBe((await walk()).output);
@@ -150,7 +150,7 @@ describe('checkpoints of a module that runs in steps', () => {
     expect(made).toEqual([]);
   });
 
-  it('ended the attempt when the disk did not take one', async () => {
+  it('do not end the attempt when one cannot be written', async () => {
     const folder = await temporaryFolder('checkpoints');
     const at = (name: string): string => path.join(folder, name);
     writeFileSync(at('module'), ENDLESS);
@@ -166,7 +166,7 @@ describe('checkpoints of a module that runs in steps', () => {
       signal: abort.signal,
       checkpoints: { everyMs: 0, folder: at('kept'), ...OWNER, made: (file) => made.resolve(file) },
     });
-    // Nothing can be written without the folder. The second step's output comes behind the first checkpoint that failed.
+    // Nothing can be written without the folder. The second step's output follows the first failed checkpoint.
     await waitUntil('it goes on', () => existsSync(at('output')) && statSync(at('output')).size > 1);
     mkdirSync(at('kept'));
     expect(await made.promise).toBe(at('kept/1'));
@@ -174,7 +174,7 @@ describe('checkpoints of a module that runs in steps', () => {
     expect(await attempt).toMatchObject({ ok: false, reason: 'stopped' });
   });
 
-  it('leave nothing behind when the disk takes only a part of one', async () => {
+  it('leave no file behind when a write fails halfway', async () => {
     const folder = await temporaryFolder('checkpoints');
     const kept = path.join(folder, 'kept');
     mkdirSync(kept);

@@ -10,7 +10,7 @@ import { realHost } from '#runtime/host.ts';
 import { buildModule, I32, i32, store, WASI, writeOut } from '#tests/support/module-builder.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-/** With their numbers more than 2^31 bytes: no single call of the system writes or reads that. */
+/** With their page numbers the pages exceed 2^31 bytes, which no single system call transfers. */
 const MEMORY_MIB = 2049;
 const PAGES = MEMORY_MIB * 16;
 const LAST_PAGE = ((PAGES - 1) * 65_536) | 0;
@@ -39,7 +39,7 @@ const WIDE = buildModule({
 });
 
 // Some gigabytes are written, read and hashed: a slow disk takes minutes.
-it('a job with more than 2 GiB of memory in use failed at its first checkpoint', { timeout: 600_000 }, async () => {
+it('a module with more than 2 GiB of memory in use makes a checkpoint and resumes from it', { timeout: 600_000 }, async () => {
   const folder = await temporaryFolder('large-checkpoint');
   const at = (name: string): string => path.join(folder, name);
   writeFileSync(at('module'), WIDE);

@@ -22,7 +22,7 @@ function pattern(length: number): Buffer {
 }
 
 describe('fileSource', () => {
-  it('reads on where it stopped, and short only at the end', async () => {
+  it('continues where it stopped, and reads short only at the end', async () => {
     const content = pattern(100_000);
     const parts = await withFile(content, 'r', (descriptor) => {
       const source = fileSource(descriptor);

@@ -6,7 +6,7 @@ import { runModule } from '#tests/support/run-module.ts';
 const AT = 1024;
 const { fd_write, fd_read, args_get, args_sizes_get, environ_sizes_get, random_get, clock_time_get, proc_exit } = WASI;
 
-/** Runs one call and writes its answer (4 bytes) and `length` bytes of memory from AT. */
+/** Runs one call, and writes its result (4 bytes) and `length` bytes of memory from AT. */
 function answerOf(
   wasi: (typeof WASI)[keyof typeof WASI],
   operands: readonly number[][],
@@ -18,7 +18,7 @@ function answerOf(
   return { errno: output.readUInt32LE(0), memory: output.subarray(4) };
 }
 
-describe('what a module sees of the world', () => {
+describe('the environment of a module', () => {
   it('its arguments after a name that is the same everywhere', () => {
     const sizes = answerOf(args_sizes_get, [i32(AT), i32(AT + 4)], 8, ['--shard', 'ä7']);
     expect([sizes.memory.readUInt32LE(0), sizes.memory.readUInt32LE(4)]).toEqual([3, 12 + 8 + 4]);
@@ -37,14 +37,14 @@ describe('what a module sees of the world', () => {
     expect([errno, ...memory]).toEqual([0, 0, 0, 0, 0, 0, 0, 0, 0]);
   });
 
-  it('a clock that moves one microsecond for each look', () => {
+  it('a clock that advances one microsecond per read', () => {
     const look = [...call(1, i32(0), i64(1), i32(AT)), 0x1a];
     const start = [...look, ...look, ...look, ...writeOut(0, { from: AT, length: 8 })];
     const { output } = runModule(buildModule({ imports: [fd_write, clock_time_get], start }));
     expect(output.readBigUInt64LE()).toBe(3000n);
   });
 
-  it('random numbers that its arguments decide', () => {
+  it('random numbers that are seeded by its arguments', () => {
     const draw = (args: string[]): string => answerOf(random_get, [i32(AT), i32(64)], 64, args).memory.toString('hex');
     expect(draw(['--shard', '1'])).toBe(draw(['--shard', '1']));
     expect(draw(['--shard', '1'])).not.toBe(draw(['--shard', '2']));
@@ -52,7 +52,7 @@ describe('what a module sees of the world', () => {
     expect(draw([]).slice(0, 32)).toBe('afcec34e704e6448d6d307c38d55347e');
   });
 
-  it('no file, no folder, no way to wait', () => {
+  it('no files, no directories and no way to sleep', () => {
     expect(answerOf(WASI.path_open, [i32(3), i32(0), i32(0), i32(1), i32(0), i64(0), i64(0), i32(0), i32(AT)]).errno).toBe(8);
     expect(answerOf(WASI.fd_prestat_get, [i32(3), i32(AT)]).errno).toBe(8);
     expect(answerOf(WASI.poll_oneoff, [i32(0), i32(0), i32(1), i32(AT)]).errno).toBe(52);
@@ -101,8 +101,8 @@ describe('the three streams', () => {
   });
 });
 
-describe('the end', () => {
-  it.each([0, 1, 42])('answers exit code %d and runs nothing after it', (code) => {
+describe('the end of a module', () => {
+  it.each([0, 1, 42])('returns exit code %d and runs nothing after it', (code) => {
     const start = [...call(1, i32(code)), ...writeOut(0, { from: AT, length: 4 })];
     expect(runModule(buildModule({ imports: [fd_write, proc_exit], start }))).toMatchObject({ code, output: Buffer.alloc(0) });
   });

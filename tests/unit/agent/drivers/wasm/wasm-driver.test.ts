@@ -18,7 +18,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 const { args_sizes_get, fd_write, proc_exit } = WASI;
-/** A process of its own, and the best that this machine has. */
+/** A bare process, and the best sandbox of this machine. */
 const best = (await findSandbox()).sandbox;
 const SANDBOXES: readonly (readonly [string, Sandbox])[] = [
   ['a bare process', bareProcess],
@@ -109,7 +109,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
       expect(await driver.run({ ...request, modulePath, outputPath })).toMatchObject({ ok: true, size: 8 });
     });
 
-    it('takes arguments that come to it in pieces', async () => {
+    it('takes arguments that arrive in several chunks', async () => {
       // Three bytes each: some piece ends within one.
       const long = '€'.repeat(30_000);
       const start = [...call(1, i32(0), i32(4)), 0x1a, ...writeOut(0, { from: 4, length: 4 })];
@@ -124,7 +124,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
   });
 
   describe('a failed attempt', () => {
-    it('is one that exits with a code, whatever it wrote, and tells its last words', async () => {
+    it('is one that exits with a non-zero code, whatever it wrote, and the reason quotes its stderr', async () => {
       const words = [...store(0, i32(0x6b6f6f6c)), ...writeOut(0, { descriptor: 2, from: 0, length: 4 })];
       const start = [...words, ...writeOut(0, { from: 0, length: 4 }), ...call(1, i32(3))];
       const request = await requestFor(buildModule({ imports: [fd_write, proc_exit], start }));
@@ -162,14 +162,14 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
       expect(await reasonOf({ ...request, inputPath: `${request.inputPath}-gone` })).toMatch(/ENOENT|No such file/);
     });
 
-    it('is one that the system cannot start, and is told like any other', async () => {
+    it('is one that the system cannot start, and is reported like any other', async () => {
       const request = await requestFor(buildModule());
       expect(await reasonOf({ ...request, inputPath: `/${'x'.repeat(3_000_000)}` })).toMatch(
         /^the attempt cannot run here: .*E2BIG|ENAMETOOLONG/,
       );
     });
 
-    it.runIf(process.platform !== 'win32')('is the fault of its machine when somebody there kills it', async () => {
+    it.runIf(process.platform !== 'win32')('is a fault of the machine when it is killed from outside', async () => {
       const request = await requestFor(SPINNER);
       const others = childrenOf(process.pid);
       const result = driver.run(request);
@@ -229,30 +229,33 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
       expect(await reason).toBe('stopped');
     });
 
-    it('starts nothing when it came before', async () => {
+    it('starts nothing if the attempt was already aborted', async () => {
       const request = await requestFor(buildModule(), { signal: AbortSignal.abort() });
       expect(await reasonOf(request)).toBe('stopped');
     });
 
-    // `ps` tells who is whose child; Windows has none.
-    it.runIf(process.platform !== 'win32').each(['runs', 'holds'])('the agent, even by kill -9, ends what it %s', async (how) => {
-      const { modulePath, inputPath, outputPath } = await requestFor(SPINNER);
-      const script = fileURLToPath(new URL('../../../../support/hold-driver.ts', import.meta.url));
-      const agent = spawn(process.execPath, [script, modulePath, inputPath, outputPath, sandbox.grade], { stdio: 'ignore' });
-      const gone = once(agent, 'exit');
-      await waitUntil('the module runs', running(outputPath));
-      const children = childrenOf(agent.pid ?? 0);
-      expect(children.length).toBe(1);
-      if (how === 'holds') agent.kill('SIGUSR2');
-      await waitUntil('it stands still', () => children.some((id) => stateOf(id).startsWith('T')) === (how === 'holds'));
-      agent.kill('SIGKILL');
-      await gone;
-      await waitUntil('the child is gone', () => !children.some(isAlive), 5000);
-    });
+    // The test finds child processes with `ps`, which Windows lacks.
+    it.runIf(process.platform !== 'win32').each(['runs', 'holds'])(
+      'the agent, even by kill -9, ends the attempt that it %s',
+      async (how) => {
+        const { modulePath, inputPath, outputPath } = await requestFor(SPINNER);
+        const script = fileURLToPath(new URL('../../../../support/hold-driver.ts', import.meta.url));
+        const agent = spawn(process.execPath, [script, modulePath, inputPath, outputPath, sandbox.grade], { stdio: 'ignore' });
+        const gone = once(agent, 'exit');
+        await waitUntil('the module runs', running(outputPath));
+        const children = childrenOf(agent.pid ?? 0);
+        expect(children.length).toBe(1);
+        if (how === 'holds') agent.kill('SIGUSR2');
+        await waitUntil('it stands still', () => children.some((id) => stateOf(id).startsWith('T')) === (how === 'holds'));
+        agent.kill('SIGKILL');
+        await gone;
+        await waitUntil('the child is gone', () => !children.some(isAlive), 5000);
+      },
+    );
   });
 });
 
-// bubblewrap that is killed within its first milliseconds leaves the other half of itself, with our pipes open.
+// If bubblewrap is killed within its first milliseconds, its inner process survives with our pipes open.
 it.runIf(process.platform !== 'win32')('ends all that a sandbox has started, which may outlive it', async () => {
   const abort = new AbortController();
   const request = await requestFor(buildModule(), { signal: abort.signal });

@@ -64,7 +64,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     expect(Buffer.compare(output as Uint8Array, input.subarray(0, 1_000_001))).toBe(0);
   });
 
-  it('goes on where its last launch has stopped, and its arguments are constants', async () => {
+  it('continues from the output of its last launch, and takes its arguments as constants', async () => {
     const shader = `${BUFFERS} override factor: u32; override odd: bool = false;
       @compute @workgroup_size(1) fn main() { made[0] = made[0] * factor + step; made[1] = u32(odd); }`;
     const output = await run(shader, { args: ['factor=10', 'odd=true'], kernel: { steps: 5 } });
@@ -83,7 +83,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     ['more memory than there is', 'the GPU has no memory left', COPY, { kernel: { outputBytes: 1024 * MIB } }],
     ['an argument that is no number', 'the argument rate=fast sets no constant to a number', COPY, { args: ['rate=fast'] }],
     ['another entry point', 'the shader cannot be launched: ', COPY, { kernel: { entry: 'other' } }],
-  ] satisfies [string, string, string, Wish][])('is told what is wrong with it: %s', async (_what, reason, shader, wish) => {
+  ] satisfies [string, string, string, Wish][])('fails with a clear reason: %s', async (_what, reason, shader, wish) => {
     const told = await run(shader, wish);
     expect(told).toContain(reason);
     expect(told).not.toMatch(/\s$/);
@@ -104,28 +104,28 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     expect(logged).toEqual({ stdout: '', stderr: expected });
   });
 
-  it('may have been saved by an editor that marks its files as UTF-8', async () => {
+  it('may start with a byte order mark', async () => {
     expect(await run(`\uFEFF${COPY}`, { input: Uint8Array.from([1, 2, 3, 4, 5, 6, 7, 8]) })).toHaveLength(8);
   });
 
-  it('does not get at what lies beside its buffers', async () => {
+  it('cannot access memory outside its buffers', async () => {
     const shader = `${BUFFERS} @compute @workgroup_size(1) fn main() { made[1000000] = 7u; made[0] = given[1000000] + made[2000000]; }`;
     expect([...((await run(shader)) as Uint8Array)]).toEqual(Array.from({ length: 8 }, () => expect.any(Number) as number));
   });
 
-  it('is ended when it runs too long', async () => {
+  it('is killed at its time limit', async () => {
     expect(await run(ENDLESS, { limits: { memoryMiB: 256, timeoutSeconds: 2, outputMiB: 1 } })).toContain('limits.timeoutSeconds');
   });
 
   it.each([
-    // No Node fits into 10 MiB.
+    // Node does not fit into 10 MiB.
     [
       'its compiler or driver takes the memory of the machine',
       10,
       /ran out of memory: its process used \d+ MiB with a limit of 5 MiB; raise limits\.memoryMiB/,
     ],
     ['its agent is gone', 1_000, /^$/],
-  ])('is ended by its own process when %s', async (_why, processMiB, answer) => {
+  ])('kills its own process when %s', async (_why, processMiB, answer) => {
     const folder = await temporaryFolder('kernel');
     const [modulePath, inputPath, outputPath] = ['module', 'input', 'output'].map((name) => path.join(folder, name)) as [
       string,
@@ -148,7 +148,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     expect([said, signal]).toEqual([expect.stringMatching(answer), 'SIGKILL']);
   });
 
-  it('runs only where a GPU is that computes', async () => {
+  it('is healthy only on a machine with a working GPU', async () => {
     const context = { ...place, trialFolder: await temporaryFolder('trial') };
     expect(await createWebGpuDriver({ ...context, gpus }).fingerprint()).toEqual({ state: 'healthy' });
     const { CORPGRID_SOFTWARE_GPU: _, ...plain } = SOFTWARE_GPU;
