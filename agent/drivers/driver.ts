@@ -91,14 +91,14 @@ export interface ProcessRequest {
   /**
    * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
    * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
-   * changed in its working directory. It resolves to null, or to the reason why the attempt failed.
+   * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the reason why the attempt failed.
    */
   readonly collect?: ((workdir: string) => Promise<string | null>) | undefined;
 }
 
 /**
- * A folder on the agent's disk that the attempt must not change. Its symbolic links stay inside it, and every user may read it and its
- * contents. The driver sets the modification time of the files that it does not copy.
+ * A folder on the agent's disk that the attempt must not change. Its symbolic links stay inside it. The driver may make its files
+ * readable to every user and set their modification time, so it must be the agent's own copy, below a private folder.
  */
 export interface Layer {
   readonly folder: string;

@@ -55,8 +55,6 @@ export interface TreeCommand {
   /** An existing file on the file system of `parentFolder`. Left out: stdout is a pipe to `output`. */
   readonly stdoutPath?: string | undefined;
   readonly maxFileBytes: number;
-  /** `withResults` will be called afterwards. */
-  readonly hasResults: boolean;
   /** The working directory is ready and the program is about to start. */
   readonly started: () => void;
   /** No more output is delivered until a returned promise has resolved. It must not reject. */
@@ -113,8 +111,11 @@ export interface ProcessTree {
   readonly isReusable: boolean;
   /** Rejects only if the command's files cannot be handed over. */
   run(command: TreeCommand): Promise<CommandEnd>;
-  /** Calls `use` with the working directory as the last command left it, without the files that were not copied into it. */
-  withResults<T>(use: (folder: string) => Promise<T>): Promise<T>;
+  /**
+   * The working directory as the last command left it, on the agent's disk. A mounted file appears there as an empty file, unless its path is
+   * in `without`. Removing a mount ends the sandbox's reuse.
+   */
+  results(without: readonly string[]): Promise<string>;
   /** Measures the running command, and lowers the priority of any session that it has started. */
   sample(): Promise<TreeUsage>;
   openFiles(): Promise<readonly OpenFile[]>;

@@ -68,7 +68,6 @@ export function treeHolesOf(sandbox: Sandbox, perl: string): Promise<readonly st
         entries: [],
         stdinPath: '/dev/null',
         maxFileBytes: MIB,
-        hasResults: false,
         started: () => undefined,
         output: (stream, bytes) => void (printed[stream] += Buffer.from(bytes).toString()),
       });

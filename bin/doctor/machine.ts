@@ -61,9 +61,13 @@ export async function lookAtLlama(): Promise<Verdict> {
 /** Judges the result of the sandbox's self-test. */
 export async function lookAtSandbox({ sandbox, problem }: FoundSandbox): Promise<Verdict> {
   if (sandbox.grade !== 'weak' && !(await areOrphansReaped())) return warn(NOT_REAPED.reason, NOT_REAPED.fix);
-  if (problem === undefined) return ok(`${sandbox.grade}: the operating system shuts in what jobs run here, native programs too`);
-  const without = sandbox.grade === 'weak' ? '' : ' without native programs';
-  return warn(`${sandbox.grade}${without}: ${problem.reason}`, problem.fix ?? 'run jobs of people you trust here');
+  const limits =
+    sandbox.grade === 'strong'
+      ? 'a cgroup enforces their memory limits'
+      : 'their memory is polled, as this process has no delegated cgroup';
+  if (problem === undefined) return ok(`${sandbox.grade}: jobs and native programs run in the operating system’s sandbox; ${limits}`);
+  const without = sandbox.grade === 'weak' || sandbox.takesPrograms ? '' : ' without native programs';
+  return warn(`${sandbox.grade}${without}: ${problem.reason}`, problem.fix ?? 'run only trusted jobs on this machine');
 }
 
 /** Runs a kernel on a GPU, as an agent does at its start. */

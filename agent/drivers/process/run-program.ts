@@ -16,6 +16,7 @@ import { createScratchMeter } from './scratch-meter.ts';
 import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
+import { mountedOnlyForSize } from './working-directory.ts';
 
 /** Errors that no program can cause at will. */
 const MACHINE_ERRORS: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);
@@ -54,7 +55,7 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
   if (end.startError !== null) return failed(startReason(end.startError, request.process?.argv?.[0]));
   if (!isSuccess(end, request)) {
     // A program can kill itself, so its death is the machine's fault only if the kernel confirms a shortage.
-    const isOomVictim = (end.signal === 'SIGKILL' || end.code === 128 + 9) && lease.machineRanOutOfMemory();
+    const isOomVictim = (end.signal === 'SIGKILL' || end.code === 128 + 9) && lease.oomKills?.areRecent() === true;
     return isOomVictim ? failed('this machine ran out of memory and killed the program', true) : failed(exitReason(end, stderr, limits));
   }
   const problem = await collect(lease, request);
@@ -90,7 +91,7 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
   let taker: CheckpointTaker | undefined;
 
   function started(): void {
-    watch = watchLimits(host, { tree, limits, scratch, output, end: endFor });
+    watch = watchLimits(host, { tree, limits, scratch, output, oomKills: lease.oomKills, end: endFor });
     if (order !== undefined && store !== undefined) {
       taker = takeCheckpoints(host, { order, store, tree, suspension, note: (text) => output.note(text) });
     }
@@ -110,7 +111,6 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
       stdoutPath: output.stdoutPath,
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
-      hasResults: request.process?.collect !== undefined,
       started,
       output: (stream, bytes) => output.write(stream, bytes),
     });
@@ -133,11 +133,11 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree }: Lease, { process, outputPath }: DriverRequest): Promise<string | null> {
+async function collect({ tree, shared }: Lease, { process, outputPath }: DriverRequest): Promise<string | null> {
   if (process?.collect === undefined) return null;
   await rm(outputPath);
   try {
-    return await tree.withResults(process.collect);
+    return await process.collect(await tree.results(mountedOnlyForSize(shared, process.layers)));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

@@ -1,17 +1,20 @@
 import { chmod, stat } from 'node:fs/promises';
+import { availableParallelism } from 'node:os';
 
 import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
-import { readKernelFile } from '#runtime/os/processes.ts';
 
 import type { DriverContext, DriverRequest } from '../driver.ts';
+import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import { canAdd, planLayers, setFileTimes, type WorkPlan } from './working-directory.ts';
 
 /** Keeps the sandbox of a finished attempt for the next attempt of the same job, which then costs a fork instead of a new sandbox. */
 
 const IDLE_MS = 3000;
+/** Enough for two jobs that take turns on every slot. Many short jobs would otherwise leave one sandbox each. */
+const MAX_IDLE = Math.max(8, 2 * availableParallelism());
 
 export interface SandboxNeeds {
   readonly request: DriverRequest;
@@ -28,8 +31,8 @@ export interface Lease {
   readonly own: WorkPlan;
   /** An earlier attempt has used it. */
   readonly isWarm: boolean;
-  /** Whether the machine has killed any process for lack of memory since the sandbox was opened. */
-  machineRanOutOfMemory(): boolean;
+  /** Null under a cgroup, where the machine's OOM killer takes the whole sandbox. */
+  readonly oomKills: OomKills | null;
   release(how: 'keep' | 'close'): Promise<void>;
 }
 
@@ -44,7 +47,7 @@ interface Opened {
   readonly shared: WorkPlan;
   /** Equal for attempts that may use it in turn; null if no other attempt may. */
   readonly key: string | null;
-  readonly oomKills: string;
+  readonly oomKills: OomKills | null;
 }
 
 export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }: DriverContext): SandboxPool {
@@ -71,19 +74,18 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
       shared,
       own,
       isWarm,
-      machineRanOutOfMemory: () => readOomKills() !== oomKills,
+      oomKills,
       async release(how) {
         if (how === 'close' || isClosed || key === null || !tree.isReusable) return close(opened);
         const timer = scheduler.after(IDLE_MS, () => void close(opened));
         idle.set(opened, timer);
+        const [oldest] = idle.keys();
+        if (idle.size > MAX_IDLE && oldest !== undefined) void close(oldest);
       },
     };
   }
 
   async function open({ request, limits, gpus, checkpointFolder }: SandboxNeeds, shared: WorkPlan, key: string | null): Promise<Opened> {
-    // Sandboxes of other jobs would otherwise pile up, one for each short job of the last seconds.
-    const [oldest] = idle.keys();
-    if (oldest !== undefined) void close(oldest);
     const program = request.process?.argv === undefined ? request.modulePath : undefined;
     // It was downloaded as a plain file. The folder that holds it is private.
     if (program !== undefined) await chmod(program, 0o555);
@@ -91,7 +93,7 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
     const bounds = { memoryBytes: limits.memoryMiB * MIB, tasks: limits.processes };
     const entries = [...shared.entries.values()];
     const tree = await sandbox.openTree({ scheduler, parentFolder: trialFolder, ...bounds, entries, program, checkpointFolder, gpus });
-    return { tree, shared, key, oomKills: readOomKills() };
+    return { tree, shared, key, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
   }
 
   return {
@@ -123,8 +125,4 @@ async function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds):
   // A cache may have removed a layer and extracted it again, while the sandbox still has the old folder mounted.
   const layers = await Promise.all(shared.map(async ({ folder, readOnly }) => [folder, readOnly, (await stat(folder)).ino]));
   return JSON.stringify([job, modulePath, limits.memoryMiB, limits.processes, gpus !== undefined, layers]);
-}
-
-function readOomKills(): string {
-  return /^oom_kill (\d+)$/m.exec(readKernelFile('/proc/vmstat'))?.[1] ?? '';
 }

@@ -3,6 +3,7 @@ import { MIB } from '#contract/primitives.ts';
 
 import type { DriverHost } from '../driver.ts';
 import type { Cause } from './failure-reasons.ts';
+import { OOM_SAMPLE_MS, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import type { ProgramOutput } from './program-output.ts';
 import { repeat } from './repeat.ts';
@@ -24,6 +25,7 @@ export interface Watched {
   readonly limits: ProgramLimits;
   readonly scratch: ScratchMeter;
   readonly output: ProgramOutput;
+  readonly oomKills: OomKills | null;
   readonly end: (cause: Cause) => void;
 }
 
@@ -32,8 +34,8 @@ export interface LimitWatch {
   stop(): Promise<number>;
 }
 
-/** Polls a running program, and ends it when it exceeds a limit. The three checks run independently, because each may be slow. */
-export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, scratch, output, end }: Watched): LimitWatch {
+/** Polls a running program, and ends it when it exceeds a limit. The checks run independently, because each may be slow. */
+export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, scratch, output, oomKills, end }: Watched): LimitWatch {
   const within = (ms: number): number => Math.min(INTERVAL_MS, Math.max(MIN_INTERVAL_MS, ms));
   const untilFullMs = (bytes: number): number => within((limits.memoryMiB * MIB - bytes) / GROWTH_BYTES_PER_MS);
   let peakBytes = 0;
@@ -61,10 +63,16 @@ export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, sc
     return FOLLOW_INTERVAL_MS;
   }
 
+  async function sampleOomKills(): Promise<number> {
+    oomKills?.sample();
+    return OOM_SAMPLE_MS;
+  }
+
   const failed = (): void => tree.kill();
   const checks = [
     repeat(scheduler, untilFullMs(0), checkProcesses, failed),
     repeat(scheduler, INTERVAL_MS, checkScratch, failed),
+    repeat(scheduler, OOM_SAMPLE_MS, sampleOomKills, failed),
     ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, FOLLOW_INTERVAL_MS, followOutput, failed)]),
   ];
   return {

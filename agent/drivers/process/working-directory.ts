@@ -72,6 +72,17 @@ export function canAdd(own: WorkPlan, shared: WorkPlan, ownComeLast: boolean): b
   });
 }
 
+/** The paths of the files of writable layers that are too large to copy. */
+export function mountedOnlyForSize({ entries }: WorkPlan, layers: readonly Layer[]): string[] {
+  const own = layers.filter(({ isOwn, readOnly }) => isOwn && !readOnly);
+  return own.flatMap(({ folder, entries: files }) =>
+    files.flatMap(({ path: name }) => {
+      const entry = entries.get(name);
+      return entry?.kind === 'mount' && entry.layer === folder ? [name] : [];
+    }),
+  );
+}
+
 /** Gives the files that are not copied the modification time that copies get. */
 export async function setFileTimes({ entries }: WorkPlan): Promise<void> {
   const files = [...entries.values()].filter((entry): entry is WorkFile => entry.kind === 'mount' || entry.kind === 'reference');

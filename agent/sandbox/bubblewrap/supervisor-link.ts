@@ -29,7 +29,8 @@ export function entryFields(entries: readonly WorkEntry[], sourceOf: (file: Work
   return entries.flatMap((entry) => {
     if (entry.kind === 'link') return ['link', entry.path, entry.target];
     if (entry.kind === 'folder' || entry.kind === 'mount') return [entry.kind, entry.path, ''];
-    return [entry.kind === 'copy' && entry.executable ? 'executable' : entry.kind, entry.path, sourceOf(entry)];
+    if (entry.kind === 'reference') return ['link', entry.path, sourceOf(entry)];
+    return [entry.executable ? 'executable' : 'copy', entry.path, sourceOf(entry)];
   });
 }
 

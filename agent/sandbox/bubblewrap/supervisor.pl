@@ -129,7 +129,7 @@ sub create {
   my ($path, $wanted) = @_;
   my ($kind, $source) = split / /, $wanted, 2;
   if ($kind eq 'folder') { mkdir $path or die "cannot create $path: $!\n"; return }
-  if ($kind eq 'link' || $kind eq 'reference') { symlink $source, $path or die "cannot create $path: $!\n"; return }
+  if ($kind eq 'link') { symlink $source, $path or die "cannot create $path: $!\n"; return }
   open my $from, '<', $source or die "cannot read the source of $path: $!\n";
   open my $to, '>', $path or die "cannot create $path: $!\n";
   my $bytes;
@@ -147,17 +147,11 @@ sub reset_folders {
     push @folders, $path if $wanted eq 'folder ';
     next if $kept{$path}++;
     create($path, $wanted);
-    # The files of different commands may have the same source, so they are never kept.
+    # A command's own files are never kept: the next command's have the same source paths.
     $has_created = $created{$path} = "$wanted " . attributes($path) unless $own{$path};
   }
   wait_for_tick() if $has_created;
   utime $file_time, $file_time, @folders if @folders;
-}
-
-sub remove_references {
-  for my $path (@shared_paths) {
-    unlink $path if $shared{$path} =~ /^reference (.*)/s && (readlink $path // '') eq $1;
-  }
 }
 
 # Closed TCP connections block their ports, and System V objects outlive their processes.
@@ -205,7 +199,7 @@ sub readable {
 
 sub run {
   my @fields = @_;
-  my ($stdin_path, $stdout_path, $file_limit, $hides_references) = splice @fields, 0, 4;
+  my ($stdin_path, $stdout_path, $file_limit) = splice @fields, 0, 3;
   my @argv = take_list(\@fields);
   my @environment = take_list(\@fields);
   %own = ();
@@ -271,9 +265,9 @@ sub run {
   unless ($is_empty) { kill 'KILL', -1; $reap->(0) }
   while (my @sources = readable(0, values %pipes)) { $relay->($_) for @sources }
   sysread $start_errors, my $errno, 16;
-  prune('/corpgrid/out', 0755, {});
-  remove_references() if $hides_references;
-  report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, is_reusable());
+  # A command must not be able to kill the supervisor with a folder that cannot be removed.
+  my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable() } // 0;
+  report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
 }
 
 sub set_up {

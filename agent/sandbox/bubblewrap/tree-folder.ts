@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { chmod, copyFile, lchown, link, mkdir, mkdtemp, readdir, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { chmod, copyFile, lchown, link, mkdir, mkdtemp, readdir, realpath, rm, stat, unlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { removeTree } from '#runtime/os/remove-tree.ts';
@@ -46,7 +46,7 @@ export interface TreeFolder {
   /** Where the supervisor finds a file of `TreeOptions.entries`. */
   sourceOf(file: WorkFile): string;
   handOver(command: TreeCommand): Promise<HandedOver>;
-  withResults<T>(use: (folder: string) => Promise<T>): Promise<T>;
+  results(without: readonly string[]): Promise<string>;
   remove(): Promise<void>;
 }
 
@@ -78,7 +78,10 @@ async function populate(root: string, { entries, program, checkpointFolder }: Tr
     await writeFile(at('work', file.path), '');
   }
   const scratchFolders = [at('work'), at('tmp'), at('out'), ...(checkpointFolder === undefined ? [] : [checkpointFolder])];
-  if (switchesUser) await Promise.all(scratchFolders.map(giveToJob));
+  if (switchesUser) {
+    for (const folder of scratchFolders) await giveToJob(folder);
+    for (const layer of new Set(files.map((file) => file.layer))) await letJobRead(layer);
+  }
 
   const layers = [...new Set(files.filter(({ kind }) => kind !== 'mount').map(({ layer }) => layer))];
   const layerPath = (layer: string): string => `/corpgrid/layers/${layers.indexOf(layer)}`;
@@ -101,35 +104,27 @@ async function populate(root: string, { entries, program, checkpointFolder }: Tr
     async handOver({ stdinPath, stdoutPath, entries: own }) {
       const hasInput = (await stat(stdinPath)).size > 0;
       const names = new Map(own.filter((entry) => 'layer' in entry).map((file, n) => [file, String(n)]));
+      const linked = [...(hasInput ? ['stdin'] : []), ...names.values()];
       if (hasInput) await linkOrCopy(stdinPath, at('in', 'stdin'));
       for (const [file, name] of names) await linkOrCopy(path.join(file.layer, file.path), at('in', name));
       if (stdoutPath !== undefined) await link(stdoutPath, at('out', 'stdout'));
-      if (switchesUser && hasInput) await chmod(at('in', 'stdin'), 0o644);
+      if (switchesUser) for (const name of linked) await chmod(at('in', name), 0o644);
       if (switchesUser && stdoutPath !== undefined) await chmod(stdoutPath, 0o666);
       return {
         stdin: hasInput ? '/corpgrid/in/stdin' : '/corpgrid/in/empty',
         stdout: stdoutPath === undefined ? '' : '/corpgrid/out/stdout',
         sourceOf: (file) => `/corpgrid/in/${names.get(file)}`,
         async release() {
-          for (const name of [...(hasInput ? ['stdin'] : []), ...names.values()]) await rm(at('in', name), { force: true });
+          for (const name of linked) await unlink(at('in', name));
         },
       };
     },
-    async withResults(use) {
-      // On the agent's side a mounted file is an empty mount point. Unlike removing it, renaming it keeps the mount.
-      const hidden: [point: string, aside: string][] = [];
-      for (const [n, file] of mounted.entries()) {
-        const point = at('work', file.path);
+    async results(without) {
+      for (const point of without.map((name) => at('work', name))) {
         // The command may have renamed a folder above it, and put a link in its place.
-        if ((await realpath(point).catch(() => null)) !== point) continue;
-        await rename(point, at(`mount-${n}`));
-        hidden.push([point, at(`mount-${n}`)]);
+        if ((await realpath(point).catch(() => null)) === point) await rm(point);
       }
-      try {
-        return await use(at('work'));
-      } finally {
-        for (const [point, aside] of hidden) await rename(aside, point);
-      }
+      return at('work');
     },
     remove: () => removeTree(root),
   };
@@ -137,6 +132,16 @@ async function populate(root: string, { entries, program, checkpointFolder }: Tr
 
 async function giveToJob(folder: string): Promise<void> {
   for (const name of ['', ...(await readdir(folder, { recursive: true }))]) await lchown(path.join(folder, name), JOB_USER, JOB_USER);
+}
+
+/** Undoes a strict umask of the agent. The layer's own folder comes last, so its mode shows whether the rest is done. */
+async function letJobRead(layer: string): Promise<void> {
+  if (((await stat(layer)).mode & 0o005) === 0o005) return;
+  for (const entry of await readdir(layer, { recursive: true, withFileTypes: true })) {
+    const location = path.join(entry.parentPath, entry.name);
+    if (!entry.isSymbolicLink()) await chmod(location, ((await stat(location)).mode & 0o100) === 0 ? 0o644 : 0o755);
+  }
+  await chmod(layer, 0o755);
 }
 
 async function linkOrCopy(from: string, to: string): Promise<void> {

@@ -229,14 +229,17 @@ function control({ child, supervisor, ended, cgroup, folder }: Started, { schedu
       state = 'preparing';
       const end = await new Promise<CommandEnd>((resolve) => {
         current = { command, resolve };
-        const settings = [files.stdin, files.stdout, command.maxFileBytes, Number(command.hasResults)];
+        const settings = [files.stdin, files.stdout, command.maxFileBytes];
         const own = entryFields(command.entries, (file) => files.sourceOf(file));
         send(['run', ...settings, ...listOf(command.argv), ...listOf(Object.entries(command.env).flat()), ...own]);
       });
       await files.release().catch(() => (isClean = false));
       return end;
     },
-    withResults: (use) => folder.withResults(use),
+    async results(without) {
+      isClean &&= without.length === 0;
+      return folder.results(without);
+    },
     async sample() {
       const processes = state === 'running' ? await listProcesses(root) : [];
       for (const session of sessionFolders(processes)) lowerSession(session);

@@ -13,8 +13,8 @@ describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
 
   it('serves further attempts of its own job only', async () => {
     const outputs = [];
-    for (const job of ['a', 'a', 'b', undefined, undefined]) outputs.push(await outputOf({ job, run: WARMTH }));
-    expect(outputs.join('')).toBe('cold\nwarm\ncold\ncold\ncold\n');
+    for (const job of ['a', 'b', 'a', undefined, undefined]) outputs.push(await outputOf({ job, run: WARMTH }));
+    expect(outputs.join('')).toBe('cold\ncold\nwarm\ncold\ncold\n');
   });
 
   it('is used by one attempt at a time', async () => {
@@ -50,6 +50,7 @@ describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
 
   it.each([
     ['folders that are too deep to reset', `perl -e 'for (1 .. 30) { mkdir "d" x 200; chdir "d" x 200 }'`],
+    ['such folders beside its stdout', `cd /corpgrid/out; perl -e 'for (1 .. 30) { mkdir "d" x 200; chdir "d" x 200 }'`],
     ['a read-only file in another folder', 'mv data moved'],
     [
       'a port that is still blocked',

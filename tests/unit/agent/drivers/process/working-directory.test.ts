@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { chmodSync, readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
@@ -39,31 +39,36 @@ describe.runIf(sandbox.takesPrograms)('the working directory of a command', () =
     const size = 3 * 2 ** 30;
     truncateSync(path.join(small.folder, 'clip'), size);
     const own = { ...small, entries: small.entries.map((entry) => ({ ...entry, size })) };
-    const output = await outputOf({ run: 'stat -c "%F %i" model clip', process: { layers: [shared, own] } });
-    expect(output).toBe(`regular file ${inodeOf(shared, 'model')}\nregular file ${inodeOf(own, 'clip')}\n`);
+    const outputPath = path.join(folder, 'collected');
+    const collect = async (workdir: string): Promise<null> => {
+      writeFileSync(outputPath, readdirSync(workdir).join(), { flag: 'wx' });
+      return null;
+    };
+    const { stdout } = await run({
+      run: 'stat -c "%F %i" model clip; touch made',
+      outputPath,
+      process: { layers: [shared, own], collect },
+    });
+    expect(stdout).toBe(`regular file ${inodeOf(shared, 'model')}\nregular file ${inodeOf(own, 'clip')}\n`);
+    // The empty mount point of `clip` would look like a changed input.
+    expect(readFileSync(outputPath, 'utf8')).toBe('made,model');
   });
 
-  it('hands the files that the program made to `collect`, without the inputs that were not copied', async () => {
+  it('has more read-only files than can be mounted one by one', async () => {
     const many = Object.fromEntries(Array.from({ length: 260 }, (_, n) => [`in/${n}`, `${n}\n`]));
-    const layers = [writeLayer(folder, many, { readOnly: true })];
-    for (const shard of ['first', 'second']) {
-      const outputPath = path.join(folder, shard);
-      const collect = async (workdir: string): Promise<null> => {
-        writeFileSync(
-          outputPath,
-          `${readdirSync(path.join(workdir, 'in')).join()} ${readFileSync(path.join(workdir, 'in', shard), 'utf8')}`,
-          { flag: 'wx' },
-        );
-        return null;
-      };
-      const command = {
-        job: 'collects',
-        run: `echo log; n=$(cat in/* | wc -l); echo $n >in/${shard}`,
-        outputPath,
-        process: { layers, collect },
-      };
-      expect(await run(command)).toMatchObject({ result: { ok: true }, stdout: 'log\n' });
-      expect(readFileSync(outputPath, 'utf8')).toBe(`${shard} 260\n`);
+    const process = { layers: [writeLayer(folder, many, { readOnly: true })] };
+    expect(await outputOf({ run: 'cat in/* | sort -u | wc -l; find in -type l | wc -l; rm -f in/*; true', process })).toBe('260\n4\n');
+    expect(await outputOf({ run: 'cat in/* | sort -u | wc -l', process })).toBe('260\n');
+  });
+
+  it('has layers that were written with a strict umask', async () => {
+    const umask = process.umask(0o077);
+    const layers = [{}, { readOnly: true }, { isOwn: true }].map((flags, n) => writeLayer(folder, { [`${n}/file`]: `${n}` }, flags));
+    for (const layer of layers) chmodSync(layer.folder, 0o700);
+    try {
+      expect(await outputOf({ run: 'cat */file -; id -un', input: 'in', process: { layers } })).toBe('012injob\n');
+    } finally {
+      process.umask(umask);
     }
   });
 
