@@ -5,6 +5,7 @@ import { z } from 'zod';
 import { parseLine, parseVerdict, type Verdict, verdictOfExit } from '../child-verdict.ts';
 import type { Outcome } from '../complete-output.ts';
 import type { DriverHost, DriverRequest } from '../driver.ts';
+import { outputReason, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { pausing } from '../pausing.ts';
 import { encodeFrame, FRAME } from './attempt-protocol.ts';
@@ -39,9 +40,7 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Driv
   }
   const fail = (reason: string): void => decide({ ok: false, reason });
   const stop = (): void => fail('stopped');
-  const running = pausing(host, child, limits.timeoutSeconds * 1000, () =>
-    fail(`it ran longer than ${limits.timeoutSeconds} s (limits.timeoutSeconds)`),
-  );
+  const running = pausing(host, child, limits.timeoutSeconds * 1000, () => fail(timeReason(limits)));
   const output = createOutputWriter(request.outputPath, child.stdout, (error) =>
     decide({ ok: false, reason: oneLine(`the output cannot be written: ${error.message}`), machineFailed: true }),
   );
@@ -49,7 +48,7 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Driv
   function receiveStdout(bytes: Buffer): void {
     log?.('stdout', bytes);
     outputBytes += bytes.length;
-    if (outputBytes > limits.outputMiB * 1024 * 1024) fail(`it wrote more than ${limits.outputMiB} MiB (limits.outputMiB)`);
+    if (outputBytes > limits.outputMiB * 1024 * 1024) fail(outputReason(limits));
     if (verdict === null) output.write(bytes);
   }
 

@@ -194,6 +194,29 @@ describe('a warm runner', () => {
   });
 });
 
+describe('the output of an attempt', () => {
+  it('is complete and in order when the module writes much, in small pieces', async () => {
+    const count = 2_000_000;
+    const next = store(0, [...load(0), ...i32(1), 0x6a]);
+    const start = [0x03, 0x40, ...writeOut(0, { from: 0, length: 4 }), ...next, ...load(0), ...i32(count), 0x47, 0x0d, 0, 0x0b];
+    const attempt = (await scene(buildModule({ imports: [WASI.fd_write], start }))).start({ limits: { ...LIMITS, outputMiB: 8 } });
+    expect(await attempt.result).toMatchObject({ ok: true });
+    expect(attempt.output().equals(Buffer.from(Uint32Array.from({ length: count }, (_, n) => n).buffer))).toBe(true);
+  });
+
+  it('is part of a checkpoint that is made in the sandbox', async () => {
+    const grid = await scene(exampleModule('long-walk'));
+    const files: string[] = [];
+    const checkpoints = { everyMs: 0, module: '1'.repeat(64), inputDigest: '2'.repeat(64), made: (file: string) => void files.push(file) };
+    const args = ['5', '1000', '7'];
+    const whole = grid.start({ args, checkpoints: { ...checkpoints, folder: await temporaryFolder('kept') } });
+    expect(await whole.result).toMatchObject({ ok: true });
+    const resumed = grid.start({ args, checkpoints: { ...checkpoints, folder: await temporaryFolder('kept'), from: files[2] ?? '' } });
+    expect(await resumed.result).toMatchObject({ ok: true });
+    expect([resumed.output(), files.length, grid.pids.map(isAlive)]).toEqual([whole.output(), 5, [false, false]]);
+  });
+});
+
 describe('the report of an attempt', () => {
   it('has the head and the tail of a flood on stderr', async () => {
     const flood = Array.from({ length: 30 }, () => writeOut(0, { descriptor: 2, from: 65_536, length: 8 * MIB })).flat();

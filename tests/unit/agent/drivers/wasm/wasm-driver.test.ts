@@ -144,7 +144,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
     it('is one that writes too much', async () => {
       const start = [0x03, 0x40, ...writeOut(0, { from: 0, length: 60_000 }), 0x0c, 0, 0x0b];
       expect(await reasonOf(await requestFor(buildModule({ imports: [fd_write], start })))).toBe(
-        'it wrote more than 1 MiB (limits.outputMiB)',
+        'the program exceeded its output limit of 1 MiB: raise it with --max-output or limits.outputMiB',
       );
     });
 
@@ -214,7 +214,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
       const reason = reasonOf(request, createWasmDriver({ host, sandbox }));
       await waitUntil('the module runs', running(request.outputPath));
       ring();
-      expect(await reason).toBe('it ran longer than 60 s (limits.timeoutSeconds)');
+      expect(await reason).toBe('the program exceeded its time limit of 60 s: raise it with --time or limits.timeoutSeconds');
       expect(cancelled).toBe(1);
     });
   });
