@@ -1,3 +1,5 @@
+import { setFlagsFromString } from 'node:v8';
+
 import { EXIT, note, onOneLine } from '#bin/terminal/print.ts';
 import { createProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -35,6 +37,8 @@ async function step<T>(work: (update: (text: string) => void, end: () => void) =
 export async function showPacking<Jobs extends readonly PackedJob[]>(
   pack: (onProgress: (text: string) => void) => Promise<Jobs>,
 ): Promise<Jobs> {
+  // A long list of files makes V8 grow its young generation to 64 MiB, which does not make packing faster.
+  setFlagsFromString('--semi-space-growth-factor=1');
   const jobs = await step(pack);
   const lines = jobs.flatMap((job) => [...leftOutLines(job.leftOut), ...job.warnings.map((text) => `warning: ${text}`)]);
   for (const line of new Set(lines)) note(onOneLine(line));

@@ -26,7 +26,8 @@ function changedError(name: string): GridError {
   return new GridError('CONFLICT', `${name} changed while it was packed`, { fix: 'submit again when nothing writes to it' });
 }
 
-function* chunksOf(file: FoundFile): Generator<Buffer> {
+/** Each chunk is a view of `buffer`, valid until the next one. A buffer for each of many small files would raise the peak memory. */
+function* chunksOf(file: FoundFile, buffer: Buffer): Generator<Buffer> {
   let descriptor: number;
   try {
     descriptor = openSync(file.location, constants.O_RDONLY | (constants.O_NONBLOCK ?? 0));
@@ -37,8 +38,7 @@ function* chunksOf(file: FoundFile): Generator<Buffer> {
     const { size, mtimeMs } = fstatSync(descriptor);
     if (size !== file.size || mtimeMs !== file.modifiedMs) throw changedError(file.path);
     for (let at = 0; at < size;) {
-      const buffer = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, size - at));
-      const length = readSync(descriptor, buffer, 0, buffer.length, at);
+      const length = readSync(descriptor, buffer, 0, Math.min(buffer.length, size - at), at);
       if (length === 0) throw changedError(file.path);
       at += length;
       yield buffer.subarray(0, length);
@@ -48,22 +48,29 @@ function* chunksOf(file: FoundFile): Generator<Buffer> {
   }
 }
 
-/** The files end to end, each followed by `separator`. Small files are joined into larger chunks. */
+/** The files end to end, each followed by `separator`, in chunks of equal size. */
 async function* bytesOf(files: readonly FoundFile[], separator?: Buffer): AsyncGenerator<Uint8Array> {
-  const pending: Buffer[] = [];
-  let size = 0;
-  for (const file of files) {
-    for (const chunk of chunksOf(file)) {
-      pending.push(chunk);
-      size += chunk.length;
-      if (size < CHUNK_BYTES) continue;
-      const parts = pending.splice(0);
-      size = 0;
-      yield parts.length === 1 ? chunk : Buffer.concat(parts);
+  function* parts(): Generator<Buffer> {
+    for (const file of files) {
+      yield* chunksOf(file, scratch);
+      if (separator !== undefined) yield separator;
     }
-    if (separator !== undefined) pending.push(separator);
   }
-  if (pending.length > 0) yield Buffer.concat(pending);
+  let left = files.reduce((total, { size }) => total + size + (separator?.length ?? 0), 0);
+  const scratch = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, left));
+  let chunk = Buffer.allocUnsafe(scratch.length);
+  let filled = 0;
+  for (const part of parts()) {
+    for (let at = 0; at < part.length;) {
+      const copied = part.copy(chunk, filled, at);
+      at += copied;
+      filled += copied;
+      if (filled < chunk.length) continue;
+      yield chunk;
+      left -= filled;
+      [chunk, filled] = [Buffer.allocUnsafe(Math.min(CHUNK_BYTES, left)), 0];
+    }
+  }
 }
 
 function checkSizes(files: readonly FoundFile[], limit: number): void {
@@ -137,11 +144,12 @@ export async function packFileTable(packing: Packing, files: readonly FoundFile[
   const packs = planPacks(files).map((members, index) => ({ members, index, hash: createHash('sha256'), size: 0 }));
   const byFirst = new Map(packs.map((pack) => [pack.members[0], pack]));
   const table = new TableWriter(packing, LABEL);
+  const scratch = Buffer.allocUnsafe(CHUNK_BYTES);
 
   /** Adds the file to the hash of its pack, and returns its own hash. */
   async function hashInto(ofPack: Hash, file: FoundFile, isAlone: boolean): Promise<string> {
     let own: Hash | undefined;
-    for (const chunk of chunksOf(file)) {
+    for (const chunk of chunksOf(file, scratch)) {
       ofPack.update(chunk);
       await packing.pause();
       // A Hash object for each of many small files would take much more memory.

@@ -115,5 +115,5 @@ function noMatch({ leftOut, options }: Packing, message: string, field: string, 
   const misses = leftOut.slice(from).map((entry) => `${entry.path} ${entry.reason}`);
   const base = field === 'shards.each' ? (options.fromFlags === true ? 'the current folder' : 'the job file') : 'the root';
   const fix = `patterns are relative to ${base}; * does not match / or a leading dot, and ** matches any number of folders`;
-  return new GridError('BAD_SPEC', misses.length === 0 ? message : `${message} (${listed(misses, 3)})`, { path: field, fix });
+  return new GridError('BAD_SPEC', misses.length === 0 ? message : `${message} (${listed(misses, 2)})`, { path: field, fix });
 }
