@@ -1,10 +1,11 @@
-import { MikroORM } from '@mikro-orm/postgresql';
-
+import { openOrm } from '#runtime/database/orm.ts';
+import { createLog } from '#runtime/observe/log.ts';
 import { entities } from '#store/entities.ts';
 
 /** Generates the schema from the entities, without a database. A test checks that the migrations produce the same schema. */
 export async function databasePage(): Promise<readonly string[]> {
-  const orm = await MikroORM.init({ entities, dbName: 'unused', debug: false });
+  // The ORM connects only for a statement, and none is sent.
+  const orm = await openOrm({ url: 'postgres://unused.invalid/unused', entities, migrations: [], log: createLog('docs', 'error') });
   const statements = (await orm.schema.getCreateSchemaSQL({ wrap: false })).split('\n').filter((line) => line !== '');
   await orm.close();
   const tables = Map.groupBy(statements, (statement) => /(?:table| on) "(\w+)"/.exec(statement)?.[1] ?? 'other');
