@@ -15,6 +15,7 @@ import { createJobService } from '#actors/job/job-service.ts';
 import { freeBytesOf } from '#actors/model-download/disk-room.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
+import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { retentionActor } from '#actors/retention/retention.actor.ts';
 import type { Services } from '#actors/services.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
@@ -258,7 +259,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       services,
       host,
       placement,
-      jobs: guardJobService(jobService, { host, epochs: cluster.epochs, diskFull }),
+      jobs: guardJobService(withSameOwnerNotes(jobService, store), { host, epochs: cluster.epochs, diskFull }),
       diskFull,
       devices,
       deviceService: createDeviceService({ store, devices: allDevices, placement: allPlacement, clock: host.clock }),

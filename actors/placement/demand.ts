@@ -1,4 +1,4 @@
-import { classByOf, continuesOnFailure, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { classByOf, continuesOnFailure, needsDistinctOwners, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import { Constraints, SANDBOX_GRADES, type GpuBackend, type JobKind, type SandboxGrade } from '#contract/jobs/requirements.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -26,6 +26,7 @@ export interface Demand {
   readonly classBy: ClassBy | null;
   /** Attempts that a new shard wants. */
   readonly attempts: number;
+  readonly needsDistinctOwners: boolean;
   readonly needsProcessTree: boolean;
   readonly continuesOnFailure: boolean;
   /** The end of an attempt may let another one start. */
@@ -51,6 +52,7 @@ export function demandOf(spec: JobSpec): Demand {
     constraints: spec.constraints ?? ANYWHERE,
     classBy: classByOf(spec),
     attempts: quorumOf(spec),
+    needsDistinctOwners: needsDistinctOwners(spec),
     needsProcessTree: needsProcessTree(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,

@@ -5,7 +5,7 @@ import type { DeviceRow } from '#store/rows.ts';
 
 import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
-import type { ShardBars } from './hard-filters.ts';
+import type { OwnerBar, ShardBars } from './hard-filters.ts';
 
 /**
  * What the record says of devices that are not connected here.
@@ -16,13 +16,15 @@ import type { ShardBars } from './hard-filters.ts';
  */
 export class DeviceRecord {
   #sites: ReadonlyMap<string, string | null> = new Map();
+  #principals: ReadonlyMap<string, string> = new Map();
   /** All but the revoked ones. */
   #enrolled: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities'>[] = [];
   #elsewhere: readonly { readonly device: string; readonly kinds: readonly JobKind[]; readonly classes: MachineClasses }[] = [];
 
   /** All devices of the grid. */
-  read(devices: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities'>[]): void {
+  read(devices: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'principal'>[]): void {
     this.#sites = new Map(devices.map(({ id, capabilities }) => [id, capabilities?.site ?? null]));
+    this.#principals = new Map(devices.map(({ id, principal }) => [id, principal]));
     this.#enrolled = devices.filter(({ state }) => state !== 'revoked');
     this.#elsewhere = devices.flatMap(({ id, state, capabilities }) =>
       state === 'present' && capabilities !== null
@@ -34,6 +36,19 @@ export class DeviceRecord {
   /** Where its agent last said that it stands. */
   siteOf(device: string): string | null {
     return this.#sites.get(device) ?? null;
+  }
+
+  /** For a job that demands distinct owners. A device that enrolled since the last read may have any owner, so it waits for the next. */
+  ownerBar({ needsDistinctOwners }: Demand, devices: Iterable<string>): OwnerBar | undefined {
+    if (!needsDistinctOwners) return undefined;
+    const taken = new Set(Array.from(devices, (device) => this.#principals.get(device)));
+    return {
+      add: (device) => void taken.add(this.#principals.get(device)),
+      blocks: (device) => {
+        const own = this.#principals.get(device);
+        return taken.size > 0 && (own === undefined || taken.has(own) || taken.has(undefined));
+      },
+    };
   }
 
   /** Where a new shard may begin; undefined: anywhere. `able` are the machines here that may run the job, busy or not. */

@@ -74,12 +74,19 @@ export function hasRoomAlone(node: FleetNode, demand: Demand): boolean {
   return roomBlock({ ...node, gpus, freeSlots: node.slots, claimedCores: 0, claimedMemoryMiB: 0, claimedDiskMiB: 0 }, demand) === null;
 }
 
+/** The owners that work or have voted on a shard, when the job demands distinct owners. */
+export interface OwnerBar {
+  add(device: string): void;
+  blocks(device: string): boolean;
+}
+
 /** Who may not get another attempt of one shard. */
 export interface ShardBars {
   /** Devices that hold an attempt of it, voted on it, or speak with one voice with those. */
   readonly devices: ReadonlySet<string>;
   /** Sites that work on it, when the job spreads over sites. */
   readonly sites: ReadonlySet<string>;
+  readonly owners?: OwnerBar | undefined;
   /** Where the attempts of a shard keep to one class of machines: by what, and which of them may have this one. */
   readonly alike?: { readonly by: ClassBy; readonly classes: ReadonlySet<string> } | undefined;
 }
@@ -88,5 +95,6 @@ export function shardBlock(node: FleetNode, bars: ShardBars): DeviceReason | nul
   if (bars.devices.has(node.device)) return 'barred';
   if (bars.alike !== undefined && !bars.alike.classes.has(node.classes[bars.alike.by] ?? '')) return 'class';
   if (bars.sites.size > 0 && node.site !== null && bars.sites.has(node.site)) return 'spread';
+  if (bars.owners?.blocks(node.device) === true) return 'sameOwner';
   return null;
 }

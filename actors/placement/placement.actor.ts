@@ -177,8 +177,9 @@ export const placementActor = defineActor({
       }
     }
 
-    /** Of machines that are not connected here, such jobs ask where they stand, or how many there are of each class. */
-    const asksRecord = ({ demand }: OpenJob): boolean => demand.classBy !== null || demand.constraints.spread === 'site';
+    /** Of machines that are not connected here, such jobs ask where they stand, who owns them, or how many there are of each class. */
+    const asksRecord = ({ demand }: OpenJob): boolean =>
+      demand.classBy !== null || demand.needsDistinctOwners || demand.constraints.spread === 'site';
 
     function readRecord(): void {
       if ([...book.jobs.values()].some(asksRecord)) readDevices(claim);
@@ -351,7 +352,7 @@ export const placementActor = defineActor({
         const barred = new Map(known);
         const spreads = job.demand.constraints.spread === 'site';
         const sites = new Set(spreads ? Array.from(barred.keys()).flatMap((device) => book.siteOf(device) ?? []) : []);
-        const bars = { devices: new Set(barred.keys()), sites, ...alike };
+        const bars = { devices: new Set(barred.keys()), sites, owners: book.record.ownerBar(job.demand, barred.keys()), ...alike };
         const at = context.clock.wall();
         for (const device of shard === null ? [] : book.failed.barred(id, shard, at)) {
           bars.devices.add(device);

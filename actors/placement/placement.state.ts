@@ -311,7 +311,8 @@ export class PlacementBook {
   }
 
   #wishOf(candidate: Candidate, job: OpenJob, at: number, beginning: ShardBars['alike']): Wish {
-    const bars = barsOf(candidate, job, (device) => this.siteOf(device), beginning);
+    const owners = this.record.ownerBar(job.demand, candidate.barred);
+    const bars = { owners, ...barsOf(candidate, job, (device) => this.siteOf(device), beginning) };
     const failed = this.failed.bar(job.job, candidate.index, at, (than) => this.#othersMayRun(job, bars, than, at));
     for (const device of failed) bars.devices.add(device);
     return { candidate, job, bars };
@@ -368,6 +369,7 @@ export class PlacementBook {
       if (node === undefined) return n > 0;
       if (place !== null) this.#filling?.set(place, node);
       bars.devices.add(node.device);
+      bars.owners?.add(node.device);
       if (job.demand.constraints.spread === 'site' && node.site !== null) bars.sites.add(node.site);
       const { classBy: by } = job.demand;
       if (by !== null) bars.alike = { by, classes: new Set([node.classes[by] ?? '']) };

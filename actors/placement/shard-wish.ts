@@ -7,7 +7,12 @@ import type { OpenJob } from './job-order.ts';
 export interface Wish {
   readonly candidate: Candidate;
   readonly job: OpenJob;
-  readonly bars: { readonly devices: Set<string>; readonly sites: Set<string>; alike?: ShardBars['alike'] };
+  readonly bars: {
+    readonly devices: Set<string>;
+    readonly sites: Set<string>;
+    readonly owners?: ShardBars['owners'];
+    alike?: ShardBars['alike'];
+  };
 }
 
 export function barsOf(

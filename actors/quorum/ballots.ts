@@ -103,6 +103,12 @@ export class Ballots {
     return `the machine is of another class (${lease?.machineClass ?? 'unknown'}) than those that have voted (${bound})`;
   }
 
+  /** For jobs that demand distinct owners. Placement keeps an owner's devices apart, but an expired attempt may still vote. */
+  refusalByOwner(index: number, principal: string): string | null {
+    const hasVoted = this.#ballots.get(index)?.votes.some((vote) => vote.principal === principal) ?? false;
+    return hasVoted ? 'another device of the same owner has voted on this shard' : null;
+  }
+
   /** Takes a vote in; with a comparator all votes of the shard are grouped anew. */
   add(ballot: ShardBallot, vote: VoteRow, value: Comparable | null): void {
     ballot.votes.push(this.#voteOf(vote, value));

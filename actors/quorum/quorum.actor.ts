@@ -2,7 +2,7 @@ import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { IncomingVote, IncomingVotes, OutputOffer } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { Comparable } from '#contract/jobs/comparator.ts';
-import { comparatorOf, maxErrorOf, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { comparatorOf, maxErrorOf, needsDistinctOwners, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { fenceText, MIB, type Fence, type ObjectRef } from '#contract/primitives.ts';
 import type { BatchPlace } from '#contract/receipts/vote-batch.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -20,6 +20,7 @@ import { QuorumProtocol } from './quorum.protocol.ts';
 import { classOf, judge, type Rule, type ShardBallot, type Verdict } from './quorum.state.ts';
 import { RefusalQuota } from './refusal-quota.ts';
 import { createReviewer } from './reviewer.ts';
+import { watchSameOwner } from './same-owner.ts';
 import { SettledLeaves } from './settled-leaves.ts';
 import { type Remedy, StalledShards } from './stalled-shards.ts';
 import type { AppTrust, TrustBook } from './trust-book.ts';
@@ -109,6 +110,7 @@ export const quorumActor = defineActor({
     const ended = new Set<string>();
     const refusals = new RefusalQuota();
     const noteDisagreement = watchDisagreement({ spec: job.spec, rule, fleet: trust, owner });
+    const noteSameOwner = watchSameOwner(rule, owner);
     /** What the owner has not heard yet. */
     let news: News = { counted: [], provisional: [] };
     context.every(RECHECK_MS, recheck);
@@ -286,6 +288,7 @@ export const quorumActor = defineActor({
     }
 
     function tellProvisional(index: number, verdict: Verdict): void {
+      noteSameOwner(ballots.of(index), verdict);
       leaves.settled(index, verdict, ballots.of(index).votes.length);
       ballots.forget(index);
       if (verdict.leading !== null) news.provisional.push({ index, output: verdict.leading.output });
@@ -346,6 +349,7 @@ export const quorumActor = defineActor({
         }) ??
         refusalByCredit(vote.device) ??
         (vote.trusted && rule.type === 'belief' ? null : ballots.refusalByClass(message.shard, lease)) ??
+        (needsDistinctOwners(job.spec) ? ballots.refusalByOwner(message.shard, vote.principal) : null) ??
         refusalByHash(message, stored) ??
         (vote.problem ? `the outputs are invalid: ${vote.problem}` : null) ??
         (vote.proven === undefined

@@ -72,7 +72,7 @@ export function adminCommands(program: Command): void {
     .option('--name <name>', 'what it is for', 'a machine')
     .option('--uses <n>', 'how many machines may join with it', '1')
     .option('--hours <n>', 'how long it is good', '24')
-    .option('--owner <name>', 'whose machines they are: results of one owner never confirm each other')
+    .option('--owner <name>', 'whose machines they are; they count as one under trust.maxError and constraints.distinctOwners')
     .option('--trusted', 'their results are taken as true, and those of others are checked against them')
     .action(async (options: GridOptions & { name: string; uses: string; hours: string; owner?: string; trusted?: true }) => {
       const body = {

@@ -320,6 +320,11 @@ export function classByOf({ trust }: Pick<JobSpec, 'trust'>): ClassBy | null {
   return trust?.homogeneous ?? null;
 }
 
+/** Whether a fixed quorum must consist of different owners. Under `maxError`, reputation already counts an owner once. */
+export function needsDistinctOwners(spec: JobSpec): boolean {
+  return spec.constraints?.distinctOwners === true && maxErrorOf(spec) === null;
+}
+
 /** The error that a job allows; null when it counts votes instead. */
 export function maxErrorOf({ trust }: JobSpec): number | null {
   return trust !== undefined && 'maxError' in trust ? trust.maxError : null;

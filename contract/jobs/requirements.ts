@@ -74,5 +74,7 @@ export const Constraints = z.strictObject({
   excludeDevices: z.array(DeviceId).min(1).max(10_000).optional(),
   /** Attempts of one shard on machines of different sites. */
   spread: z.enum(['site']).optional(),
+  /** The votes of a quorum come from devices of different owners. An enrolment token without an owner is an owner of its own. */
+  distinctOwners: z.boolean().optional(),
 });
 export type Constraints = z.infer<typeof Constraints>;

@@ -10,6 +10,7 @@ import { DeviceId, Fence, fenceText, INLINE_LIMIT, Label, MAX_SHARDS, ObjectRef,
 import { keyListBytes, type SignedKeyList } from './former-keys.ts';
 import { headProblem, isInLog, LogProof } from './manifest-log.ts';
 import { leafHash, type ProvingTree, type Sha256Function, verifyInclusion } from './merkle.ts';
+import { hasSameOwnerNote, SAME_OWNER_WARNING } from './same-owner.ts';
 import { signedBytes, VoteBatch } from './vote-batch.ts';
 
 /**
@@ -146,7 +147,7 @@ export const Receipt = z.strictObject({
   leaf: ReceiptLeaf,
   /** From the leaf up to the root. */
   proof: z.array(Sha256).max(MAX_PROOF),
-  /** Small outputs that the comparator treated as equal, in base64 by their SHA-256, so that a verifier can compare them again. */
+  /** Small outputs that the comparator treated as equal, in base64 by their SHA-256, so that a verifier can compare them again. See also same-owner.ts. */
   outputs: z
     .record(Sha256, z.base64().max(2 * INLINE_LIMIT))
     .refine((all) => Object.keys(all).length <= MAX_VOTES + 1)
@@ -303,6 +304,7 @@ function warningsFor(receipt: Receipt, { gridKey }: ReceiptChecks): string[] {
     warnings.push('unverified: one device computed this and nobody checked it');
   if (leaf.by === 'core' && manifest.version === 2 && manifest.maxError === null && leaf.votes.length < manifest.quorum)
     warnings.push(`fewer devices than the ${manifest.quorum} that the job asked for agreed: one that the grid trusts decided`);
+  if (hasSameOwnerNote(outputs)) warnings.push(SAME_OWNER_WARNING);
   if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with what your grid says`);
   return warnings;
 }

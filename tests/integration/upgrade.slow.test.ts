@@ -4,6 +4,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import { SAME_OWNER_WARNING } from '#contract/receipts/same-owner.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
@@ -114,6 +115,21 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
     expect(await json(released, 'verify', 'mixed', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
     const command = await json<JobSummary>(CORPGRID, 'run', '--no-workdir', '--array', '1-4', '--', 'echo', '{index}');
     expect((await grid.client.shardReports(command.id, 0)).map(({ deviceName }) => deviceName)).toEqual(['new', 'new', 'new', 'new']);
+  });
+
+  it('warns of devices of one owner in receipts that the released CLI still fetches and accepts', async () => {
+    const excludeDevices = grid.agents.map(({ device }) => device);
+    const { token } = await json<{ token: string }>(CORPGRID, 'tokens', 'create', '--uses', '2', '--owner', 'team');
+    const team = [];
+    for (const name of ['team-1', 'team-2']) team.push(await grid.startAgent(name, { environment: { CORPGRID_TOKEN: token } }));
+    const spec = JSON.parse(await readFile(file('job.json'), 'utf8')) as object;
+    await writeFile(file('team.json'), JSON.stringify({ ...spec, quorum: 2, constraints: { excludeDevices } }));
+    const { id } = await json<JobSummary>(released, 'submit', 'team.json');
+    expect(await json(CORPGRID, 'jobs', id)).toMatchObject({ state: 'done', warning: SAME_OWNER_WARNING });
+    await json(released, 'results', id, '--out', 'team');
+    expect(await json(released, 'verify', 'team', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, warnings: [] });
+    expect(await json(CORPGRID, 'verify', 'team', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, warnings: [SAME_OWNER_WARNING] });
+    for (const agent of team) await agent.stop();
   });
 
   it('keeps the identity of an agent that is upgraded on its old state folder', async () => {
