@@ -40,7 +40,7 @@ export const actors: Benchmark = {
     const ratios: Values = {};
     const targets: Record<string, Target> = {};
     const absent: Record<string, string> = {};
-    const scale = quick ? 0.5 : 2;
+    const scale = quick ? 0.25 : 2;
     const rounds = quick ? 1 : 5;
     const medianOf = async (column: string, program: string, of: number, times = rounds): Promise<number> => {
       const values: number[] = [];
@@ -62,7 +62,7 @@ export const actors: Benchmark = {
       if (program !== 'spawn') {
         ratios[`${program}TracedOfBare`] = rounded(median(pairs.map(({ bare, traced }) => traced / bare)));
         targets[`${program}TracedOfBare`] = { atLeast: TRACED };
-        figures[`${program}SampledMillionsPerS`] = rounded(await cell('sampled', program, scale / 20));
+        if (!quick) figures[`${program}SampledMillionsPerS`] = rounded(await cell('sampled', program, scale / 20));
       }
       note(`${program}: bare ${figures[`${program}BareMillionsPerS`]}, ours ${figures[`${program}MillionsPerS`]} M/s`);
     }
@@ -92,7 +92,8 @@ export const actors: Benchmark = {
     } catch (error) {
       absent['OTP'] = error instanceof Error ? error.message.slice(0, 200) : String(error);
     }
-    for (const [peer, part] of Object.entries(PEERS)) {
+    // They have no targets, and take a third of the time.
+    for (const [peer, part] of quick ? [] : Object.entries(PEERS)) {
       try {
         for (const program of PROGRAMS) {
           figures[`${program}${peer[0]?.toUpperCase()}${peer.slice(1)}MillionsPerS`] = rounded(await cell(peer, program, scale * part));

@@ -25,7 +25,7 @@ const NARROW = { model: 'narrow', sequences: 4, everyMs: 5 };
 export const bridge: Benchmark = {
   about: 'OpenAI door: latency, per-token cost, requests/s and memory, beside a bare engine',
   async run({ quick, note }) {
-    const rounds = quick ? 3 : 5;
+    const rounds = quick ? 2 : 5;
     const seconds = quick ? 1.5 : 4;
     const requests = quick ? 150 : 600;
     const children: ChildProcess[] = [];

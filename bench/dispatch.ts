@@ -61,7 +61,7 @@ export const dispatch: Benchmark = {
   async run({ quick, note }) {
     const rounds = quick ? 1 : 3;
     const seconds = quick ? 1.5 : 3;
-    const shards = quick ? 10_000 : 20_000;
+    const shards = quick ? 5_000 : 20_000;
     note(`starting a grid and ${DEVICES} devices with ${SLOTS} slots each`);
     const grid = await startGrid();
     const agents: InstantAgent[] = [];

@@ -23,8 +23,8 @@ const PAUSE_MS = 200;
 export const fairModels: Benchmark = {
   about: 'time to first token of one key beside another with 100 streams, from a real engine',
   async run({ quick, note }) {
-    const rounds = quick ? 2 : 6;
-    const answers = quick ? 20 : 40;
+    const rounds = quick ? 1 : 6;
+    const answers = quick ? 6 : 40;
     const random = randomFrom(3);
     const word = (): string => WORDS[Math.floor(random() * WORDS.length)] ?? '';
     const questions = (): string[] => Array.from({ length: answers }, () => `${word()} ${word()} ${word()}`);
