@@ -97,7 +97,7 @@ const rules = [
     name: 'agent-runtime-parts',
     comment: 'The agent uses no database, cluster, presence or object store code.',
     from: { path: '^agent/' },
-    to: { path: '^runtime/', pathNot: ['^runtime/(actor|files|link|identity|observe|os)/', '^runtime/(host|errors)\\.ts$'] },
+    to: { path: '^runtime/', pathNot: ['^runtime/(actor|files|link|identity|net|observe|os)/', '^runtime/(host|errors)\\.ts$'] },
   },
   {
     name: 'ui-is-browser-safe',
