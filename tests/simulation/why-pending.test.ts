@@ -77,17 +77,15 @@ describe('why a shard waits', () => {
   });
 });
 
-it('a job that asks for a sandbox waits for a machine that has it, and is refused where none can', async () => {
+it('a job that asks for a sandbox waits for a machine that has it', async () => {
   await play(async (stage, grid) => {
-    const ask = (sandbox: 'limited' | 'strong'): Promise<unknown> => grid.submit(JOB, 1, 1, { changes: { resources: { sandbox } } });
-    await expect(ask('strong')).rejects.toMatchObject({ code: 'BAD_SPEC', path: 'resources.sandbox' });
-    await grid.addDevice('aa', answer, { sandbox: 'weak' });
-    await ask('limited');
+    await grid.addDevice('aa', answer, { sandbox: 'limited' });
+    await grid.submit(JOB, 1, 1, { changes: { resources: { sandbox: 'strong' } } });
     await stage.host.advance(3_000);
     const why = grid.jobService.why(JOB, 0, null);
     await stage.host.settle();
     expect((await why).text).toContain('have a weaker sandbox than the job asks for');
-    await grid.addDevice('bb', answer, { sandbox: 'limited' });
+    await grid.addDevice('bb', answer, { sandbox: 'strong' });
     await stage.host.advance(3_000);
     expect(await grid.store.findJob(JOB)).toMatchObject({ state: 'done' });
   });

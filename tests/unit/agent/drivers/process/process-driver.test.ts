@@ -43,6 +43,11 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
     expect(finished).toMatchObject({ output: 'a\nb\n', stdout: 'a\nb\n', stderr: 'x\ny\n' });
   });
 
+  it('writes a large output whole and in order', async () => {
+    const output = await outputOf({ run: ['seq', '1000000'], limits: { outputMiB: 8 } });
+    expect(output === `${Array.from({ length: 1_000_000 }, (_, n) => n + 1).join('\n')}\n`).toBe(true);
+  });
+
   it('reports the exit code, the run time and the peak memory', async () => {
     const { result } = await run({ run: ['perl', '-e', 'vec($x, 40 << 20, 8) = 1; exit 1'], process: { okExitCodes: [0, 1] } });
     expect(result).toMatchObject({ ok: true, exitCode: 1, seconds: expect.any(Number) });
