@@ -26,8 +26,8 @@ const GROUPS: readonly (readonly [heading: string, commands: readonly ((program:
   ['Jobs:', [runCommand, submitCommand, jobCommands, logsCommand, verifyCommand, logCommand]],
   ['Devices:', [deviceCommands]],
   ['Models:', [modelCommands, batchCommands, usageCommand]],
-  ['Who may do what:', [adminCommands, tenantCommands]],
-  ['Inside:', [actorsCommand, objectCommands]],
+  ['Access control:', [adminCommands, tenantCommands]],
+  ['Diagnostics:', [actorsCommand, objectCommands]],
 ];
 
 /** npm runs scripts in the root of the clone, but the user's paths are relative to the user's directory. */
@@ -42,9 +42,9 @@ function goToCaller(): void {
 /** The command tree of the CLI. `npm run docs` generates its reference from it. */
 export function createProgram(): Command {
   const program = new Command('corpgrid')
-    .description('one trusted cluster out of a company’s own machines')
+    .description('turn a company’s own machines into one trusted cluster')
     .version(version())
-    .showHelpAfterError('(--help shows what there is)')
+    .showHelpAfterError('(use --help for usage)')
     // Options after a command belong to that command: `agent` and `agent pause` both have a `--state`.
     .enablePositionalOptions()
     .hook('preAction', goToCaller)

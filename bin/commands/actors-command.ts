@@ -48,8 +48,8 @@ function sayOne({ report, state, recent }: Examination): void {
   say(`${report.path}: ${doing}, ${report.mailbox.depth} of ${report.mailbox.capacity} messages wait, ${report.restarts} restarts`);
   if (report.lastError !== undefined) say(`last error: ${report.lastError}`);
   if (state !== undefined) say(JSON.stringify(state, null, 2));
-  else if (report.state === 'busy') say('it cannot show its state before it is done with that');
-  if (recent.length === 0) return say('its messages are recorded from now on, for a minute: look again');
+  else if (report.state === 'busy') say('its state is available once it has finished the current message');
+  if (recent.length === 0) return say('its messages are now recorded for one minute: run this command again to see them');
   sayTable(
     ['AT', 'MESSAGE'],
     recent.map(({ at, message }) => [new Date(at).toISOString(), message]),
@@ -59,7 +59,7 @@ function sayOne({ report, state, recent }: Examination): void {
 /** What runs inside a coordinator, for those who run it. */
 export function actorsCommand(program: Command): void {
   withGrid(
-    program.command('actors').argument('[path]', 'one of them').description('the actors of the coordinator that answers, or one of them'),
+    program.command('actors').argument('[path]', 'path of one actor').description('list the actors of a coordinator, or show one'),
   ).action(async (path: string | undefined, options: GridOptions) => {
     const client = clientOf(options);
     if (path === undefined) {

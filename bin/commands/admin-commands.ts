@@ -23,23 +23,28 @@ interface Key {
 }
 
 export function adminCommands(program: Command): void {
-  const keys = program.command('keys').description('API keys of people and programs');
-  withGrid(keys.command('create').argument('[name]', 'whose it is: a person, a program').description('make a key; it is shown once'))
-    .option('--name <name>', 'the same as an option')
-    .option('--tenant <name>', 'which tenant it belongs to', 'default')
-    .option('--role <role>', 'admin, or submitter: uses models and runs jobs of its tenant', 'submitter')
+  const keys = program.command('keys').description('manage API keys');
+  withGrid(
+    keys
+      .command('create')
+      .argument('[name]', 'the user or program that the key is for')
+      .description('create an API key; it is shown only once'),
+  )
+    .option('--name <name>', 'the name, given as an option')
+    .option('--tenant <name>', 'the tenant that the key belongs to', 'default')
+    .option('--role <role>', 'admin, or submitter (uses models and runs the jobs of its tenant)', 'submitter')
     .action(async (given: string | undefined, options: GridOptions & { name?: string; tenant: string; role: string }) => {
       const { name = given, tenant, role } = options;
       if (name === undefined || (given !== undefined && given !== name))
         throw new GridError('BAD_REQUEST', name === undefined ? 'a key needs a name' : 'a key has one name', {
           path: 'name',
-          fix: 'say whose it is: `keys create my-app`',
+          fix: 'name its user or program: `keys create my-app`',
         });
       const made = (await clientOf(options).post('/api/keys', { name, tenant, role })) as Key;
       if (options.json) return sayJson(made);
       say(made.key ?? '');
     });
-  withGrid(keys.command('list', { isDefault: true }).description('all keys, without their secrets')).action(
+  withGrid(keys.command('list', { isDefault: true }).description('list all keys, without their secrets')).action(
     async (options: GridOptions) => {
       const list = (await clientOf(options).get('/api/keys')) as Key[];
       if (options.json) return sayJson(list);
@@ -49,7 +54,7 @@ export function adminCommands(program: Command): void {
       );
     },
   );
-  withGrid(keys.command('revoke').argument('<id>', 'or its name').description('make a key worthless')).action(
+  withGrid(keys.command('revoke').argument('<id>', 'the id or name of the key').description('revoke an API key')).action(
     async (given: string, options: GridOptions) => {
       const client = clientOf(options);
       const id = await findKey(client, given);
@@ -61,19 +66,19 @@ export function adminCommands(program: Command): void {
   limitCommand(keys);
   keys
     .command('recover')
-    .description('make an admin key without having one; for whoever may read the coordinator’s data folder, or has DATABASE_URL')
+    .description('create an admin key without an existing key; requires access to the coordinator’s data folder, or DATABASE_URL')
     .option('--data <dir>', 'data folder of the coordinator', DATA_FOLDER)
-    .option('--json', 'one JSON document on stdout')
+    .option('--json', 'print one JSON document')
     // Loaded only when it is wanted: other commands shall not wait for a database driver.
     .action(async (options: RecoverOptions) => (await import('./run-recover.ts')).runRecover(options));
 
-  const tokens = program.command('tokens').description('enrolment tokens for machines');
-  withGrid(tokens.command('create').description('make a token with which machines join; it is shown once'))
-    .option('--name <name>', 'what it is for', 'a machine')
+  const tokens = program.command('tokens').description('manage enrolment tokens for machines');
+  withGrid(tokens.command('create').description('create an enrolment token; it is shown only once'))
+    .option('--name <name>', 'a description of the token', 'a machine')
     .option('--uses <n>', 'how many machines may join with it', '1')
-    .option('--hours <n>', 'how long it is good', '24')
-    .option('--owner <name>', 'whose machines they are; they count as one under trust.maxError and constraints.distinctOwners')
-    .option('--trusted', 'their results are taken as true, and those of others are checked against them')
+    .option('--hours <n>', 'how long the token is valid', '24')
+    .option('--owner <name>', 'owner of the machines; they count as one under trust.maxError and constraints.distinctOwners')
+    .option('--trusted', 'trust these machines: their results are accepted and used to check other devices')
     .action(async (options: GridOptions & { name: string; uses: string; hours: string; owner?: string; trusted?: true }) => {
       const body = {
         name: options.name,
@@ -88,13 +93,13 @@ export function adminCommands(program: Command): void {
       say(made.token);
       const url = await urlForOthers(client.url);
       say(`on the machine: npm run corpgrid -- agent --url ${url ?? client.url} --token ${made.token}`);
-      if (url === null) say('other machines do not reach this grid yet: start it with --listen 0.0.0.0');
+      if (url === null) say('other machines cannot reach this grid yet: start it with --listen 0.0.0.0');
     });
-  withGrid(tokens.command('list', { isDefault: true }).description('tokens that still let machines in, without their secrets')).action(
+  withGrid(tokens.command('list', { isDefault: true }).description('list valid tokens, without their secrets')).action(
     async (options: GridOptions) => {
       const list = (await clientOf(options).get('/api/tokens')) as TokenSummary[];
       if (options.json) return sayJson(list);
-      if (list.length === 0) return say('no token lets a machine in now');
+      if (list.length === 0) return say('no valid enrolment tokens');
       sayTable(
         ['ID', 'NAME', 'USES LEFT', 'UNTIL', 'VOUCHED FOR BY', 'TRUSTED'],
         list.map((t) => [t.id, t.name, t.usesLeft, new Date(t.expiresAt).toISOString(), t.principal, t.trusted ? 'yes' : 'no']),
@@ -104,13 +109,13 @@ export function adminCommands(program: Command): void {
   withGrid(
     tokens
       .command('revoke')
-      .argument('<id>', 'as `tokens list` shows it, or the token itself')
-      .description('let no more machines in with a token; those that it let in stay'),
+      .argument('<id>', 'the id from `tokens list`, or the token itself')
+      .description('revoke a token; machines that already joined with it stay enrolled'),
   ).action(async (given: string, options: GridOptions) => {
     // The secret stays here: its id says which one is meant.
     const id = isEnrolmentToken(given) ? tokenIdOf(secretHash(given, sha256)) : given;
     const answer = await clientOf(options).post(`/api/tokens/${encodeURIComponent(id)}/revoke`, {});
     if (options.json) sayJson(answer);
-    else say(`revoked ${id}; machines that it let in stay: \`corpgrid devices\` lists them, \`corpgrid revoke\` shuts one out`);
+    else say(`revoked ${id}; machines that joined with it stay enrolled: \`corpgrid devices\` lists them, \`corpgrid revoke\` revokes one`);
   });
 }

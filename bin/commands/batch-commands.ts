@@ -32,7 +32,7 @@ interface RunOptions extends GridOptions {
   readonly wait: boolean;
 }
 
-const OUT = 'folder for the answers: output.jsonl and, where some failed, errors.jsonl; files of these names there are replaced';
+const OUT = 'folder for output.jsonl and, if requests failed, errors.jsonl; existing files with these names are replaced';
 
 function answersIn(folder: string): { readonly output: string; readonly errors: string } {
   return { output: path.join(folder, 'output.jsonl'), errors: path.join(folder, 'errors.jsonl') };
@@ -42,9 +42,9 @@ const USUAL = '/v1/chat/completions';
 const ENDS = new Set(['completed', 'failed', 'expired', 'cancelled']);
 
 export function batchCommands(program: Command): void {
-  const batches = program.command('batches').description('many requests to models, answered when there is room');
-  withGrid(batches.command('list', { isDefault: true }).description('list them, with how far they are'))
-    .option('--limit <n>', 'how many', '20')
+  const batches = program.command('batches').description('run batches of model requests on spare capacity');
+  withGrid(batches.command('list', { isDefault: true }).description('list batches with their progress'))
+    .option('--limit <n>', 'maximum number of batches to list', '20')
     .action(async (options: GridOptions & { limit: string }) => {
       const limit = parseWhole(options.limit, '--limit', 1, 100);
       const { data } = (await clientOf(options).get(`/v1/batches?limit=${limit}`)) as { data: Batch[] };
@@ -53,27 +53,27 @@ export function batchCommands(program: Command): void {
       sayBatches(data);
     });
 
-  withGrid(batches.command('run').argument('<file>', 'one request in each line, as OpenAI’s Batch API has them'))
-    .description('answer all requests of a file')
-    .option('--endpoint <path>', 'what they are for; left out: what the first one says')
+  withGrid(batches.command('run').argument('<file>', 'a file with one request per line, in the format of OpenAI’s Batch API'))
+    .description('run all requests of a file as a batch')
+    .option('--endpoint <path>', 'endpoint of the requests (default: that of the first request)')
     .option('--out <dir>', OUT)
-    .option('--no-wait', 'answer as soon as the grid has it; `corpgrid batches results` fetches the answers later')
+    .option('--no-wait', 'return once the batch is submitted; download the responses later with `corpgrid batches results`')
     .action(run);
 
-  withGrid(batches.command('results').argument('<id>').description('fetch the answers of one that is over'))
+  withGrid(batches.command('results').argument('<id>').description('download the responses of a finished batch'))
     .requiredOption('--out <dir>', OUT)
     .action(async (id: string, options: GridOptions & { out: string }) => {
       const client = clientOf(options);
       const batch = (await client.get(`/v1/batches/${encodeURIComponent(id)}`)) as Batch;
       if (!ENDS.has(batch.status)) {
-        throw new GridError('CONFLICT', `${lineOf(batch)}: its answers are handed out once it is over`, {
-          fix: '`corpgrid batches` shows how far it is',
+        throw new GridError('CONFLICT', `${lineOf(batch)}: its responses are available once it has finished`, {
+          fix: '`corpgrid batches` shows its progress',
         });
       }
       await finish(client, batch, options);
     });
 
-  withGrid(batches.command('cancel').argument('<id>').description('end one; what is answered is handed out')).action(
+  withGrid(batches.command('cancel').argument('<id>').description('cancel a batch; completed responses stay available')).action(
     async (id: string, options: GridOptions) =>
       sayBatch((await clientOf(options).post(`/v1/batches/${encodeURIComponent(id)}/cancel`)) as Batch, options),
   );
@@ -81,9 +81,9 @@ export function batchCommands(program: Command): void {
 
 async function run(file: string, options: RunOptions): Promise<void> {
   if (!options.wait && options.out !== undefined) {
-    throw new GridError('BAD_REQUEST', 'there are no answers yet when nobody waits for them', {
+    throw new GridError('BAD_REQUEST', 'responses cannot be downloaded without waiting for the batch', {
       path: '--out',
-      fix: 'leave it away, and fetch them later with `corpgrid batches results ID --out DIR`',
+      fix: 'omit this option, and download them later with `corpgrid batches results ID --out DIR`',
     });
   }
   const client = clientOf(options);
@@ -128,7 +128,7 @@ async function checkKept(requests: string, folder: string): Promise<void> {
   const kept = await realpath(requests);
   for (const file of Object.values(answersIn(folder))) {
     if ((await realpath(file).catch(() => null)) !== kept) continue;
-    throw new GridError('BAD_REQUEST', `the answers would replace ${requests}, which holds the requests`, {
+    throw new GridError('BAD_REQUEST', `the responses would overwrite the request file ${requests}`, {
       path: '--out',
       fix: 'name another folder',
     });

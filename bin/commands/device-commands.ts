@@ -87,7 +87,7 @@ function sayTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust): v
     );
   }
   if (pauses.length === 0) return;
-  say('it kept failing, and gets none of this for now (`corpgrid pardon ID APP` ends it):');
+  say('after repeated failures, the device is temporarily excluded from these apps (undo with `corpgrid pardon ID APP`):');
   sayTable(
     ['APP', 'JOB', 'UNTIL'],
     pauses.map(({ app, job, until }) => [app, job ?? 'all', new Date(until).toISOString()]),
@@ -96,10 +96,7 @@ function sayTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust): v
 
 export function deviceCommands(program: Command): void {
   withGrid(
-    program
-      .command('devices')
-      .argument('[id]', 'one device: its id, how that begins, or its name')
-      .description('list devices, or show one'),
+    program.command('devices').argument('[id]', 'id, id prefix or name of a device').description('list devices, or show one'),
   ).action(async (given: string | undefined, options: GridOptions) => {
     const client = clientOf(options);
     if (given !== undefined) {
@@ -113,11 +110,11 @@ export function deviceCommands(program: Command): void {
     }
     const devices = await client.devices();
     if (options.json) return sayJson(devices);
-    if (devices.length === 0) return say('no devices yet; make a token with `corpgrid tokens create` and join a machine with it');
+    if (devices.length === 0) return say('no devices yet; create a token with `corpgrid tokens create` and start an agent with it');
     sayDevices(devices);
   });
 
-  withGrid(program.command('cluster').description('what the grid has, in sum')).action(async (options: GridOptions) => {
+  withGrid(program.command('cluster').description('show the total capacity of the grid')).action(async (options: GridOptions) => {
     const cluster = await clientOf(options).cluster();
     if (options.json) return sayJson(cluster);
     const { devices, present, cores, coresClaimed, slots, running, memoryBytes, memoryClaimedBytes, gpus } = cluster;
@@ -138,7 +135,7 @@ export function deviceCommands(program: Command): void {
       .command('pardon')
       .argument('<id>')
       .argument('<app>', 'SHA-256 of the module')
-      .description('end a device’s quarantine, and its pause after failures'),
+      .description('end a device’s quarantine and its backoff after failures'),
   ).action(async (id: string, app: string, options: GridOptions) => {
     const client = clientOf(options);
     const trust = (await client.post(`/api/devices/${await findDevice(client, id)}/pardon`, { app })) as DeviceTrust;
@@ -146,8 +143,12 @@ export function deviceCommands(program: Command): void {
     else sayTrust(trust);
   });
 
-  withGrid(program.command('drain').argument('<id>').description('let a device finish what it has and give it nothing new'))
-    .option('--grace <seconds>', 'how long what it runs may take; the rest is left to others, from its checkpoints', String(GRACE_SECONDS))
+  withGrid(program.command('drain').argument('<id>').description('let a device finish its running work and assign it no more'))
+    .option(
+      '--grace <seconds>',
+      'time allowed for running work; after that, other devices resume it from checkpoints',
+      String(GRACE_SECONDS),
+    )
     .action(async (id: string, options: GridOptions & { grace: string }) => {
       const graceSeconds = parseWhole(options.grace, '--grace', 0, MAX_GRACE_SECONDS);
       const client = clientOf(options);
@@ -157,8 +158,8 @@ export function deviceCommands(program: Command): void {
     });
 
   const about = {
-    undrain: 'give a drained device work again',
-    revoke: 'shut a device out: its key is worth nothing from now on',
+    undrain: 'let a drained device accept work again',
+    revoke: 'revoke a device: its key is no longer accepted',
   };
   for (const action of ['undrain', 'revoke'] as const) {
     withGrid(program.command(action).argument('<id>').description(about[action])).action(async (id: string, options: GridOptions) => {

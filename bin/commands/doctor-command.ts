@@ -6,12 +6,12 @@ import { DATA_FOLDER, DEFAULT_PORT, STATE_FOLDER } from './settings.ts';
 export function doctorCommand(program: Command): void {
   program
     .command('doctor')
-    .description('look whether everything that coordinator and agent need is there and in order; changes nothing')
+    .description('check the requirements of the coordinator and the agent; changes nothing')
     .option('--data <dir>', 'data folder of the coordinator', DATA_FOLDER)
     .option('--state <dir>', 'state folder of the agent', STATE_FOLDER)
     .option('--listen <host>', 'address that the coordinator listens on', '127.0.0.1')
     .option('--port <n>', 'port that it listens on', String(DEFAULT_PORT))
-    .option('--url <url>', 'address of the grid that this machine belongs to (or CORPGRID_URL)')
+    .option('--url <url>', 'URL of the grid that this machine belongs to (or CORPGRID_URL)')
     .option('--json', 'print one JSON document')
     // Loaded only when it is wanted: other commands shall not wait for a database driver.
     .action(async (options: DoctorOptions) => (await import('./run-doctor.ts')).runDoctor(options));

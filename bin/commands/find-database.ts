@@ -20,7 +20,7 @@ export async function findDatabase(dataFolder: string, log: Log): Promise<Pick<D
   if (url === undefined && !hasCluster(dataFolder)) {
     throw new GridError('NOT_FOUND', `there is no database in ${dataFolder}`, {
       path: '--data',
-      fix: 'name the data folder of the coordinator, or set DATABASE_URL as the coordinator has it',
+      fix: 'give the coordinator’s data folder, or set DATABASE_URL to the coordinator’s value',
     });
   }
   if (url === undefined) await refuseOthers(dataFolder);
@@ -35,8 +35,12 @@ async function refuseOthers(dataFolder: string): Promise<void> {
     () => 0,
   );
   if (owner === 0 || owner === NOBODY) return;
-  throw new GridError('BAD_CONFIGURATION', `the database in ${dataFolder} belongs to the user ${owner}, and root would take it from him`, {
-    path: '--data',
-    fix: `run this as that user: sudo -u '#${owner}' and then the same command`,
-  });
+  throw new GridError(
+    'BAD_CONFIGURATION',
+    `the database in ${dataFolder} belongs to the user ${owner}, and running as root would change the owner of its files`,
+    {
+      path: '--data',
+      fix: `run this as that user: sudo -u '#${owner}' and then the same command`,
+    },
+  );
 }

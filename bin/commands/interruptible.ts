@@ -13,7 +13,7 @@ export async function interruptible(work: (signal: AbortSignal) => Promise<void>
   const controller = new AbortController();
   void untilStopped().stopped.then((name) => {
     process.stderr.write('stopping ...\n');
-    controller.abort(new Refusal(name, `${name} ended it before it was done`));
+    controller.abort(new Refusal(name, `interrupted by ${name}`));
   });
   try {
     await work(controller.signal);

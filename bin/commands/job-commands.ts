@@ -20,9 +20,9 @@ import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
 export function withGrid(command: Command): Command {
   return command
-    .option('--url <url>', 'address of the grid, or of several coordinators with commas between (or CORPGRID_URL)')
-    .option('--key <key>', 'who is asking (or CORPGRID_KEY)')
-    .option('--json', 'one JSON document on stdout');
+    .option('--url <url>', 'URL of the grid, or comma-separated URLs of its coordinators (or CORPGRID_URL)')
+    .option('--key <key>', 'API key (or CORPGRID_KEY)')
+    .option('--json', 'print one JSON document');
 }
 
 function sayWhy({ pending, text, reasons, eligible, devices }: WhyPending, shard: number | undefined): void {
@@ -43,16 +43,16 @@ export function jobCommands(program: Command): void {
   withGrid(
     program
       .command('jobs')
-      .argument('[id]', 'one job: its id, how that begins, or its name (the newest)')
+      .argument('[id]', 'id, id prefix or name of a job (the newest with that name)')
       .description('list jobs, or show one'),
   )
-    .option('--limit <n>', 'how many', '50')
-    .option('--why', 'why its shards wait, with the devices counted by reason')
-    .option('--shard <n>', 'with --why: of this shard')
+    .option('--limit <n>', 'maximum number of jobs to list', '50')
+    .option('--why', 'explain why its shards are waiting, with device counts per reason')
+    .option('--shard <n>', 'with --why: explain only this shard')
     .action(async (id: string | undefined, options: GridOptions & { limit: string; why?: boolean; shard?: string }) => {
       const client = clientOf(options);
       if (options.why === true || options.shard !== undefined) {
-        if (id === undefined) throw new GridError('BAD_REQUEST', 'which job?', { path: 'ID', fix: 'corpgrid jobs ID --why' });
+        if (id === undefined) throw new GridError('BAD_REQUEST', 'a job is required', { path: 'ID', fix: 'corpgrid jobs ID --why' });
         const index = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, 1_000_000);
         const why = await client.why(await findJob(client, id, newest), index);
         return options.json ? sayJson(why) : sayWhy(why, index);
@@ -74,11 +74,11 @@ export function jobCommands(program: Command): void {
   withGrid(
     program
       .command('results')
-      .argument('<id>', 'a job; of several with one name the newest that is done')
-      .description('fetch outputs and receipts of a job'),
+      .argument('<id>', 'id or name of a job; a name selects the newest completed job with that name')
+      .description('download the outputs and receipts of a job'),
   )
     .requiredOption('--out <dir>', 'folder to write to; another job’s results there are replaced')
-    .option('--partial', 'of a job that failed or was cancelled: the outputs that were agreed on before')
+    .option('--partial', 'for a failed or cancelled job, download the outputs that were already accepted')
     .action(async (id: string, options: GridOptions & { out: string; partial?: boolean }) => {
       const client = clientOf(options);
       const job = await findJob(client, id, options.partial === true ? newestCutShort : newestDone);
@@ -93,7 +93,7 @@ export function jobCommands(program: Command): void {
   withGrid(program.command('retry').argument('<id>').description('run a job that failed or was cancelled again, as a new job'))
     .option('--failed', 'run only the shards that have no result; the new job inherits the others')
     .option('--out <dir>', 'download the results to this folder when it ends')
-    .option('--no-wait', 'answer as soon as the grid has it')
+    .option('--no-wait', 'return as soon as the job is submitted')
     .action(async (id: string, options: GridOptions & { wait: boolean; failed?: boolean; out?: string }) => {
       const client = clientOf(options);
       const submitted = await client.retry(await findJob(client, id, newestCutShort), randomUUID(), options.failed);
@@ -117,7 +117,7 @@ export function jobCommands(program: Command): void {
     program
       .command('delete')
       .argument('<id...>')
-      .description('delete jobs that are over, with their outputs and receipts; their places in the log stay'),
+      .description('delete finished jobs with their outputs and receipts; their transparency log entries remain'),
   ).action(async (ids: string[], options: GridOptions) => {
     const client = clientOf(options);
     const deleted: unknown[] = [];

@@ -62,7 +62,7 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
     for (let pause = FIRST_PAUSE_MS; !stopping.signal.aborted; pause = Math.min(pause * 2, LONGEST_PAUSE_MS)) {
       await runOnce();
       if (stopping.signal.aborted) return;
-      process.stderr.write(`the local agent ended; it is started again in ${pause} ms\n`);
+      process.stderr.write(`the local agent exited; restarting it in ${pause} ms\n`);
       await sleep(pause, undefined, { signal: stopping.signal }).catch(() => {});
     }
   }

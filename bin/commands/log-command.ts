@@ -25,7 +25,7 @@ async function readKept(file: string): Promise<SignedHead | null> {
   try {
     return SignedHead.parse(JSON.parse(text));
   } catch (cause) {
-    throw new GridError('BAD_REQUEST', `${file} is not a head that \`corpgrid log\` kept`, {
+    throw new GridError('BAD_REQUEST', `${file} is not a log head saved by \`corpgrid log\``, {
       path: '--kept',
       fix: 'name another file',
       cause,
@@ -41,12 +41,15 @@ async function saveKeys(file: string, answer: unknown, options: GridOptions): Pr
 }
 
 export function logCommand(program: Command): void {
-  withGrid(program.command('log').description('the log of sealed jobs: shows its head, and checks that nothing was changed in it'))
-    .option('--kept <file>', 'the head that was seen last: the log must contain all that it had then; the file then keeps the new one')
-    .option('--keys <file>', 'write the keys that are no device’s any more, signed, for `corpgrid verify --keys`')
+  withGrid(program.command('log').description('show the head of the transparency log of sealed jobs, and check that the log is consistent'))
+    .option('--kept <file>', 'file with the last saved head; the log must extend it, and the file is then updated')
+    .option('--keys <file>', 'write the signed list of former device keys, for `corpgrid verify --keys`')
     .action(async (options: GridOptions & { kept?: string; keys?: string }) => {
       if (options.keys !== undefined && options.kept !== undefined) {
-        throw new GridError('BAD_REQUEST', 'it writes the keys or checks the log', { path: '--keys', fix: 'call it once with each' });
+        throw new GridError('BAD_REQUEST', 'the command cannot write the keys and check the log in one run', {
+          path: '--keys',
+          fix: 'run it once with each option',
+        });
       }
       const client = clientOf(options);
       if (options.keys !== undefined) return saveKeys(options.keys, await client.get('/api/log/keys'), options);
@@ -58,7 +61,7 @@ export function logCommand(program: Command): void {
       else {
         say(`${log.head.size} sealed jobs, root ${log.head.root}, signed by ${log.head.gridKey}`);
         if (problem !== null) say(`NOT in order: ${problem}`);
-        else if (kept !== null) say(`contains all ${kept.head.size} that it had before`);
+        else if (kept !== null) say(`contains all ${kept.head.size} entries of the saved head`);
       }
       if (problem !== null) process.exitCode = EXIT.failed;
       // All of it or nothing: a file that was cut short would look like a log that was cut.

@@ -26,15 +26,13 @@ interface LogsOptions extends GridOptions {
 }
 
 export function logsCommand(program: Command): void {
-  withGrid(
-    program.command('logs').argument('<id>', 'a job').description('show what the shards of a job wrote, or their events, oldest first'),
-  )
+  withGrid(program.command('logs').argument('<id>', 'a job').description('show the output or the events of a job’s shards, oldest first'))
     .option('--stdout', 'show what the program wrote to its standard output')
     .option('--stderr', 'show what the program wrote to its standard error')
-    .option('-f, --follow', 'keep showing what it writes until the job ends; both streams unless one is chosen')
-    .option('--shard <n>', 'of this shard only')
+    .option('-f, --follow', 'stream output until the job ends; both streams unless one is selected')
+    .option('--shard <n>', 'show only this shard')
     .option('--limit <n>', 'the number of newest events', '100')
-    .option('--trouble', 'only events that are failures, with their reasons')
+    .option('--trouble', 'show only failure events, with their reasons')
     .action(async (id: string, options: LogsOptions) => {
       const limit = parseWhole(options.limit, '--limit', 1, MAX_EVENTS);
       const shard = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, MAX_SHARDS);
@@ -91,11 +89,11 @@ async function showEvents(
   if (job.warning !== undefined) say(`warning: ${job.warning}`);
   if (options.trouble === true) {
     if (entries.length > 0 || job.warning !== undefined) return;
-    return say(job.state === 'failed' ? `the job failed: ${job.reasons[0]?.reason}` : 'nothing went wrong so far');
+    return say(job.state === 'failed' ? `the job failed: ${job.reasons[0]?.reason}` : 'no failures so far');
   }
   const why = await whyWaiting(client, job);
-  if (why !== null) say(`${entries.length === 0 ? 'nothing has run so far' : 'nothing runs now'}: ${why}`);
-  else if (entries.length === 0) say('nothing happened so far');
+  if (why !== null) say(`${entries.length === 0 ? 'nothing has run so far' : 'nothing is running'}: ${why}`);
+  else if (entries.length === 0) say('no events so far');
 }
 
 function lineOf({ at, shard, deviceName, event, reason }: HistoryEntry): string {

@@ -36,27 +36,29 @@ interface LoadOptions extends GridOptions {
 }
 
 export function modelCommands(program: Command): void {
-  const models = program.command('models').description('models that the grid serves or could serve');
-  withGrid(models.command('list', { isDefault: true }).description('list them, with what they need and where they fit')).action(list);
+  const models = program.command('models').description('manage the models of the grid');
+  withGrid(
+    models.command('list', { isDefault: true }).description('list models, their memory requirements and the devices they fit on'),
+  ).action(list);
 
   withGrid(models.command('pull').argument('<source>', 'hf:OWNER/REPOSITORY/FILE.gguf[@REVISION], an http(s) address or a local file'))
-    .description('bring a model file into the grid, once for all devices')
-    .option('--name <name>', 'how requests name it (default: the file’s name)')
-    .option('--sha256 <hex>', 'refuse a file with another SHA-256')
+    .description('add a model file to the grid; devices download it from there')
+    .option('--name <name>', 'model name used in requests (default: the file name)')
+    .option('--sha256 <hex>', 'expected SHA-256 of the file')
     .option(
       '--context <tokens>',
-      'that a prompt and its answer may have together (default: 4096, or what the model was trained for if that is less)',
+      'context size for prompt and completion together (default: 4096, or the model’s training context if smaller)',
     )
-    .option('--base <model>', 'the file is a LoRA adapter for this model: both together are the new one')
-    .option('--scale <number>', 'how much the adapter counts (default: 1, as it was trained)', parseScale)
+    .option('--base <model>', 'add the file as a LoRA adapter for this base model')
+    .option('--scale <number>', 'scale of the adapter (default: 1)', parseScale)
     .action(pull);
 
-  withGrid(models.command('load').argument('<name>').description('load a model now instead of at its first request, unless it is loaded'))
-    .option('--device <id>', 'on this device, also when it is loaded elsewhere (default: the best one)')
+  withGrid(models.command('load').argument('<name>').description('load a model now instead of on its first request'))
+    .option('--device <id>', 'load it on this device, even if it is loaded elsewhere (default: the best device)')
     .action(async (name: string, options: LoadOptions) => act(name, 'load', options));
 
-  withGrid(models.command('unload').argument('<name>').description('give its memory back; the next request loads it again'))
-    .option('--device <id>', 'only there (default: everywhere)')
+  withGrid(models.command('unload').argument('<name>').description('unload a model to free its memory; the next request loads it again'))
+    .option('--device <id>', 'unload it only from this device (default: all devices)')
     .action(async (name: string, options: LoadOptions) => act(name, 'unload', options));
 
   withGrid(models.command('rm').argument('<name>').description('unload a model and delete the grid’s copy of its file')).action(
@@ -75,7 +77,7 @@ async function list(options: GridOptions): Promise<void> {
   const models = (await clientOf(options).get('/api/models')) as ModelReport[];
   if (options.json) return sayJson(models);
   if (models.length === 0)
-    return say('no model yet; bring one with `corpgrid models pull SOURCE`, or start an agent with --models FILE.gguf');
+    return say('no models yet; add one with `corpgrid models pull SOURCE`, or start an agent with --models FILE.gguf');
   sayModels(models);
 }
 
@@ -122,7 +124,7 @@ async function pull(source: string, options: PullOptions): Promise<void> {
     ? await pullRemote(client, source, { ...options, contextSize })
     : await addLocal(client, source, { ...options, contextSize });
   const model = ((await client.get('/api/models')) as ModelReport[]).find((m) => m.name === name);
-  if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; somebody deleted it just now`);
+  if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
   if (options.json) sayJson(model);
   else sayModels([model]);
 }
@@ -148,7 +150,7 @@ async function untilThere(client: GridClient, { id }: PullReport, doing: string)
 }
 
 function pullLine({ state, received, size }: PullReport, doing: string): string {
-  if (state === 'checking') return 'checking every byte';
+  if (state === 'checking') return 'verifying the checksum';
   const of = size === null ? '' : ` of ${gib(size)} (${Math.floor((100 * received) / size)} %)`;
   return `${doing} ${gib(received)}${of}`;
 }
@@ -156,7 +158,7 @@ function pullLine({ state, received, size }: PullReport, doing: string): string 
 function parseScale(text: string): number {
   const scale = AdapterScale.safeParse(text.trim() === '' ? Number.NaN : Number(text));
   if (scale.success) return scale.data;
-  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not how much an adapter can count`, {
+  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a valid adapter scale`, {
     path: '--scale',
     fix: 'give a number from 0 to 16',
   });
@@ -171,21 +173,21 @@ async function addLocal(
   if (there === null || !there.isFile()) {
     throw new GridError('BAD_REQUEST', `there is no file ${file}`, {
       path: 'source',
-      fix: 'give hf:OWNER/REPOSITORY/FILE.gguf, an http(s) address, or a .gguf file of this machine',
+      fix: 'give hf:OWNER/REPOSITORY/FILE.gguf, an http(s) address, or a .gguf file on this machine',
     });
   }
-  if (there.size > MODEL_LIMIT) throw new GridError('TOO_LARGE', `a model file has at most ${gib(MODEL_LIMIT)}`, { path: 'source' });
+  if (there.size > MODEL_LIMIT) throw new GridError('TOO_LARGE', `a model file can be at most ${gib(MODEL_LIMIT)}`, { path: 'source' });
   if (scale !== undefined && base === undefined) {
-    throw new GridError('BAD_REQUEST', 'only an adapter counts by a scale', {
+    throw new GridError('BAD_REQUEST', 'a scale applies only to an adapter', {
       path: '--scale',
-      fix: 'name the model that it is for with --base',
+      fix: 'give the adapter’s base model with --base',
     });
   }
   // All this before gigabytes are read and sent for nothing. Only the grid knows whether an adapter fits its model.
   const name = nameFor(file, given);
   if (base === undefined) checkModelFile(file);
   if ((await client.whoami()).role !== 'admin') {
-    throw new GridError('FORBIDDEN', 'bringing a model needs an admin key', { fix: 'ask an administrator of the grid' });
+    throw new GridError('FORBIDDEN', 'adding a model requires an admin key', { fix: 'ask an administrator of the grid' });
   }
   const { file: ref, parts } = await sendFile(client, file, there.size, expected);
   const model = { name, file: ref, contextSize, base, scale };
@@ -207,9 +209,9 @@ function checkModelFile(file: string): void {
 function nameFor(file: string, given: string | undefined): string {
   const name = ModelName.safeParse(given ?? path.basename(file).replace(/\.gguf$/i, ''));
   if (name.success) return name.data;
-  throw new GridError('BAD_REQUEST', `a model cannot have this name: ${name.error.issues[0]?.message}`, {
+  throw new GridError('BAD_REQUEST', `invalid model name: ${name.error.issues[0]?.message}`, {
     path: '--name',
-    fix: 'give another, such as --name Qwen/Qwen3-8B',
+    fix: 'choose another name, such as --name Qwen/Qwen3-8B',
   });
 }
 

@@ -11,15 +11,13 @@ import { clientOf, type GridOptions } from './settings.ts';
 const MIB = 1024 ** 2;
 
 export function objectCommands(program: Command): void {
-  const objects = program.command('objects').description('the grid’s object store');
+  const objects = program.command('objects').description('maintain the grid’s object store');
   withGrid(
     objects
       .command('sweep')
-      .description(
-        'delete now what nobody has wanted for two days, and what is older than the grid keeps it; the grid does so four times a day',
-      ),
+      .description('delete objects unused for two days and data past its retention period; also runs automatically four times a day'),
   )
-    .option('--dry-run', 'say what would be deleted, and delete nothing')
+    .option('--dry-run', 'report what would be deleted, without deleting it')
     .action(async (options: GridOptions & { dryRun?: true }) => {
       const report = (await clientOf(options).postLong('/api/objects/sweep', { dryRun: options.dryRun === true })) as SweepReport;
       if (options.json) sayJson(report);
@@ -49,7 +47,7 @@ function saySwept({ dryRun, objects, bytes, checkpoints, uploads, adopted, ...ol
   const would = dryRun ? 'would delete' : 'deleted';
   const { jobs, answers, usage, batches } = old;
   if (jobs + answers + usage + batches > 0)
-    say(`${would} for their age: ${jobs} jobs, ${answers} answers, ${usage} entries about usage and ${batches} batches`);
-  say(`${would} ${objects} objects (${(bytes / MIB).toFixed(1)} MiB) and ${checkpoints} checkpoints of jobs that are over`);
-  if (!dryRun) say(`ended ${uploads} old uploads; took ${adopted} objects on record`);
+    say(`${would} as expired: ${jobs} jobs, ${answers} completions, ${usage} usage records and ${batches} batches`);
+  say(`${would} ${objects} objects (${(bytes / MIB).toFixed(1)} MiB) and ${checkpoints} checkpoints of finished jobs`);
+  if (!dryRun) say(`aborted ${uploads} stale uploads; registered ${adopted} untracked objects`);
 }

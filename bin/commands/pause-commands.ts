@@ -35,9 +35,9 @@ interface LocalAgent {
 export function parseDuration(text: string): number {
   const [, count, unit] = /^([1-9]\d{0,3})([smhd])$/.exec(text) ?? [];
   if (count === undefined || unit === undefined) {
-    throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is no duration`, {
+    throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a duration`, {
       path: '--for',
-      fix: 'give a number with s, m, h or d, like 30m or 2h; leave it out for a pause without an end',
+      fix: 'give a number with s, m, h or d, such as 30m or 2h; omit it to pause indefinitely',
     });
   }
   return Number(count) * (UNITS_MS[unit] ?? 0);
@@ -59,11 +59,14 @@ async function localAgent(state: string | undefined): Promise<LocalAgent> {
   }
   const [folder] = running;
   if (running.length > 1)
-    throw new GridError('CONFLICT', 'several agents run here', { path: '--state', fix: `give one of ${running.join(', ')}` });
+    throw new GridError('CONFLICT', 'several agents are running on this machine', {
+      path: '--state',
+      fix: `give one of ${running.join(', ')}`,
+    });
   if (folder === undefined && foreign !== undefined)
     throw new GridError('FORBIDDEN', `${foreign} belongs to another user`, {
       path: '--state',
-      fix: 'ask as the user who started the agent',
+      fix: 'run this command as the user who started the agent',
     });
   if (folder === undefined) {
     throw new GridError('NOT_FOUND', `no agent runs with ${folders.join(' or ')}`, {
@@ -93,7 +96,7 @@ function resumeCommand({ state }: LocalOptions): string {
 
 function tell({ name, device }: LocalAgent, paused: Pause | null, options: LocalOptions): void {
   if (options.json === true) return sayJson({ name, device, paused });
-  say(`${name} ${paused === null ? 'is lent to the grid' : `is ${pauseWords(paused)}; ${resumeCommand(options)} lends it again`}`);
+  say(`${name} ${paused === null ? 'is available to the grid' : `is ${pauseWords(paused)}; resume it with ${resumeCommand(options)}`}`);
 }
 
 export async function pauseAgent(options: LocalOptions & { readonly for?: string }): Promise<void> {
@@ -101,7 +104,7 @@ export async function pauseAgent(options: LocalOptions & { readonly for?: string
   const agent = await localAgent(options.state);
   if (agent.paused !== null) {
     throw new GridError('CONFLICT', `${agent.name} is ${pauseWords(agent.paused)} already`, {
-      fix: `${resumeCommand(options)} first, then pause it anew`,
+      fix: `run ${resumeCommand(options)} first, then pause it again`,
     });
   }
   const paused = { until: forMs === null ? null : Date.now() + forMs };
@@ -126,13 +129,13 @@ export function pauseCommands(agent: Command): void {
     agent
       .command(name)
       .description(about)
-      .option('--state <dir>', `the folder of the agent (default: ${USUAL_FOLDERS.join(' or ')}, where one runs)`)
-      .option('--json', 'one JSON document on stdout');
-  local('pause', 'take this machine back at once: its work goes on elsewhere')
-    .option('--for <time>', 'like 30m, 2h or 1d; without it until `corpgrid agent resume`')
+      .option('--state <dir>', `state folder of the agent (default: ${USUAL_FOLDERS.join(' or ')}, whichever has a running agent)`)
+      .option('--json', 'print one JSON document');
+  local('pause', 'pause the agent now; its work moves to other devices')
+    .option('--for <time>', 'such as 30m, 2h or 1d (default: until `corpgrid agent resume`)')
     .action(pauseAgent);
-  local('resume', 'lend this machine again').action(resumeAgent);
-  local('status', 'whether this machine is lent to the grid, or paused').action(async (options: LocalOptions) => {
+  local('resume', 'resume a paused agent').action(resumeAgent);
+  local('status', 'show whether this machine is available to the grid or paused').action(async (options: LocalOptions) => {
     const found = await localAgent(options.state);
     tell(found, found.paused, options);
   });

@@ -41,33 +41,35 @@ export interface AgentOptions {
 function checkUpstream(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null;
   if (url !== null && (url.protocol === 'http:' || url.protocol === 'https:') && url.search === '' && url.hash === '') return url.href;
-  throw new GridError('BAD_URL', `${JSON.stringify(text)} is not the address of a server`, {
+  throw new GridError('BAD_URL', `${JSON.stringify(text)} is not a server URL`, {
     path: '--upstream',
-    fix: 'give it up to and with /v1, like http://127.0.0.1:11434/v1',
+    fix: 'give the base URL including /v1, such as http://127.0.0.1:11434/v1',
   });
 }
 
 function parseKinds(text: string): readonly RunnableKind[] {
   const kinds = z.array(RunnableKind).min(1).safeParse(text.split(','));
   if (kinds.success) return kinds.data;
-  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} names no kinds of jobs`, {
+  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a list of job kinds`, {
     path: '--jobs',
-    fix: `give ${new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(RUNNABLE_KINDS)}, or several with commas between; --slots 0 takes none`,
+    fix:
+      `give ${new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(RUNNABLE_KINDS)}, or several separated by commas; use ` +
+      '--slots 0 to accept no jobs',
   });
 }
 
 function parseGpuWish(text: string): GpuWish {
   if (text === 'auto' || text === 'off') return text;
   if (/^\d{1,2}(,\d{1,2})*$/.test(text)) return text.split(',').map(Number);
-  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} names no GPUs`, {
+  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a list of GPUs`, {
     path: '--gpu',
-    fix: 'give auto, off, or places with commas between, as `corpgrid doctor` shows them: --gpu 0,2',
+    fix: 'give auto, off, or comma-separated indices from `corpgrid doctor`: --gpu 0,2',
   });
 }
 
 /** The link's reasons for people. */
 const REFUSED: Readonly<Record<string, string>> = {
-  unauthenticated: 'its key is not known there, or was revoked',
+  unauthenticated: 'its device key is unknown or was revoked',
   superseded: 'another agent runs with the same key',
 };
 
@@ -106,7 +108,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     log,
     onRefused(reason) {
       process.stderr.write(
-        `corpgrid: the grid refuses this machine: ${REFUSED[reason] ?? reason}\n  fix: enrol it anew with a fresh --state folder and a token\n`,
+        `corpgrid: the grid refuses this machine: ${REFUSED[reason] ?? reason}\n  fix: enrol it again with a new --state folder and ` +
+          'a token\n',
       );
       refused = true;
       stopping.stop();
@@ -121,6 +124,9 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   await agent.stop();
   // An open standard input keeps a process alive, and whoever tied us to it waits for our end before it closes it.
   if (options.tied === true) process.stdin.destroy();
-  if (signal === 'failed') throw new GridError('INTERNAL', 'the agent gave up', { fix: 'its log names what failed; start it again' });
+  if (signal === 'failed')
+    throw new GridError('INTERNAL', 'the agent stopped after repeated failures', {
+      fix: 'check its log for the cause, then start it again',
+    });
   process.exitCode = refused ? EXIT.failed : signal === 'SIGINT' ? EXIT.interrupted : EXIT.done;
 }

@@ -61,7 +61,7 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
     if (options.json === true) return sayJson({ file, gridKey: key.publicKey, ...report });
     const what = options.listObjects === true ? 'names of' : '';
     say(`${file}: ${report.rows} rows, ${what} ${report.objects} objects (${(report.bytes / MIB).toFixed(1)} MiB)`.replace('  ', ' '));
-    say('Whoever has this file can speak for the grid: its private key is in it.');
+    say('Keep this file secret: it contains the private key of the grid.');
     sayFaults(report);
     if (hasFaults(report)) say('These objects are not in the file. An import restores everything else.');
   } finally {

@@ -29,7 +29,7 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
   const dataFolder = path.resolve(options.data);
   const keys = path.join(dataFolder, 'keys');
   if (existsSync(path.join(keys, 'grid.key'))) {
-    throw new GridError('CONFLICT', `${dataFolder} holds a grid already`, { path: '--data', fix: 'import into a new folder' });
+    throw new GridError('CONFLICT', `${dataFolder} already contains a grid`, { path: '--data', fix: 'import into a new folder' });
   }
   const header = await checkDump(file, signal);
   const folder = await beginIn(dataFolder);
@@ -46,7 +46,7 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     say(`${dataFolder}: ${report.rows} rows, ${report.objects} objects of the grid ${header.gridKey}`);
     sayFaults(faults);
     if (hasFaults(faults)) say('These objects were damaged before the export. Everything else was imported.');
-    say(`Stop the old coordinator for good, then start this one: corpgrid up --data ${options.data}`);
+    say(`Stop the old coordinator permanently, then start this one: corpgrid up --data ${options.data}`);
   } catch (error) {
     await folder.discard();
     throw error;

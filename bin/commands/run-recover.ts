@@ -37,8 +37,8 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
       if (options.json === true) return sayJson({ id, name, key, others: others.map((other) => ({ id: other.id, name: other.name })) });
       say(key);
       const lines = [
-        `made the admin key ${id}, "${name}"; it is shown this once, and the coordinator’s log tells when it comes into use`,
-        ...others.map((other) => `still good: ${other.id}, "${other.name}"; if it is lost: corpgrid keys revoke ${other.id}`),
+        `created the admin key ${id}, "${name}"; it is shown only once, and the coordinator logs its first use`,
+        ...others.map((other) => `still valid: ${other.id}, "${other.name}"; if it is lost: corpgrid keys revoke ${other.id}`),
       ];
       process.stderr.write(`${lines.join('\n')}\n`);
     } finally {
@@ -46,7 +46,7 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
     }
   } catch (error) {
     if (!(error instanceof Error && 'code' in error && error.code === NO_TABLE)) throw error;
-    const fix = 'set DATABASE_URL as the coordinator has it';
+    const fix = 'set DATABASE_URL to the coordinator’s value';
     throw new GridError('NOT_FOUND', 'there is no grid in this database', { path: 'DATABASE_URL', fix, cause: error });
   } finally {
     await database.close();

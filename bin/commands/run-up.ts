@@ -81,10 +81,13 @@ export async function runUp(options: UpOptions): Promise<void> {
 
   const signal = await stopping.stopped;
   const failed = signal === 'failed';
-  process.stderr.write(failed ? 'the coordinator failed more often than it may restart its parts; stopping ...\n' : 'stopping ...\n');
+  process.stderr.write(failed ? 'the coordinator exceeded its restart limit; stopping ...\n' : 'stopping ...\n');
   await agent?.stop();
   await coordinator.stop();
-  if (failed) throw new GridError('INTERNAL', 'the coordinator gave up', { fix: 'its log names what failed; start it again' });
+  if (failed)
+    throw new GridError('INTERNAL', 'the coordinator stopped after repeated failures', {
+      fix: 'check its log for the cause, then start it again',
+    });
   process.exitCode = signal === 'SIGINT' ? EXIT.interrupted : EXIT.done;
 }
 
@@ -92,9 +95,9 @@ export async function runUp(options: UpOptions): Promise<void> {
 function originOf(text: string): string {
   const origin = text === '*' ? text : URL.parse(text)?.origin;
   if (origin !== undefined && origin !== 'null') return origin;
-  throw new GridError('BAD_CONFIGURATION', `${text} is no origin`, {
+  throw new GridError('BAD_CONFIGURATION', `${text} is not an origin`, {
     path: '--allow-origin',
-    fix: 'give one as in https://app.example, or *',
+    fix: 'give an origin such as https://app.example, or *',
   });
 }
 
@@ -114,7 +117,7 @@ function auditShareOf(text: string | undefined): number | undefined {
   if (text === undefined || text === '') return undefined;
   const share = Number(text);
   if (share >= 0 && share <= 1) return share;
-  throw new GridError('BAD_CONFIGURATION', `${text} is no share of answers`, {
+  throw new GridError('BAD_CONFIGURATION', `${text} is not a valid fraction of completions`, {
     path: 'CORPGRID_AUDIT_SHARE',
     fix: 'give a number from 0 to 1',
   });

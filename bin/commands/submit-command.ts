@@ -18,12 +18,12 @@ export function submitCommand(program: Command): void {
     program
       .command('submit')
       .argument('<spec>', 'job file (YAML or JSON)')
-      .description('submit the jobs of a file and follow them until they end'),
+      .description('submit the jobs in a file and follow them until they end'),
   )
-    .option('--name <name>', 'replace the job file’s name')
-    .option('--quorum <n>', 'replace the job file’s quorum')
-    .option('--root <dir>', 'replace the job file’s folder of input files')
-    .option('--no-wait', 'return as soon as the grid has the jobs')
+    .option('--name <name>', 'override the name in the job file')
+    .option('--quorum <n>', 'override the quorum in the job file')
+    .option('--root <dir>', 'override the input folder in the job file')
+    .option('--no-wait', 'return as soon as the jobs are submitted')
     .action(async (file: string, options: SubmitOptions) => {
       const { packJobs } = await import('#sdk/client/pack-job.ts');
       const { showPacking, showSubmission } = await import('./submit-packed.ts');

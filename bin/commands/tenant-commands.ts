@@ -18,19 +18,19 @@ function sayTenants(list: readonly TenantSummary[]): void {
 }
 
 export function tenantCommands(program: Command): void {
-  const tenants = program.command('tenants').description('what each tenant may have of the grid');
-  withGrid(tenants.command('list', { isDefault: true }).description('weights and quotas of all tenants')).action(
+  const tenants = program.command('tenants').description('manage tenant weights and quotas');
+  withGrid(tenants.command('list', { isDefault: true }).description('list the weights and quotas of all tenants')).action(
     async (options: GridOptions) => {
       const list = (await clientOf(options).get('/api/tenants')) as TenantSummary[];
       if (options.json) sayJson(list);
       else sayTenants(list);
     },
   );
-  withGrid(tenants.command('set').argument('<name>').description('change what a tenant may have; what is not named stays'))
-    .option('--create', 'make the tenant; without this a name that nobody has is refused')
-    .option('--weight <n>', 'its part of a full grid beside the others')
-    .option('--max-running <n>', 'attempts at once, or none')
-    .option('--max-gpus <n>', 'GPUs at once, or none')
+  withGrid(tenants.command('set').argument('<name>').description('change a tenant’s weight or quotas; omitted settings are unchanged'))
+    .option('--create', 'create the tenant if it does not exist')
+    .option('--weight <n>', 'the tenant’s relative share of a fully used grid')
+    .option('--max-running <n>', 'maximum concurrent attempts, or none')
+    .option('--max-gpus <n>', 'maximum GPUs in use, or none')
     .action(async (name: string, options: Policy) => {
       const client = clientOf(options);
       if (options.create !== true) await expectTenant(client, name);
@@ -50,7 +50,7 @@ async function expectTenant(client: GridClient, name: string): Promise<void> {
   if (names.includes(name)) return;
   throw new GridError('NOT_FOUND', `there is no tenant ${JSON.stringify(name)}`, {
     path: 'name',
-    fix: `name one of ${names.join(', ')}, or make it with --create`,
+    fix: `give one of ${names.join(', ')}, or create the tenant with --create`,
   });
 }
 
@@ -62,7 +62,7 @@ function limitOf(text: string | undefined, option: string, most: number): number
 function parseWeight(text: string): number {
   const weight = Number(text);
   if (text.trim() !== '' && weight >= 0.001 && weight <= 1_000) return weight;
-  throw new GridError('BAD_REQUEST', `--weight: ${JSON.stringify(text)} is no weight`, {
+  throw new GridError('BAD_REQUEST', `--weight: ${JSON.stringify(text)} is not a valid weight`, {
     path: '--weight',
     fix: 'give a number from 0.001 to 1000',
   });

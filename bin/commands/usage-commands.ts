@@ -17,11 +17,14 @@ const MOST_A_MINUTE = 0x7fff_ffff;
 /** `keys limit`: how much of the models a key may use. */
 export function limitCommand(keys: Command): void {
   withGrid(
-    keys.command('limit').argument('<id>', 'or its name').description('how much of the models a key may use; what is not named stays'),
+    keys
+      .command('limit')
+      .argument('<id>', 'the id or name of the key')
+      .description('set the model usage limits of a key; omitted limits are unchanged'),
   )
-    .option('--requests <n>', 'requests a minute, or none')
-    .option('--tokens <n>', 'tokens a minute, prompts and answers together, or none')
-    .option('--monthly <n>', 'tokens in a calendar month (UTC), or none')
+    .option('--requests <n>', 'requests per minute, or none')
+    .option('--tokens <n>', 'prompt and completion tokens per minute, or none')
+    .option('--monthly <n>', 'tokens per calendar month (UTC), or none')
     .action(async (given: string, options: LimitOptions) => {
       const client = clientOf(options);
       const id = await findKey(client, given);
@@ -39,16 +42,16 @@ export function limitCommand(keys: Command): void {
         ['KEY', 'REQUESTS A MINUTE', 'TOKENS A MINUTE', 'TOKENS A MONTH'],
         [[id, now.requestsPerMinute ?? 'none', now.tokensPerMinute ?? 'none', now.monthlyTokens ?? 'none']],
       );
-      if (isChange) say('the new limits hold within a few seconds');
+      if (isChange) say('the new limits take effect within a few seconds');
     });
 }
 
 export function usageCommand(program: Command): void {
-  withGrid(program.command('usage').description('what models were used for, by tenant, key and model; this month unless said otherwise'))
-    .option('--tenant <name>', 'of one tenant')
-    .option('--of <key>', 'of one key, by its name or id')
-    .option('--from <date>', 'from this day on (UTC), such as 2026-12-01')
-    .option('--to <date>', 'to before this day')
+  withGrid(program.command('usage').description('show model usage by tenant, key and model (default: this month)'))
+    .option('--tenant <name>', 'show only this tenant')
+    .option('--of <key>', 'show only this key, by name or id')
+    .option('--from <date>', 'first day to include (UTC), such as 2026-12-01')
+    .option('--to <date>', 'first day to exclude (UTC)')
     .action(async (options: UsageOptions) => {
       const { tenant, of, from, to } = options;
       const query = new URLSearchParams({ from: String(from === undefined ? monthBegan(new Date()) : parseDay(from, '--from')) });
@@ -58,7 +61,7 @@ export function usageCommand(program: Command): void {
       // Only administrators may look a name up among the keys, and one that was revoked still has what it used.
       const sums = all.filter(({ apiKey, keyName }) => of === undefined || apiKey === of || keyName === of);
       if (options.json) return sayJson(sums);
-      if (sums.length === 0) return say(`no model was used in that time${of === undefined ? '' : ` by a key ${JSON.stringify(of)}`}`);
+      if (sums.length === 0) return say(`no model usage in that period${of === undefined ? '' : ` by a key ${JSON.stringify(of)}`}`);
       sayTable(
         ['TENANT', 'KEY', 'MODEL', 'REQUESTS', 'PROMPT TOKENS', 'ANSWER TOKENS'],
         sums.map((sum) => [sum.tenant, userOf(sum), sum.model, sum.requests, sum.promptTokens, sum.completionTokens]),
@@ -80,6 +83,9 @@ function parseDay(text: string, option: string): number {
   const time = /^\d{4}-\d{2}-\d{2}$/.test(text) ? Date.parse(text) : Number.NaN;
   // The 31st of February would be a day in March.
   if (Number.isNaN(time) || !new Date(time).toISOString().startsWith(text))
-    throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is no day`, { path: option, fix: 'give it like 2026-12-01' });
+    throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a date`, {
+      path: option,
+      fix: 'give a date such as 2026-12-01',
+    });
   return time;
 }

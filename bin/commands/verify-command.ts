@@ -28,14 +28,14 @@ async function* readReceipts(file: string): AsyncGenerator<unknown> {
     const message = cause instanceof SyntaxError ? `${file} is not JSON: ${cause.message}` : `cannot read ${file}`;
     throw new GridError('BAD_REQUEST', message, { ...refusal, cause });
   }
-  if (count === 0) throw new GridError('BAD_REQUEST', `${file} holds no receipt`, { path: 'receipt' });
+  if (count === 0) throw new GridError('BAD_REQUEST', `${file} contains no receipt`, { path: 'receipt' });
 }
 
 async function readAnswer(file: string): Promise<string> {
   return readFile(file, 'utf8').catch((cause: unknown) => {
     throw new GridError('BAD_REQUEST', `cannot read ${file}`, {
       path: '--answer',
-      fix: 'give a file with the text as it came, and nothing else',
+      fix: 'give a file that contains only the unmodified completion text',
       cause,
     });
   });
@@ -56,15 +56,12 @@ async function readKeys(file: string): Promise<SignedKeyList> {
 export function verifyCommand(program: Command): void {
   program
     .command('verify')
-    .argument(
-      '<receipt>',
-      'receipt, or a list of them, as JSON; or the folder that `corpgrid results` wrote, whose outputs are checked too',
-    )
-    .description('check receipts offline: needs no grid and trusts none')
-    .option('--grid-key <hex>', 'the grid’s public key as you know it; without it a receipt proves only that somebody sealed it')
-    .option('--keys <file>', 'former keys of devices, as `corpgrid log --keys FILE` writes them: votes of revoked ones do not count')
-    .option('--answer <file>', 'the text of the answer, for the receipt of an answer')
-    .option('--json', 'one JSON document on stdout')
+    .argument('<receipt>', 'a JSON file with one or more receipts, or a folder written by `corpgrid results` (its outputs are checked too)')
+    .description('verify receipts offline, without contacting a grid')
+    .option('--grid-key <hex>', 'the expected public key of the grid; without it, the signer of a receipt is not authenticated')
+    .option('--keys <file>', 'former device keys from `corpgrid log --keys FILE`; votes of revoked keys do not count')
+    .option('--answer <file>', 'file with the completion text, to verify a completion receipt')
+    .option('--json', 'print one JSON document')
     .action(async (given: string, options: { gridKey?: string; keys?: string; answer?: string; json?: boolean }) => {
       const { gridKey } = options;
       if (gridKey !== undefined && !PublicKey.safeParse(gridKey).success) {

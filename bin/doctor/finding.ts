@@ -22,6 +22,6 @@ export async function look(check: string, work: () => Promise<Verdict> | Verdict
   } catch (error) {
     const detail = error instanceof Error ? error.message : String(error);
     const fix = Refusal.is(error) ? error.fix : undefined;
-    return { check, ...fail(detail, fix ?? 'nobody foresaw this: the text before names what could not be done') };
+    return { check, ...fail(detail, fix ?? 'unexpected error: the message above names the operation that failed') };
   }
 }

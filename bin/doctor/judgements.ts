@@ -12,7 +12,7 @@ const SKEW_MS = { noticed: 5_000, harmful: 300_000 };
 export function judgeNode(version: string): Verdict {
   const major = Number(/^v(\d+)\./.exec(version)?.[1] ?? 0);
   if (major >= OLDEST_NODE) return ok(`Node ${version}`);
-  return fail(`Node ${version}`, `start with npm run corpgrid, which brings Node ${OLDEST_NODE}; or install it`);
+  return fail(`Node ${version}`, `start with npm run corpgrid, which installs Node ${OLDEST_NODE}; or install it`);
 }
 
 export function judgeDisk(folder: string, freeBytes: number): Verdict {
@@ -27,6 +27,6 @@ export function judgeSkew(whose: string, skewMs: number, uncertainMs: number): V
   const off = Math.max(0, Math.abs(skewMs) - uncertainMs);
   if (off < SKEW_MS.noticed) return ok(`agrees with ${whose}`);
   const text = `${(off / 1_000).toFixed(1)} s ${skewMs > 0 ? 'behind' : 'ahead of'} ${whose}`;
-  const fix = 'let both machines follow a time server (timedatectl set-ntp true, chronyd, w32tm)';
+  const fix = 'synchronise both machines with a time server (timedatectl set-ntp true, chronyd, w32tm)';
   return off >= SKEW_MS.harmful ? fail(text, fix) : warn(text, fix);
 }

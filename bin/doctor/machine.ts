@@ -39,23 +39,23 @@ export async function lookAtFolder(folder: string): Promise<Verdict> {
   try {
     await access(place, constants.W_OK | constants.X_OK);
   } catch {
-    return fail(`this user may not write to ${place}`, 'name another folder, or let this user write there');
+    return fail(`this user may not write to ${place}`, 'choose another folder, or give this user write access');
   }
-  return ok(place === path.resolve(folder) ? `${place} can be written` : `${path.resolve(folder)} is made at the first start`);
+  return ok(place === path.resolve(folder) ? `${place} is writable` : `${path.resolve(folder)} is created at the first start`);
 }
 
 /** Reads the key as a start would: the same refusals of files that others can reach. */
 export function lookAtKey(folder: string, name: string): Verdict {
   const file = path.join(folder, `${name}.key`);
-  if (!existsSync(file)) return ok('none yet; made at the first start');
-  return ok(`${file} is this user’s alone; public key ${loadOrCreateKey(folder, name).publicKey}`);
+  if (!existsSync(file)) return ok('none yet; created at the first start');
+  return ok(`${file} is readable only by this user; public key ${loadOrCreateKey(folder, name).publicKey}`);
 }
 
 export async function lookAtLlama(): Promise<Verdict> {
   const { gpu } = await loadEngine();
   if (gpu !== null) return ok(gpu === false ? 'the engine loads; it computes on the CPU' : `the engine loads; it computes with ${gpu}`);
-  const fix = 'run npm ci without leaving out optional packages, or serve models with --llama-server or --upstream; jobs need none of it';
-  return warn('the engine for models does not load here', fix);
+  const fix = 'run npm ci with optional packages, or serve models with --llama-server or --upstream; jobs do not need the engine';
+  return warn('the model engine cannot be loaded on this machine', fix);
 }
 
 /** Judges the result of the sandbox's self-test. */
@@ -75,7 +75,7 @@ export async function lookAtKernels({ sandbox }: FoundSandbox, gpus: GpuAccess =
   const found = await createWebGpuDriver({ host: realHost(), sandbox, gpus, trialFolder: tmpdir() }).fingerprint();
   if (found.state === 'healthy') return ok('run here');
   if (found.state === 'undetected') return ok(`not here: ${found.reason}`);
-  return warn(`do not run here: ${found.reason}`, 'docs/gpus.md says what they need; all else needs none of it');
+  return warn(`do not run here: ${found.reason}`, 'see docs/gpus.md for their requirements; other features are not affected');
 }
 
 /** As an agent finds them that was started without options: one finding for each, numbered as `--gpu` wants them. */
@@ -85,24 +85,24 @@ export async function lookAtGpus(root?: string): Promise<(readonly [check: strin
   const looks = gpus.map(({ name, memoryBytes, driver }, at): [string, Verdict] => {
     const memory = memoryBytes === 0 ? 'in the machine’s memory' : `${(memoryBytes / 1024 ** 3).toFixed(1)} GiB`;
     const text = `${name}, ${memory}${driver === null ? '' : `, driver ${driver}`}`;
-    const use = uses[at] ?? { reason: 'nobody looked' };
+    const use = uses[at] ?? { reason: 'not checked' };
     if (typeof use === 'string') return [`gpu ${at}`, ok(`${text}: computes models with ${use}`)];
     // A screen's GPU that is left to the screen is as it should be.
     if (gpus[at]?.integrated === true) return [`gpu ${at}`, ok(`${text}: ${use.reason}`)];
     return [`gpu ${at}`, warn(`${text}: computes no models: ${use.reason}`, use.fix ?? 'see docs/gpus.md')];
   });
   for (const problem of problems)
-    looks.push(['gpus', warn(problem, 'install or mend the driver of the GPU; without it the processor computes models')]);
-  return looks.length > 0 ? looks : [['gpus', ok('none: the processor computes models')]];
+    looks.push(['gpus', warn(problem, 'install or repair the GPU driver; until then, models run on the CPU')]);
+  return looks.length > 0 ? looks : [['gpus', ok('none: models run on the CPU')]];
 }
 
 export async function lookAtPort(host: string, port: number): Promise<Verdict> {
   const code = await listenOnce(host, port);
   if (code === null) return ok(`${host}:${port} is free`);
   if (code === 'EACCES') return fail(`this user may not listen on port ${port}`, 'choose one above 1023 with --port');
-  if (code !== 'EADDRINUSE') return fail(`${host} is no address of this machine`, 'give 127.0.0.1 or 0.0.0.0 with --listen');
+  if (code !== 'EADDRINUSE') return fail(`${host} is not an address of this machine`, 'give 127.0.0.1 or 0.0.0.0 with --listen');
   if (await isGrid(host, port)) return ok(`a coordinator runs at ${host}:${port}`);
-  return fail(`${host}:${port} is taken by another program`, 'choose another with --port, or end the program that listens there');
+  return fail(`${host}:${port} is taken by another program`, 'choose another port with --port, or stop the program that uses this one');
 }
 
 function listenOnce(host: string, port: number): Promise<string | null> {

@@ -26,7 +26,7 @@ async function connect(environment: Environment, dataFolder: string): Promise<Sq
   return url === null ? null : connectGiven(url);
 }
 
-const ELSEWHERE = 'set DATABASE_URL, REDIS_URL and S3_… as its coordinator has them, and look again';
+const ELSEWHERE = 'set DATABASE_URL, REDIS_URL and S3_… to the coordinator’s values, and run this command again';
 
 /** A coordinator has begun here, and made no database of its own. */
 function isElsewhere(dataFolder: string): boolean {
@@ -41,8 +41,8 @@ export async function lookAtDatabase(environment: Environment, dataFolder: strin
   const client = await connect(environment, dataFolder);
   if (client === null) {
     const there = hasCluster(dataFolder);
-    if (isElsewhere(dataFolder)) return warn('the grid of this folder has its database elsewhere', ELSEWHERE);
-    return ok(`the PostgreSQL ${MAJOR} that comes with CorpGrid; ${there ? 'it does not run now' : 'made at the first start'}`);
+    if (isElsewhere(dataFolder)) return warn('the grid in this folder uses an external database', ELSEWHERE);
+    return ok(`the PostgreSQL ${MAJOR} that comes with CorpGrid; ${there ? 'not running' : 'created at the first start'}`);
   }
   try {
     const [found] = await client.query<{ version: string }>("select current_setting('server_version') as version");
@@ -57,8 +57,8 @@ export async function lookAtDatabase(environment: Environment, dataFolder: strin
 
 export async function lookAtDatabaseClock(environment: Environment, dataFolder: string): Promise<Verdict> {
   const client = await connect(environment, dataFolder);
-  if (client === null && isElsewhere(dataFolder)) return warn('not compared: the database is elsewhere', ELSEWHERE);
-  if (client === null) return ok('the database does not run; it will go by the clock of this machine');
+  if (client === null && isElsewhere(dataFolder)) return warn('not compared: the database is external', ELSEWHERE);
+  if (client === null) return ok('the database is not running; it will use the clock of this machine');
   try {
     const before = Date.now();
     const [row] = await client.query<{ ms: string }>('select (extract(epoch from clock_timestamp()) * 1000)::bigint::text as ms');
@@ -71,7 +71,7 @@ export async function lookAtDatabaseClock(environment: Environment, dataFolder: 
 
 export async function lookAtRedis(environment: Environment): Promise<Verdict> {
   const url = environment['REDIS_URL'];
-  if (url === undefined) return ok('none: presence stays in the coordinator, of which there can be one only');
+  if (url === undefined) return ok('none: presence is kept in memory, so only one coordinator can run');
   const client = await connectRedis(url);
   client.disconnect();
   return ok(`${redisServerName(checkRedisUrl(url))} answers`);
@@ -93,14 +93,17 @@ export async function lookAtGrid(url: string): Promise<readonly [grid: Verdict, 
     answer = await fetch(new URL('/healthz', url), { signal: AbortSignal.timeout(5_000) });
     await answer.body?.cancel();
   } catch {
-    const none = warn(`nothing answers at ${url}`, 'start it with `npm start`, or say where it is with --url or CORPGRID_URL');
+    const none = warn(`nothing answers at ${url}`, 'start it with `npm start`, or give its URL with --url or CORPGRID_URL');
     return [none, ok('there is no grid to compare with')];
   }
   const after = Date.now();
   const date = Date.parse(answer.headers.get('date') ?? '');
   // The header has whole seconds, cut off.
   const clock = Number.isNaN(date)
-    ? ok('the grid does not say what time it has')
+    ? ok('the grid does not report its time')
     : judgeSkew('the grid', date + 500 - (before + after) / 2, 500 + (after - before) / 2);
-  return [answer.ok ? ok(`${url} answers`) : warn(`${url} answers with ${answer.status}`, 'is it a grid? check --url'), clock];
+  return [
+    answer.ok ? ok(`${url} answers`) : warn(`${url} answers with ${answer.status}`, 'check that --url points to a CorpGrid coordinator'),
+    clock,
+  ];
 }

@@ -50,7 +50,7 @@ function installIfNeeded() {
   const user = existsSync(users) ? readdirSync(users).find(isUser) : undefined;
   if (user !== undefined) {
     process.stderr.write(
-      `package-lock.json has changed, but process ${user} still runs from the packages of before. They stay until it has ended.\n`,
+      `package-lock.json has changed, but process ${user} still uses the installed packages. They are updated after it exits.\n`,
     );
     return;
   }

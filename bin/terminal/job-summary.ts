@@ -20,7 +20,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null): string
     `${job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${job.votes} votes, ${rule}${unverified}`,
     progressNote(job) ?? [],
     job.inherited === undefined ? [] : `${job.inherited.shards} results are inherited from job ${job.inherited.job}`,
-    restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, one that the grid trusts decided' : [],
+    restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
     job.warning === undefined ? [] : `warning: ${job.warning}`,
     waiting ?? reasons,
   ];

@@ -25,11 +25,11 @@ export function exitCodeOf(error: unknown): number {
 
 export function printError(error: unknown): void {
   if (!Refusal.is(error) && error instanceof Error && isOutOfSpace(error)) {
-    process.stderr.write(shown(`corpgrid: disk full: ${error.message}\n  fix: free space there, or name a place on another disk\n`));
+    process.stderr.write(shown(`corpgrid: disk full: ${error.message}\n  fix: free space there, or choose a path on another disk\n`));
     return;
   }
   if (isAboutFile(error)) {
-    process.stderr.write(shown(`corpgrid: ${error.message}\n  fix: name another place, or make this one usable\n`));
+    process.stderr.write(shown(`corpgrid: ${error.message}\n  fix: choose another path, or make this one accessible\n`));
     return;
   }
   if (!Refusal.is(error)) {

@@ -32,5 +32,5 @@ it('a coordinator whose parts fail for good ends, and says so, instead of living
   });
   expect(await grid.coordinator.stop()).toBe(1);
   // What it wrote may reach us after the news of its end.
-  await waitUntil('it said why', () => grid.coordinator.output().includes('the coordinator gave up'));
+  await waitUntil('it said why', () => grid.coordinator.output().includes('the coordinator stopped after repeated failures'));
 });

@@ -108,7 +108,7 @@ describe.runIf(process.platform !== 'win32')('the dependencies', () => {
     await lockfile('2');
     const command = start();
     expect([await command.ended, await installs()]).toEqual([0, 1]);
-    expect(command.said()).toMatch(/process \d+ still runs from the packages of before[\s\S]*hello/);
+    expect(command.said()).toMatch(/process \d+ still uses the installed packages[\s\S]*hello/);
     coordinator.child.stdin.end();
     expect(await coordinator.ended).toBe(0);
     expect([await start().ended, await installs()]).toEqual([0, 2]);

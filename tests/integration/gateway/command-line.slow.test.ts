@@ -183,7 +183,7 @@ describe('the command line', () => {
     await expectRefusal(['tenants', 'set', 'physics', '--weight', '0'], 2, [/--weight/, /fix: /]);
     await expectRefusal(['tenants', 'set', 'No Name', '--create', '--weight', '1'], 2, [/name: expected a name/]);
     // A slip of the pen made a tenant for good.
-    await expectRefusal(['tenants', 'set', 'phisycs', '--weight', '2'], 2, [/no tenant "phisycs"/, /fix: name one of .*physics.*--create/]);
+    await expectRefusal(['tenants', 'set', 'phisycs', '--weight', '2'], 2, [/no tenant "phisycs"/, /fix: give one of .*physics.*--create/]);
     expect(JSON.parse((await run(['tenants', '--json'])).stdout)).toEqual(list);
     expect((await run(['tenants', 'set', 'biology', '--create'])).stdout).toMatch(/biology\s+1\s+none\s+none/);
     const { key } = (await grid.client.post('/api/keys', { name: 'eve', tenant: 'physics' })) as { key: string };
@@ -205,17 +205,17 @@ describe('the command line', () => {
     const set = await run(['keys', 'limit', id, '--requests', '60', '--monthly', '5000000000', '--json']);
     expect(JSON.parse(set.stdout)).toEqual({ requestsPerMinute: 60, tokensPerMinute: null, monthlyTokens: 5_000_000_000 });
     expect((await run(['keys', 'limit', id, '--requests', 'none', '--tokens', '9'])).stdout).toMatch(
-      /none\s+9\s+5000000000\s+the new limits hold within a few seconds/,
+      /none\s+9\s+5000000000\s+the new limits take effect within a few seconds/,
     );
     expect((await run(['keys', 'limit', 'ada'])).stdout, 'people know keys by their names').toMatch(/none\s+9\s+5000000000/);
     await expectRefusal(['keys', 'limit', id, '--tokens', '0'], 2, [/--tokens/, /fix: /]);
     await expectRefusal(['keys', 'limit', 'nobody'], 2, [/no key "nobody"/, /fix: .*keys list/]);
     expect(JSON.parse((await run(['usage', '--of', id, '--json'])).stdout)).toEqual([]);
-    expect((await run(['usage', '--from', '2026-01-01', '--tenant', 'physics'])).stdout).toBe('no model was used in that time\n');
+    expect((await run(['usage', '--from', '2026-01-01', '--tenant', 'physics'])).stdout).toBe('no model usage in that period\n');
     expect((await run(['keys', 'revoke', 'ada'])).stdout).toBe(`revoked ${id}\n`);
     await expectRefusal(['keys', 'revoke', 'ada'], 2, [/no key "ada"/]);
     await expectRefusal(['usage', '--from', 'monday'], 2, [/--from/, /fix: /]);
-    await expectRefusal(['usage', '--from', '2026-02-31'], 2, [/--from: "2026-02-31" is no day/, /fix: /]);
+    await expectRefusal(['usage', '--from', '2026-02-31'], 2, [/--from: "2026-02-31" is not a date/, /fix: /]);
   });
 
   it('address and key: what is wrong with them, and 3 only where nobody answers', async () => {
@@ -380,7 +380,7 @@ describe('the command line', () => {
     expect([dry.code, JSON.parse(dry.stdout)]).toEqual([0, { dryRun: true, ...nothing, uploads: 0, adopted: 0 }]);
     const swept = await run(['objects', 'sweep', '--json']);
     expect([swept.code, JSON.parse(swept.stdout)]).toEqual([0, { dryRun: false, ...nothing, uploads: 0, adopted: 0 }]);
-    expect((await run(['objects', 'sweep'])).stdout).toMatch(/^deleted 0 objects \(0\.0 MiB\) and 0 checkpoints of jobs that are over\n/);
+    expect((await run(['objects', 'sweep'])).stdout).toMatch(/^deleted 0 objects \(0\.0 MiB\) and 0 checkpoints of finished jobs\n/);
     expect(await kept()).toEqual(before);
     const { key } = (await grid.client.post('/api/keys', { name: 'ann', tenant: 'physics' })) as { key: string };
     await expectRefusal(['objects', 'sweep'], 2, [/./], { CORPGRID_KEY: key });
@@ -425,7 +425,7 @@ describe('the command line', () => {
     });
     const logged = JSON.parse((await run(['logs', submission.id, '--shard', '0', '--json'])).stdout) as { event: string }[];
     expect(logged.map(({ event }) => event)).toEqual(['leased', 'voted']);
-    expect((await run(['logs', submission.id, '--trouble'])).stdout).toBe('nothing went wrong so far\n');
+    expect((await run(['logs', submission.id, '--trouble'])).stdout).toBe('no failures so far\n');
     expect((await run(['logs', randomUUID()])).code).toBe(2);
     const { stdout } = await run(['jobs', submission.id, '--json']);
     expect(JSON.parse(stdout)).toMatchObject({ id: submission.id, verified: false });

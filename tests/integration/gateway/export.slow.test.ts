@@ -111,7 +111,7 @@ it('a grid moves into a new folder: what was sealed stays proven, its machines c
   });
   expect(await grid.corpgrid('db', 'import', file, '--data', data)).toMatchObject({
     code: 1,
-    stderr: expect.stringContaining('holds a grid'),
+    stderr: expect.stringContaining('already contains a grid'),
   });
   await writeFile(`${file}.foreign`, 'something else');
   const foreign = await grid.corpgrid('db', 'import', `${file}.foreign`, '--data', `${data}.new`);

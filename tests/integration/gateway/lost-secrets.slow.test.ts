@@ -16,7 +16,10 @@ it('a lost admin key locked everybody out for good: whoever has the data folder 
   const whoami = (key: string) => createGridClient({ url: grid.url, key }).whoami();
 
   const first = await recover();
-  expect(first).toMatchObject({ code: 0, stderr: expect.stringMatching(/made the admin key .*\nstill good: .*"first admin"/) as string });
+  expect(first).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/created the admin key .*\nstill valid: .*"first admin"/) as string,
+  });
   expect(await whoami(first.stdout.trim())).toMatchObject({ role: 'admin', name: expect.stringMatching(/^recovered by /) as string });
   await waitUntil('the coordinator tells of it', () => grid.coordinator.output().includes('`corpgrid keys recover` made'));
 

@@ -63,7 +63,7 @@ describe('the owner of a machine', () => {
   it('who paused an agent with --state was told a command that resumes another one, or none', async () => {
     const state = await runningAgent();
     await pauseAgent({ state });
-    expect(said.join('')).toContain(`\`corpgrid agent resume --state ${state}\` lends it again`);
+    expect(said.join('')).toContain(`resume it with \`corpgrid agent resume --state ${state}\``);
     await expect(pauseAgent({ state })).rejects.toMatchObject({
       fix: expect.stringContaining(`resume --state ${state}\` first`) as string,
     });
@@ -95,5 +95,5 @@ it('a damaged pause holds: somebody wanted his machine', async () => {
 it('durations are a number with a unit', () => {
   expect(['90s', '30m', '2h', '1d'].map(parseDuration)).toEqual([90_000, 1_800_000, 2 * HOUR_MS, 24 * HOUR_MS]);
   for (const text of ['', '1', 'h', '0h', '-1h', '1.5h', '1h30m', '99999h', '1 h'])
-    expect(() => parseDuration(text), text).toThrow('is no duration');
+    expect(() => parseDuration(text), text).toThrow('is not a duration');
 });

@@ -99,6 +99,6 @@ it('a file of requests was deleted or written over when it had the name of one o
       CORPGRID_URL: 'http://127.0.0.1:1',
       CORPGRID_KEY: 'cg_test',
     });
-    expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining('which holds the requests') as string });
+    expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining('would overwrite the request file') as string });
   }
 });

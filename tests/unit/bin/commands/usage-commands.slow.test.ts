@@ -10,5 +10,5 @@ it('says what a key used also when it is named: people read that no model was us
   onTestFinished(() => grid.close());
   const usage = (...args: string[]) => runCorpgrid(['usage', ...args], { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.key });
   for (const of of ['my-app', 'k1']) expect(JSON.parse((await usage('--of', of, '--json')).stdout)).toEqual([mine]);
-  expect((await usage('--of', 'nobody')).stdout).toBe('no model was used in that time by a key "nobody"\n');
+  expect((await usage('--of', 'nobody')).stdout).toBe('no model usage in that period by a key "nobody"\n');
 });

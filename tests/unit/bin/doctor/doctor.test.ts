@@ -79,8 +79,11 @@ describe('a look', () => {
   it('at folders that are not there looks at those above them, and makes none', async () => {
     const folder = await temporaryFolder('doctor');
     const below = path.join(folder, 'a', 'b');
-    expect(await lookAtFolder(below)).toMatchObject({ state: 'ok', detail: expect.stringContaining('made at the first start') as string });
-    expect(await lookAtFolder(folder)).toMatchObject({ state: 'ok', detail: `${folder} can be written` });
+    expect(await lookAtFolder(below)).toMatchObject({
+      state: 'ok',
+      detail: expect.stringContaining('created at the first start') as string,
+    });
+    expect(await lookAtFolder(folder)).toMatchObject({ state: 'ok', detail: `${folder} is writable` });
     expect((await lookAtDisk(below)).detail).toContain(folder);
     expect(readdirSync(folder)).toEqual([]);
   });
@@ -93,7 +96,7 @@ describe('a look', () => {
     taken.closeAllConnections();
     await new Promise((resolve) => taken.close(resolve));
     expect(await lookAtPort('127.0.0.1', port)).toMatchObject({ state: 'ok' });
-    expect(await lookAtPort('192.0.2.1', port)).toMatchObject(wrong('fail', /no address of this machine/, /--listen/));
+    expect(await lookAtPort('192.0.2.1', port)).toMatchObject(wrong('fail', /not an address of this machine/, /--listen/));
   });
 
   it('at servers that do not answer says which setting it is, and no password', async () => {
@@ -112,15 +115,15 @@ describe('a look', () => {
     expect(JSON.stringify(found)).not.toContain('secret');
   });
 
-  it('at the folder of a grid whose database is elsewhere said that one would be made at the first start', async () => {
+  it('at the folder of a grid whose database is elsewhere said that one would be created at the first start', async () => {
     const folder = await temporaryFolder('doctor');
     expect(await lookAtDatabase({}, folder)).toMatchObject({
       state: 'ok',
-      detail: expect.stringContaining('made at the first start') as string,
+      detail: expect.stringContaining('created at the first start') as string,
     });
     loadOrCreateKey(path.join(folder, 'keys'), 'grid');
-    expect(await lookAtDatabase({}, folder)).toMatchObject(wrong('warn', /has its database elsewhere/, /DATABASE_URL/));
-    expect(await lookAtDatabaseClock({}, folder)).toMatchObject(wrong('warn', /elsewhere/, /DATABASE_URL/));
+    expect(await lookAtDatabase({}, folder)).toMatchObject(wrong('warn', /uses an external database/, /DATABASE_URL/));
+    expect(await lookAtDatabaseClock({}, folder)).toMatchObject(wrong('warn', /external/, /DATABASE_URL/));
   });
 
   it('at the engine for models loads it', { timeout: 60_000 }, async () => {

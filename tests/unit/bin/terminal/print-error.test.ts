@@ -14,6 +14,6 @@ it('a file in the place of a data folder was shown as a defect, with a stack tra
   printError(error);
   const said = written.mock.calls.map(([text]) => String(text)).join('');
   written.mockRestore();
-  expect(said).toBe(`corpgrid: EEXIST: file already exists, mkdir '${file}'\n  fix: name another place, or make this one usable\n`);
+  expect(said).toBe(`corpgrid: EEXIST: file already exists, mkdir '${file}'\n  fix: choose another path, or make this one accessible\n`);
   expect(exitCodeOf(error)).toBe(2);
 });
