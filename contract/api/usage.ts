@@ -13,5 +13,5 @@ export interface UsageReport {
 
 /** Who it was, in words: the grid has a share of all answers computed again, and keeps account of that too. */
 export function userOf({ apiKey, keyName }: Pick<UsageReport, 'apiKey' | 'keyName'>): string {
-  return keyName ?? (apiKey === 'audits' ? 'checks of answers, by the grid itself' : apiKey);
+  return keyName ?? (apiKey === 'audits' ? 'completion audits by the grid' : apiKey);
 }

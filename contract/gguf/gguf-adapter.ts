@@ -24,7 +24,8 @@ export function checkAdapter(adapter: GgufFrame, base: GgufFrame): void {
     const [, name, side] = /^(.+)\.lora_([ab])$/.exec(tensor.name) ?? [];
     if (name !== undefined) pairs.set(name, { ...pairs.get(name), [side === 'a' ? 'a' : 'b']: tensor });
     // The engine passes over them.
-    else if (!tensor.name.endsWith('_norm.weight')) throw new BadGguf(`tensors.${tensor.name}`, 'its name is none of an adapter');
+    else if (!tensor.name.endsWith('_norm.weight'))
+      throw new BadGguf(`tensors.${tensor.name}`, 'its name is not that of an adapter tensor');
   }
   if (pairs.size === 0) throw new BadGguf('tensors', 'the adapter changes nothing');
   const shapes = new Map(base.tensors.map(({ name, dimensions }) => [name, dimensions]));

@@ -85,7 +85,7 @@ function metadata(bytes: GgufBytes, count: number): Map<string, GgufValue> {
     const key = bytes.string(GGUF_LIMITS.key, 'a key');
     if (!/^[\w.-]+$/.test(key)) bytes.refuse('its key has characters other than letters, digits, dot, dash and underscore');
     bytes.where = `metadata.${key}`;
-    if (entries.has(key)) bytes.refuse('the key is there twice');
+    if (entries.has(key)) bytes.refuse('the key is duplicated');
     const type = bytes.u32();
     if (type === GGUF_TYPE.string) entries.set(key, bytes.string(GGUF_LIMITS.string, 'a string'));
     else entries.set(key, type === GGUF_TYPE.array ? array(bytes) : scalar(bytes, type));
@@ -118,7 +118,7 @@ function tensors(bytes: GgufBytes, count: number): GgufTensor[] {
     bytes.where = `tensor ${i}`;
     const name = bytes.string(GGUF_LIMITS.tensorName, 'a tensor name');
     bytes.where = `tensors.${name}`;
-    if (names.has(name)) bytes.refuse('the tensor is there twice');
+    if (names.has(name)) bytes.refuse('the tensor is duplicated');
     names.add(name);
     const count = bytes.u32();
     if (count < 1 || count > GGUF_LIMITS.dimensions) bytes.refuse(`it has ${count} dimensions, 1 to ${GGUF_LIMITS.dimensions} are allowed`);
@@ -137,7 +137,7 @@ function checkPlaces(bytes: GgufBytes, places: readonly GgufTensor[], alignment:
   let expected = 0;
   for (const { name, offset, size } of places) {
     bytes.where = `tensors.${name}`;
-    if (offset !== expected) bytes.refuse(`it lies at ${offset}, expected at ${expected}`);
+    if (offset !== expected) bytes.refuse(`it is at offset ${offset}, expected at ${expected}`);
     if (start + offset + size > fileSize) bytes.refuse(`it ends at byte ${start + offset + size} of a file of ${fileSize}`);
     expected = padded(offset + size);
   }

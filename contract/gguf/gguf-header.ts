@@ -51,8 +51,7 @@ function checkVocabulary({ entries }: GgufFrame): number {
 function checkKind(frame: GgufFrame): void {
   const kind = textOf(frame, 'general.type') ?? 'model';
   if (kind === 'model') return;
-  const why =
-    kind === 'adapter' ? 'the file is an adapter: name the model that it is for with --base' : 'the file is not a model by itself';
+  const why = kind === 'adapter' ? 'the file is an adapter: give its base model with --base' : 'the file is not a model by itself';
   throw new BadGguf('metadata.general.type', why);
 }
 

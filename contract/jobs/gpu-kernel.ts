@@ -44,8 +44,8 @@ export function readKernel(bytes: Uint8Array): { readonly ok: true } | { readonl
     const text = new TextDecoder('utf-8', { fatal: true }).decode(bytes);
     return text.includes('@compute')
       ? { ok: true }
-      : { ok: false, reason: 'this is no compute shader in WGSL: it has no function with @compute' };
+      : { ok: false, reason: 'this is not a WGSL compute shader: it has no function with @compute' };
   } catch {
-    return { ok: false, reason: 'this is no shader in WGSL: it is no text' };
+    return { ok: false, reason: 'this is not a WGSL shader: it is not text' };
   }
 }

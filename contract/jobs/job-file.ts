@@ -134,7 +134,7 @@ const Version = z.literal(1, {
 function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.RefinementCtx): void {
   fitsKind(work, context);
   const refuse = (path: string[], message: string): void => context.addIssue({ code: 'custom', path, message });
-  if (work.quorum !== undefined && work.trust !== undefined) refuse(['trust'], 'takes the place of quorum: leave one of the two out');
+  if (work.quorum !== undefined && work.trust !== undefined) refuse(['trust'], 'replaces quorum: remove one of the two');
   if ('each' in work.shards && work.kind !== 'process') {
     refuse(['shards', 'each'], 'only `kind: process` has a working directory: use `files: { root: …, each: true }` for standard input');
   }

@@ -154,7 +154,7 @@ function fitsWasmMemory({ limits }: KindFields, refuse: Refuse): void {
 }
 
 function hasNoCheckpoint({ checkpoint }: KindFields, refuse: Refuse): void {
-  if (checkpoint !== undefined) refuse(['checkpoint'], 'kernels make no checkpoints: leave it out');
+  if (checkpoint !== undefined) refuse(['checkpoint'], 'kernels do not support checkpoints: leave it out');
 }
 
 const PROCESS_FIELDS = ['run', 'env', 'outputs', 'okExitCodes', 'bundles', 'workdir', 'inputs'] as const;
@@ -191,12 +191,12 @@ function fitsProcess({ module, run, args, merge, outputs }: KindFields, refuse: 
 }
 
 function hasNoKernel({ kernel }: KindFields, refuse: Refuse): void {
-  if (kernel !== undefined) refuse(['kernel'], 'is for `kind: kernel`: say that, or leave it out');
+  if (kernel !== undefined) refuse(['kernel'], 'requires `kind: kernel`: set that kind, or leave it out');
 }
 
 function fitsKernel({ args, limits, merge, kernel }: KindFields, refuse: Refuse): void {
   if (kernel === undefined)
-    refuse(['kernel'], 'is missing: say how it is launched, as in `kernel: { workgroups: [64], outputBytes: 4096 }`');
+    refuse(['kernel'], 'is missing: give the launch settings, as in `kernel: { workgroups: [64], outputBytes: 4096 }`');
   else if (kernel.outputBytes > limits.outputMiB * MIB)
     refuse(['kernel', 'outputBytes'], `is more than limits.outputMiB: ${limits.outputMiB} MiB`);
   if (merge !== undefined) refuse(['merge'], 'kernels do not merge: let another job work on the outputs (`shards: { outputsOf: … }`)');
@@ -262,7 +262,8 @@ const MOST_FILLED = 64 * 4096;
 const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) => {
   const { shards, args } = spec;
   const path = unlastingText(spec);
-  if (path !== null) context.addIssue({ code: 'custom', path, message: 'it has U+0000 or half of a character: such text cannot be kept' });
+  if (path !== null)
+    context.addIssue({ code: 'custom', path, message: 'it contains U+0000 or half a surrogate pair, which cannot be stored' });
   if (spec.kind !== 'process' && writesInputFiles(spec)) {
     context.addIssue({ code: 'custom', path: ['shards'], message: 'only `kind: process` has a working directory for input files' });
   }
@@ -279,7 +280,7 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
     context.addIssue({
       code: 'custom',
       path: ['shards', 'grid', name],
-      message: `no argument says {${name}}: name it in args, or leave it out`,
+      message: `no argument uses {${name}}: add it to args, or remove the parameter`,
     });
   }
 });

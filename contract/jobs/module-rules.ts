@@ -33,13 +33,13 @@ export const MODULE_RULES: Readonly<Record<RunnableKind, ModuleRule>> = {
     mostBytes: MAX_PROGRAM_BYTES,
     enoughBytes: PROGRAM_HEAD_BYTES,
     judge: readProgram,
-    fix: 'docs/job-spec.md says what a program is',
+    fix: 'docs/job-spec.md lists the requirements for a program',
   },
   kernel: {
     mostBytes: MAX_KERNEL_BYTES,
     enoughBytes: Number.POSITIVE_INFINITY,
     judge: readKernel,
-    fix: 'docs/job-spec.md says what a kernel is',
+    fix: 'docs/job-spec.md lists the requirements for a kernel',
   },
 };
 

@@ -19,7 +19,7 @@ export type ProgramVerdict =
 
 /** Of other files that people take for one. */
 const OTHERS: readonly (readonly [magic: string, reason: string])[] = [
-  ['0061736d', 'this is a WebAssembly module: leave `kind: process` away'],
+  ['0061736d', 'this is a WebAssembly module: remove `kind: process`'],
   ['4d5a', 'this is a program for Windows: programs run on Linux machines'],
   ['cffaedfe', 'this is a program for macOS: programs run on Linux machines'],
   ['cafebabe', 'this is a program for macOS, or Java: programs run on Linux machines'],
@@ -39,7 +39,7 @@ export function readProgram(head: Uint8Array): ProgramVerdict {
   if (lineEnd === '\r') {
     return {
       ok: false,
-      reason: 'its first line ends as on Windows (CR LF), and Linux would look for an interpreter of that name: save it with LF',
+      reason: 'its first line has a Windows line ending (CR LF), which Linux reads as part of the interpreter name: save it with LF',
     };
   }
   if (lineEnd !== undefined) return { ok: true, arch: null };
@@ -48,12 +48,12 @@ export function readProgram(head: Uint8Array): ProgramVerdict {
     const known = OTHERS.find(([start]) => magic.startsWith(start));
     return {
       ok: false,
-      reason: known?.[1] ?? 'this is no program for Linux (ELF), and no script that begins with #! and the path of its interpreter',
+      reason: known?.[1] ?? 'this is neither a Linux program (ELF) nor a script that begins with #! and the path of its interpreter',
     };
   }
   const isWide = bytes.readUInt8(4) === 2 && bytes.readUInt8(5) === 1;
   const arch = isWide ? ARCH_OF.get(bytes.readUInt16LE(18)) : undefined;
-  if (arch === undefined) return { ok: false, reason: 'the program is for another processor than x64 and arm64' };
-  if (!EXECUTABLE_TYPES.has(bytes.readUInt16LE(16))) return { ok: false, reason: 'this is no program, but a part of one: link it' };
+  if (arch === undefined) return { ok: false, reason: 'the program is built for a processor other than x64 or arm64' };
+  if (!EXECUTABLE_TYPES.has(bytes.readUInt16LE(16))) return { ok: false, reason: 'this is an object file, not a program: link it' };
   return { ok: true, arch };
 }

@@ -18,7 +18,7 @@ export const ParameterGrid = z
   .superRefine((grid, context) => {
     const names = Object.keys(grid);
     for (const name of names.filter((n) => TAKEN.has(n)))
-      context.addIssue({ code: 'custom', path: [name], message: `{${name}} is taken: call the parameter otherwise` });
+      context.addIssue({ code: 'custom', path: [name], message: `{${name}} is reserved: rename the parameter` });
     if (names.length === 0) context.addIssue({ code: 'custom', message: 'expected at least one parameter, such as `rate: [0.1, 0.2]`' });
     const size = gridSize(grid);
     if (size > MAX_SHARDS)

@@ -12,7 +12,7 @@ export type RunnableKind = Exclude<JobKind, 'inference'>;
 export const RUNNABLE_KINDS: readonly RunnableKind[] = JobKind.exclude(['inference']).options;
 export const RunnableKind = JobKind.transform((kind, context): RunnableKind => {
   if (kind !== 'inference') return kind;
-  const message = 'prompts are no shards of jobs: `corpgrid batches run FILE` or POST /v1/batches answers them line by line';
+  const message = 'prompts do not run as job shards: submit them with `corpgrid batches run FILE` or POST /v1/batches';
   context.issues.push({ code: 'custom', input: kind, message });
   return z.NEVER;
 });

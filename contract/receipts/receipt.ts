@@ -305,7 +305,7 @@ function warningsFor(receipt: Receipt, { gridKey }: ReceiptChecks): string[] {
   if (leaf.by === 'core' && manifest.version === 2 && manifest.maxError === null && leaf.votes.length < manifest.quorum)
     warnings.push(`fewer devices than the ${manifest.quorum} that the job asked for agreed: one that the grid trusts decided`);
   if (hasSameOwnerNote(outputs)) warnings.push(SAME_OWNER_WARNING);
-  if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with what your grid says`);
+  if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with the public key of your grid`);
   return warnings;
 }
 
@@ -335,7 +335,7 @@ function checkLog({ manifest, manifestSignature }: Receipt, log: LogProof, { sha
   const { size } = log.log.head;
   const inLog = isInLog({ body: canonicalJson(manifest), signature: manifestSignature }, log, sha256);
   const problem =
-    headProblem(log.log, manifest.gridKey, verify) ?? (inLog ? null : 'the manifest is not where it is said to be in the log');
+    headProblem(log.log, manifest.gridKey, verify) ?? (inLog ? null : 'the manifest is not at its stated position in the log');
   return { name: 'in-log', ok: problem === null, detail: problem ?? `entry ${log.position} of ${size} in the log of manifests` };
 }
 
@@ -386,7 +386,7 @@ function checkAgreement(receipt: Receipt, { sha256 }: ReceiptChecks): ReceiptChe
     values.set(name, readComparable(comparator, bytes));
   }
   if (others.some((name) => !values.has(name)) || !values.has(leaf.output.sha256))
-    return agree(true, `one input; by the grid's word ${others.length + 1} outputs are one result (${comparator.type})`);
+    return agree(true, `one input; according to the grid, ${others.length + 1} outputs are one result (${comparator.type})`);
   const compared = leaf.votes.map(({ fence, output = leaf.output }) => ({
     fence,
     sha256: output.sha256,

@@ -66,11 +66,11 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, { te
 function warningsFor({ manifest, statement }: AnswerReceipt, { gridKey }: ReceiptChecks, text: string | undefined): string[] {
   const warnings: string[] = [];
   const { audit } = manifest;
-  if (audit === null) warnings.push('unaudited: one device computed this and nobody computed it again');
+  if (audit === null) warnings.push('unaudited: one device computed this and no other device recomputed it');
   else if (audit.verdict === 'disputed' || audit.verdict === 'impossible') warnings.push(audit.why);
-  if (text === undefined) warnings.push('the text of the answer was not given: only that something was signed is proven');
+  if (text === undefined) warnings.push('the completion text was not given: only the signature was verified');
   if (statement.textFrom > 0)
     warnings.push(`the answer began on another device: the first ${statement.textFrom} characters of its text are not covered`);
-  if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with what your grid says`);
+  if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with the public key of your grid`);
   return warnings;
 }

@@ -86,7 +86,7 @@ function inspect(bytes: Uint8Array, memoryMiB: number): Uint8Array<ArrayBuffer> 
     last = place;
     parts.push(inspectSection(id, section, { seen, exported, memoryMiB }) ?? original);
   }
-  if (!exported.start) throw new ModuleRefused('it exports no function `_start`, with which a job begins');
+  if (!exported.start) throw new ModuleRefused('it exports no function `_start`, the entry point of a job');
   if (!exported.memory) throw new ModuleRefused('it exports no memory named `memory`');
   return concatenate(parts);
 }
@@ -171,7 +171,7 @@ function readImports(section: WasmReader, seen: Seen): void {
     const kind = section.byte();
     const wanted = module === WASI_MODULE ? WASI_TYPES.get(name) : undefined;
     if (kind !== 0)
-      throw new ModuleRefused(`it imports ${module}.${name}, which is no function; only functions of ${WASI_MODULE} are offered`);
+      throw new ModuleRefused(`it imports ${module}.${name}, which is not a function; only functions of ${WASI_MODULE} are offered`);
     const type = section.u32();
     seen.functions.push(type);
     if (wanted === undefined) {
@@ -220,7 +220,7 @@ function boundMemory(section: WasmReader, seen: Seen, maxPages: number): Uint8Ar
   const { min, max } = readLimits(section, 'memory');
   if (min > maxPages) {
     const wanted = Math.ceil(min / PAGES_PER_MIB);
-    throw new ModuleRefused(`it wants ${wanted} MiB of memory to begin with; limits.memoryMiB is ${maxPages / PAGES_PER_MIB}`);
+    throw new ModuleRefused(`it requires ${wanted} MiB of initial memory; limits.memoryMiB is ${maxPages / PAGES_PER_MIB}`);
   }
   return sectionOf(SECTION.memory, [1, 1, ...leb(min), ...leb(Math.min(max, maxPages))]);
 }
@@ -233,7 +233,7 @@ function readExports(section: WasmReader, seen: Seen, exported: { start: boolean
     if (name === 'memory' && kind === 2 && seen.memories === 1) exported.memory = true;
     if (name === '_start' && kind === 0) {
       const actual = typeOf(section, seen, seen.functions[index]);
-      if (actual !== typeText([], [])) throw new ModuleRefused(`its _start is ${actual}; it must take and answer nothing`);
+      if (actual !== typeText([], [])) throw new ModuleRefused(`its _start is ${actual}; it must have no parameters and no results`);
       exported.start = true;
     }
     const wanted = kind === 0 ? STEP_TYPES.get(name) : undefined;

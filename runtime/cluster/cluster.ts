@@ -364,7 +364,7 @@ export function createCluster(options: ClusterOptions): Cluster {
       renewMs: times.renewMs,
       marginMs: times.marginMs,
       renew: () => store.renew(begun, times.ttlMs),
-      onOverdue: () => log.warn({}, 'the lease is overdue: this node uses nothing that it owned'),
+      onOverdue: () => log.warn({}, 'the lease is overdue: this node stops using its partitions'),
       onHeld() {
         router.flush();
         look();

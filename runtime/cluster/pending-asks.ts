@@ -34,7 +34,7 @@ export function createPendingAsks(host: Host): PendingAsks {
   }
 
   function refuse(question: number, code: string, message: string): void {
-    end(question)?.reject(new Refusal(code, message, { fix: 'Ask again; what was asked may have been done.' }));
+    end(question)?.reject(new Refusal(code, message, { fix: 'Retry; the request may already have been carried out.' }));
   }
 
   return {

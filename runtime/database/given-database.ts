@@ -59,7 +59,7 @@ const FIXES: Record<string, string> = {
   ECONNREFUSED: 'Nothing listens there: start the server, or correct host and port.',
   ENOTFOUND: 'The host name is not known: correct it.',
   '28P01': 'The password is wrong: correct it.',
-  '28000': 'The server does not let this user in from here: check the user and pg_hba.conf.',
+  '28000': 'The server rejects this user from this host: check the user and pg_hba.conf.',
   '3D000': 'There is no such database on that server: create it, or correct its name.',
 };
 

@@ -195,7 +195,7 @@ function fullRefusal(waiting: number): GridError {
 }
 
 function closedRefusal(): GridError {
-  return new GridError('UNREACHABLE', 'This coordinator is stopping and takes no more changes.', {
-    fix: 'Ask again: another coordinator takes over.',
+  return new GridError('UNREACHABLE', 'This coordinator is stopping and accepts no more changes.', {
+    fix: 'Retry: another coordinator takes over.',
   });
 }

@@ -25,10 +25,10 @@ export function tellProgress({ migrator }: MikroORM, { log, host }: ProgressOpti
   let timer = host.scheduler.after(FIRST_MS, tell);
 
   function tell(): void {
-    if (waits) log.warn({}, 'Another CorpGrid process brings the database up to date; this one waits for it.');
+    if (waits) log.warn({}, 'Waiting for another CorpGrid process to migrate the database.');
     if (step > 0) {
-      const goesOn = `The database is being brought up to date: step ${step} of ${steps} goes on.`;
-      log.warn({ migration }, `${goesOn} Stopping it loses nothing: the next start does all of them anew.`);
+      const goesOn = `Migrating the database: step ${step} of ${steps} is running.`;
+      log.warn({ migration }, `${goesOn} It is safe to stop: the next start repeats all steps.`);
     }
     // Else the server is only slow to answer.
     timer = host.scheduler.after(waits || step > 0 ? AGAIN_MS : FIRST_MS, tell);

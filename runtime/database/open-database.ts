@@ -74,7 +74,7 @@ interface Parts {
 }
 
 function opened({ url, kind, watch, log, unref, stop }: Parts): Database {
-  watch.onLost(() => log.warn({ kind }, 'The database is lost; waiting for it to come back.'));
+  watch.onLost(() => log.warn({ kind }, 'The database connection was lost; waiting to reconnect.'));
   watch.onBack(() => log.info({ kind }, 'The database is back.'));
   let closed: Promise<void> | undefined;
   const close = async (): Promise<void> => {

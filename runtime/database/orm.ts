@@ -212,12 +212,12 @@ export async function refuseNewer(orm: MikroORM): Promise<void> {
   const unknown = (await orm.migrator.getExecuted()).find(({ name }) => !known.has(name));
   if (unknown === undefined) return;
   if (unknown.name === UNFINISHED_IMPORT) {
-    throw new GridError('CONFLICT', 'this database holds only a part of a grid: its import has not ended', {
+    throw new GridError('CONFLICT', 'this database holds only a part of a grid: its import has not finished', {
       fix: 'wait for it; if it was killed, import again into an empty database and a new data folder',
     });
   }
-  throw new GridError('CONFLICT', `this database is of a newer CorpGrid: ${unknown.name} is unknown here`, {
-    fix: 'use that CorpGrid or a newer one; the way back is an export from before the update, imported into an empty database',
+  throw new GridError('CONFLICT', `this database was written by a newer CorpGrid: migration ${unknown.name} is unknown`, {
+    fix: 'use that version or a newer one; to downgrade, import an export from before the update into an empty database',
   });
 }
 
@@ -234,8 +234,8 @@ function lockHeld(cause: unknown): GridError {
 
 function interrupted(cause: unknown): GridError {
   const why = cause instanceof Error ? cause.message : String(cause);
-  return new GridError('DATABASE', `PostgreSQL failed while the database was being brought up to date: ${why}`, {
-    fix: 'Start again: nothing is lost, and all steps are done anew. If it fails again, look at the log of PostgreSQL, its disk and its memory.',
+  return new GridError('DATABASE', `PostgreSQL failed during the database migration: ${why}`, {
+    fix: 'Start again: no data is lost, and all steps are repeated. If it fails again, check the log, disk and memory of PostgreSQL.',
     cause,
   });
 }

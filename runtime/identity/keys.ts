@@ -105,7 +105,7 @@ export async function shareKey(folder: string, name: string, agree: (secret: Uin
   const key = loadOrCreateKey(folder, name, { random: () => agreed });
   if (key.publicKey === keyPairOf(privateKeyFromSeed(agreed)).publicKey) return key;
   throw new GridError('CONFLICT', `the key ${file} is not that of the grid in this database`, {
-    fix: 'To join that grid, start with an empty data folder. To go on with your own, name its database.',
+    fix: 'To join that grid, start with an empty data folder. To keep your own grid, set DATABASE_URL to its database.',
   });
 }
 
@@ -113,8 +113,8 @@ function makeFolder(folder: string, uid: number | undefined): void {
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   } catch (cause) {
-    throw new GridError('BAD_CONFIGURATION', `cannot make the folder ${folder} for the key`, {
-      fix: 'Name a folder that this user may create.',
+    throw new GridError('BAD_CONFIGURATION', `cannot create the key folder ${folder}`, {
+      fix: 'Choose a folder that this user can create.',
       cause,
     });
   }

@@ -42,7 +42,7 @@ export function tooLarge(limit: number): GridError {
 
 export function checkPromise(got: ObjectRef, expected: Partial<ObjectRef>): void {
   if (expected.size !== undefined && got.size !== expected.size) {
-    throw new GridError('HASH_MISMATCH', `${got.size} bytes came, ${expected.size} were promised`, {
+    throw new GridError('HASH_MISMATCH', `received ${got.size} bytes, expected ${expected.size}`, {
       path: 'body',
       fix: 'Send the whole object again.',
     });

@@ -9,7 +9,7 @@ const FIXES: Record<string, string> = {
   SignatureDoesNotMatch: 'The secret is wrong: correct S3_SECRET_ACCESS_KEY.',
   AccessDenied: 'The key may not use this bucket: check S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY and the policy of the bucket.',
   NoSuchBucket: 'Create the bucket, or correct S3_BUCKET.',
-  RequestTimeTooSkewed: 'The clocks of this machine and of the server differ: set them right.',
+  RequestTimeTooSkewed: 'The clocks of this machine and the server differ: synchronise them.',
   ECONNREFUSED: 'Nothing listens there: start the server, or correct S3_ENDPOINT.',
   ENOTFOUND: 'The host name is not known: correct S3_ENDPOINT.',
 };

@@ -80,7 +80,7 @@ export async function openRedisPresence(options: RedisPresenceOptions): Promise<
   let closed = false;
 
   client.on('close', () => {
-    if (standing !== 'away' && !closed) log.warn({}, 'Redis is lost; presence goes on from memory');
+    if (standing !== 'away' && !closed) log.warn({}, 'Redis is unavailable; tracking presence in memory');
     standing = 'away';
   });
   client.on('ready', () => {
@@ -105,14 +105,14 @@ export async function openRedisPresence(options: RedisPresenceOptions): Promise<
     if (closed) return;
     const message = error instanceof Error ? error.message : String(error);
     if (message.includes(FORGOTTEN)) {
-      log.warn({}, 'Redis lost its memory; presence is built anew');
+      log.warn({}, 'Redis lost its data; rebuilding presence');
       standing = 'behind';
       mustRebuild = true;
       return;
     }
     // Not the error itself: the driver puts the arguments of the command into it.
     if (client.status === 'ready') {
-      if (!told) log.error({ reason: message }, 'presence is out of step with Redis and goes on from memory');
+      if (!told) log.error({ reason: message }, 'presence is out of sync with Redis; tracking it in memory');
       told = true;
       standing = 'behind';
     }
@@ -222,7 +222,7 @@ export async function openRedisPresence(options: RedisPresenceOptions): Promise<
       if (standing === 'away') return lookInMemory();
       if (standing === 'behind') {
         if (!(await catchUp())) return;
-        log.info({ entries: own.size }, 'presence is in step with Redis');
+        log.info({ entries: own.size }, 'presence is in sync with Redis');
       }
       await poll();
     } catch (error) {

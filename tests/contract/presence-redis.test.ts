@@ -260,7 +260,7 @@ describe('when Redis fails', () => {
     await until('all are back', async () => (await direct.zcard('{corpgrid:presence}:due')) === 1_101);
     expect(Number(await stored('orphan')) - Date.now()).toBeGreaterThan(20_000);
     expect(await direct.hget('{corpgrid:presence}:token', 'd5')).toBe('t');
-    await until('it is in step', () => test.logged.some((line) => line.startsWith('presence is in step')));
+    await until('it is in step', () => test.logged.some((line) => line.startsWith('presence is in sync')));
     expect(await test.presence.renew([{ id: 'd1099', token: 't', ttlMs: 60_000 }])).toEqual([true]);
     expect(test.due).toEqual([]);
   });
@@ -288,7 +288,7 @@ describe('when Redis fails', () => {
     await test.presence.remove('ended', 't');
     await waitUntil('it would be due', async () => Number(await stored('a')) < Date.now());
     proxy.mend();
-    await until('it is in step again', () => test.logged.filter((line) => line.startsWith('presence is in step')).length === 1);
+    await until('it is in step again', () => test.logged.filter((line) => line.startsWith('presence is in sync')).length === 1);
     expect(await stored('ended')).toBeNull();
     await until('it is due after a whole time to live', () => test.due.length > 0);
     expect(test.due).toEqual([{ id: 'a', token: 't' }]);
@@ -324,7 +324,7 @@ describe('when Redis fails', () => {
   });
 
   it('decides from memory while Redis refuses to write, and says so once: nobody ever came due', async () => {
-    const refusals = (): number => test.logged.filter((line) => line.startsWith('presence is out of step')).length;
+    const refusals = (): number => test.logged.filter((line) => line.startsWith('presence is out of sync')).length;
     await test.presence.set('silent', 't', 1_000);
     // A replica that nobody has promoted yet.
     await direct.replicaof('127.0.0.1', 1);
@@ -335,7 +335,7 @@ describe('when Redis fails', () => {
     }
     expect([test.due, refusals()]).toEqual([[{ id: 'silent', token: 't' }], 1]);
     await direct.replicaof('NO', 'ONE');
-    await until('it is in step again', () => test.logged.some((line) => line.startsWith('presence is in step')));
+    await until('it is in step again', () => test.logged.some((line) => line.startsWith('presence is in sync')));
     expect([await stored('silent'), await stored('beating')]).toEqual([null, expect.any(String)]);
   });
 
@@ -360,7 +360,7 @@ describe('when Redis fails', () => {
     }
     meanwhile = () => (again ??= restart());
     await restart();
-    await until('it is in step', () => test.logged.some((line) => line.startsWith('presence is in step')));
+    await until('it is in step', () => test.logged.some((line) => line.startsWith('presence is in sync')));
     expect(await stored('a')).not.toBeNull();
   });
 
@@ -370,7 +370,7 @@ describe('when Redis fails', () => {
     const renewed = test.presence.renew([{ id: 'a', token: 't', ttlMs: 60_000 }]);
     expect(await renewed).toEqual([true]);
     redis.thaw();
-    await until('it is in step again', () => test.logged.some((line) => line.startsWith('presence is in step')));
+    await until('it is in step again', () => test.logged.some((line) => line.startsWith('presence is in sync')));
     expect(await test.presence.renew([{ id: 'a', token: 't', ttlMs: 60_000 }])).toEqual([true]);
   });
 

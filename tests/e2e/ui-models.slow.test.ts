@@ -115,7 +115,7 @@ describePages('the pages of models', (pages) => {
     await serve({ usage });
     const page = await go('/usage?month=2026-11');
     await page.getByRole('row', { name: /my-app physics qwen\S+ 12 3,400 1,200 4,600/ }).waitFor();
-    await page.getByRole('row', { name: /checks of answers, by the grid itself/ }).waitFor();
+    await page.getByRole('row', { name: /completion audits by the grid/ }).waitFor();
     await page.getByRole('row', { name: /^All 13 3,700 1,200 4,900/ }).waitFor();
     await page.getByRole('link', { name: 'November 2026', exact: true }).waitFor();
     await page.getByRole('heading', { name: 'Usage' }).press('g');

@@ -31,7 +31,9 @@ describe('why a shard waits', () => {
       for (const name of ['aa', 'bb']) await grid.addDevice(name, answer, { owner: 'ann' });
       await grid.submit(JOB, 1, 1, { trust: { maxError: 1e-3 } });
       await stage.host.advance(3_000);
-      expect(await whyOf(stage, grid)).toMatch(/^no device can take it now: of 3, 2 .* belong with one that has; 1 not connected$/);
+      expect(await whyOf(stage, grid)).toMatch(
+        /^no device can take it now: of 3, 2 .* are grouped with a device that has; 1 not connected$/,
+      );
     });
   });
 
@@ -46,7 +48,7 @@ describe('why a shard waits', () => {
       await grid.store.commit([{ type: 'reopen', partition, epoch: 1, job: JOB, shardId, core: 'dispute', at: 0 }]);
       await grid.addDevice('cc', answer);
       await stage.host.advance(100);
-      expect(await whyOf(stage, grid)).toMatch(/1 are not trusted, and a trusted one has to decide/);
+      expect(await whyOf(stage, grid)).toMatch(/1 are not trusted, and a trusted device must decide/);
     });
   });
 
@@ -55,7 +57,7 @@ describe('why a shard waits', () => {
       for (const name of ['aa', 'bb']) await grid.addDevice(name, answer, { site: 'Ulm' });
       await grid.submit(JOB, 1, 2, { changes: { constraints: { power: 'mains', owner: 'away', maxCelsius: 90, spread: 'site' } } });
       await stage.host.advance(3_000);
-      expect(await whyOf(stage, grid)).toMatch(/1 work on this shard.*; 1 stand at a site that works on it already/);
+      expect(await whyOf(stage, grid)).toMatch(/1 are running this shard.*; 1 are at a site that is already running this shard/);
     });
   });
 
@@ -68,7 +70,7 @@ describe('why a shard waits', () => {
       await grid.addDevice('bb', answer, { site: 'Ulm' });
       await stage.host.advance(20_000);
       expect(await whyOf(stage, grid)).toMatch(
-        /^no device can take it now: of 2, 1 stand at a site that works on it already; 1 not connected$/,
+        /^no device can take it now: of 2, 1 are at a site that is already running this shard; 1 not connected$/,
       );
       await grid.addDevice('cc', answer, { site: 'Bonn' });
       await stage.host.advance(3_000);

@@ -24,7 +24,7 @@ export async function findBinaries(): Promise<Binaries> {
   const root = bringProgram('postgresql');
   if (root === undefined) {
     throw new GridError('DATABASE', 'There is no PostgreSQL for the embedded database; the lines above say why.', {
-      fix: 'Install micromamba, which brings it from conda-forge, or set DATABASE_URL to a PostgreSQL 15 or newer.',
+      fix: 'Install micromamba, which installs it from conda-forge, or set DATABASE_URL to a PostgreSQL 15 or newer.',
     });
   }
   await completeLinks(root);

@@ -29,7 +29,7 @@ export async function recallCluster(file: string): Promise<ClusterMemory | null>
   } catch (cause) {
     throw new GridError('DATABASE', `The file ${file} is damaged.`, {
       path: file,
-      fix: 'Delete it: token and port are then chosen anew. (If it named a "place", move that folder back to pg18 first.)',
+      fix: 'Delete it: a new token and port are then chosen. (If it named a "place", move that folder back to pg18 first.)',
       cause,
     });
   }

@@ -105,7 +105,7 @@ async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promi
     const settings = ['-U', ROLE, '-A', 'scram-sha-256', '--encoding=UTF8', '--no-locale', `--pwfile=${passwordFile}`];
     const result = await runProgram([...runAs.prefix, binaries.initdb, '-D', draft, ...settings], runAs.ids);
     if (result.status !== 0) {
-      throw new GridError('DATABASE', `PostgreSQL could not make its files in ${data}: ${result.stderr.trim() || result.code}`, {
+      throw new GridError('DATABASE', `PostgreSQL could not create its files in ${data}: ${result.stderr.trim() || result.code}`, {
         path: data,
         fix: 'Check that the folder can be written and the disk has 100 MB left, or set DATABASE_URL to a PostgreSQL 15 or newer.',
       });
@@ -144,10 +144,10 @@ async function refuseRunning(data: string): Promise<void> {
   if (lock === null || !(await mayBeAtWork(lock, data))) return;
   throw new GridError(
     'DATABASE',
-    `A PostgreSQL (process ${lock.pid}) still works in ${data}, whose files this start has to move or to give to another user.`,
+    `A PostgreSQL server (process ${lock.pid}) is still using ${data}, whose files must be moved or change owner.`,
     {
       path: data,
-      fix: `End it ("kill -INT ${lock.pid}") and start again.`,
+      fix: `Stop it ("kill -INT ${lock.pid}") and start again.`,
     },
   );
 }
@@ -169,7 +169,7 @@ async function readSecret(data: string, folder: ClusterFolder): Promise<string> 
 }
 
 function gone(data: string, folder: ClusterFolder): GridError {
-  return new GridError('DATABASE', `The files of the embedded PostgreSQL are not there any more: ${data}.`, {
+  return new GridError('DATABASE', `The files of the embedded PostgreSQL are missing: ${data}.`, {
     path: data,
     fix: `Put them back (is their disk mounted?), or delete ${folder.memory} to begin with an empty database.`,
   });

@@ -54,11 +54,10 @@ export async function startEmbedded(options: EmbeddedOptions): Promise<EmbeddedS
   const release = await claimFolder(folder.owner, (who) => inUse(folder.root, who));
   try {
     const cluster = await prepareCluster(folder, options);
-    if (cluster.data !== folder.data)
-      log.warn({ folder: cluster.data }, 'The database lies outside the data folder: keep and back up both.');
+    if (cluster.data !== folder.data) log.warn({ folder: cluster.data }, 'The database is outside the data folder: keep and back up both.');
     const guard = options.dieWithParent === false ? [] : await parentDeathGuard();
     const left = await findRunning(cluster, host, log);
-    if (left !== null) log.info({ pid: left.process.pid, port: left.port }, 'PostgreSQL runs already; it is adopted.');
+    if (left !== null) log.info({ pid: left.process.pid, port: left.port }, 'PostgreSQL is already running; using that server.');
     const first = left ?? (await firstStart(cluster, host, guard));
     await rememberPort(cluster, first.port);
     log.info({ pid: first.process.pid, port: first.port, way: cluster.runAs.way, folder: cluster.data }, 'PostgreSQL is ready.');
@@ -111,7 +110,7 @@ function superviseServer({ cluster, first, guard, host, log, release }: Supervis
       current = undefined;
       if (stopping) return;
       failures = host.clock.now() - began > WELL_MS ? 1 : failures + 1;
-      log.error({ pid: server.pid, how }, 'PostgreSQL ended unexpectedly; it is started again.');
+      log.error({ pid: server.pid, how }, 'PostgreSQL exited unexpectedly; restarting it.');
       startLater();
     });
   };
@@ -127,10 +126,7 @@ function superviseServer({ cluster, first, guard, host, log, release }: Supervis
       log.info({ pid: current?.pid, port }, 'PostgreSQL is ready again.');
     } catch (error) {
       failures += 1;
-      log.error(
-        { error: error instanceof Error ? error.message : String(error) },
-        'PostgreSQL could not be started again; another try follows.',
-      );
+      log.error({ error: error instanceof Error ? error.message : String(error) }, 'PostgreSQL could not be restarted; retrying.');
       if (!stopping) startLater();
     }
   };

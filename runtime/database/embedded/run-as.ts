@@ -48,7 +48,7 @@ export async function chooseRunAs(ways: readonly Way[] = waysHere()): Promise<Ru
   }
   throw new GridError(
     'DATABASE',
-    `PostgreSQL refuses to run as root, and this machine lets root become nobody else (${refusals.join('; ')}).`,
+    `PostgreSQL refuses to run as root, and root cannot switch to another user on this machine (${refusals.join('; ')}).`,
     {
       fix: 'Start CorpGrid as an ordinary user, or set DATABASE_URL to a PostgreSQL 15 or newer.',
     },

@@ -42,7 +42,7 @@ export async function findRunning(cluster: Cluster, host: Host, log: DatabaseLog
     const lock = await readPostmasterPid(cluster.data);
     if (lock === null || !isAlive(lock.pid)) break;
     if (!(await mayBeAtWork(lock, cluster.data))) {
-      log.warn({ pid: lock.pid }, 'The lock file of the database names a process that is not its server; it is removed.');
+      log.warn({ pid: lock.pid }, 'Removing a stale lock file of the database.');
       await rm(path.join(cluster.data, 'postmaster.pid'), { force: true });
       break;
     }
@@ -83,7 +83,7 @@ export async function endSurvivors(dataFolder: string, host: Host, log: Database
     for (const pid of pids) {
       if (told.has(`${name} ${pid}`)) continue;
       told.add(`${name} ${pid}`);
-      log.warn({ pid, signal: name }, 'A process of an earlier PostgreSQL is ended.');
+      log.warn({ pid, signal: name }, 'Stopping a leftover PostgreSQL process.');
       signal(pid, name);
     }
     await pause(host, POLL_MS);
@@ -91,14 +91,16 @@ export async function endSurvivors(dataFolder: string, host: Host, log: Database
 }
 
 function immortal(pids: readonly number[]): GridError {
-  return new GridError('DATABASE', `Processes of an earlier PostgreSQL do not end: ${pids.join(', ')}.`, {
-    fix: 'End them, then start again.',
+  return new GridError('DATABASE', `Leftover PostgreSQL processes did not exit: ${pids.join(', ')}.`, {
+    fix: 'Stop them, then start again.',
   });
 }
 
 function silent(cluster: Cluster, pid: number): GridError {
-  return new GridError('DATABASE', `A PostgreSQL (process ${pid}) works in ${cluster.data}, but does not answer.`, {
+  return new GridError('DATABASE', `A PostgreSQL server (process ${pid}) is using ${cluster.data}, but does not respond.`, {
     path: cluster.data,
-    fix: `End it ("kill -INT ${pid}") and start again. If that process is no PostgreSQL, delete ${path.join(cluster.data, 'postmaster.pid')} instead.`,
+    fix:
+      `Stop it ("kill -INT ${pid}") and start again. If that process is not PostgreSQL, delete ` +
+      `${path.join(cluster.data, 'postmaster.pid')} instead.`,
   });
 }

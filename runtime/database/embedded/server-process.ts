@@ -77,7 +77,7 @@ export async function launchServer({ cluster, port, host, guard }: LaunchOptions
 function failed(cluster: Cluster, how: string, tail: string): GridError {
   return new GridError('DATABASE', `PostgreSQL did not start: ${how}.${tail === '' ? '' : `\n${tail}`}`, {
     path: cluster.folder.log,
-    fix: `The log ${cluster.folder.log} tells more. Or set DATABASE_URL to a PostgreSQL 15 or newer.`,
+    fix: `See the log ${cluster.folder.log} for details, or set DATABASE_URL to a PostgreSQL 15 or newer.`,
   });
 }
 

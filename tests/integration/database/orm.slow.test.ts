@@ -141,14 +141,14 @@ it('a long migration says how far it is, and that it may be stopped: nobody coul
   expect(log.lines).toEqual([]);
   await host.advance(3_000);
   await host.advance(15_000);
-  const line = expect.stringMatching(/^warn .*step 3 of 3 goes on.*Stopping it loses nothing.*endless/);
+  const line = expect.stringMatching(/^warn .*step 3 of 3 is running.*It is safe to stop.*endless/);
   expect(log.lines).toEqual([line, line]);
 
   const [otherHost, otherLog] = [virtualHost(2), logRecord()];
   const waiting = migrate(second, { host: otherHost, log: otherLog }).catch((error: unknown) => error);
   await waitUntil('the other one waits', async () => (await watcher.query(WAITS)).length === 1);
   await otherHost.advance(3_000);
-  expect(otherLog.lines).toEqual([expect.stringMatching(/^warn Another CorpGrid process/)]);
+  expect(otherLog.lines).toEqual([expect.stringMatching(/^warn Waiting for another CorpGrid process/)]);
   for (const work of [applied, waiting]) {
     await waitUntil('it migrates', async () => (await watcher.query(END_SLEEP)).length === 1);
     expect(await work).toMatchObject({ code: 'DATABASE' });

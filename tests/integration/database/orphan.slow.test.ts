@@ -68,7 +68,7 @@ it('an orphan without the guard lives on and is adopted: same process, same addr
   const { server, log, data } = await start(dataFolder);
   expect(server.url).toBe(parent.url);
   expect((await readPostmasterPid(data))?.pid).toBe(parent.server);
-  expect(log.lines.join('\n')).toContain('it is adopted');
+  expect(log.lines.join('\n')).toContain('already running; using that server');
   await server.stop();
   expect(isAlive(parent.server)).toBe(false);
 });
@@ -123,7 +123,7 @@ it.runIf(linux)(
     const lock = path.join(foreign.data, 'postmaster.pid');
     await copyFile(lock, path.join(clusterFolder(ours).data, 'postmaster.pid'));
     const { server, log } = await start(ours);
-    expect(log.lines.join('\n')).toContain('not its server');
+    expect(log.lines.join('\n')).toContain('stale lock file');
     expect(new URL(server.url).port).not.toBe(new URL(foreign.server.url).port);
     expect((await readPostmasterPid(foreign.data))?.pid, 'the other one was not touched').toBe(
       Number((await readFile(lock, 'utf8')).split('\n')[0]),

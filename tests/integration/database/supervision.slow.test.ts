@@ -87,9 +87,7 @@ it.runIf(process.platform === 'linux')(
     expect(await work).toBe('failed');
     await client.close();
     expect(isAlive(busy?.pid ?? 0)).toBe(false);
-    expect(log.lines.filter((line) => line.includes('A process of an earlier PostgreSQL is ended.')).join('\n')).toContain(
-      String(busy?.pid),
-    );
+    expect(log.lines.filter((line) => line.includes('Stopping a leftover PostgreSQL process.')).join('\n')).toContain(String(busy?.pid));
     expect((await postgresIn(data)).length).toBeGreaterThan(0);
   },
 );

@@ -88,7 +88,7 @@ describe('the command line', () => {
       ['has a wrong quorum', `${good}quorum: 99\n`, [/quorum/]],
       ['has a field that is none', `${good}colour: red\n`, [/colour/]],
       ['has no shards', good.replace(/shards.*\n/, ''), [/shards: .*count: 100/]],
-      ['is of a kind that jobs do not run', `${good}kind: inference\n`, [/kind: prompts are no shards of jobs/, /fix: /]],
+      ['is of a kind that jobs do not run', `${good}kind: inference\n`, [/kind: prompts do not run as job shards/, /fix: /]],
       ['needs a job that there is not', `${good}needs: [other]\n`, [/needs\[0\]: there is no job other/, /fix: name a job of this file/]],
       ['is for another tenant’s', `${good}tenant: ''\n`, [/tenant/]],
       ['wants too much memory', `${good}limits: { memoryMiB: 1000000 }\n`, [/limits\.memoryMiB/]],

@@ -65,5 +65,5 @@ it('a grid migrates and runs a job through PgBouncer in transaction mode', async
   const grid = await startTestGrid({ environment: { DATABASE_URL: await startPgBouncer(6) } });
   await startAgents(grid, ['a', 'b']);
   await expectRight(grid, await submitPicture(grid.client, PICTURE), await paintAlone(PICTURE));
-  expect(grid.coordinator.output()).not.toMatch(/crashed|database is lost|"level":"error"/);
+  expect(grid.coordinator.output()).not.toMatch(/crashed|The database connection was lost|"level":"error"/);
 });

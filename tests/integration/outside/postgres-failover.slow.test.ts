@@ -40,7 +40,7 @@ it('a job ends on the promoted standby although the former primary keeps its con
   await primary.admin.query('select pg_reload_conf()');
   await standby.admin.query('select pg_promote()');
   // The address follows the failover late, as DNS does.
-  await waitUntil('the coordinator has noticed', () => grid.coordinator.output().includes('The database is lost'));
+  await waitUntil('the coordinator has noticed', () => grid.coordinator.output().includes('The database connection was lost'));
   address.redirect(standby.url);
 
   await expectRight(grid, job, painted);

@@ -64,7 +64,7 @@ describe('the flags of `corpgrid run`', () => {
     ['--grid', { grid: ['a=1', 'a=2'] }, 'a is given twice'],
     ['--grid', { grid: ['a=1,'] }, 'a has an empty value'],
     ['--grid', { grid: ['1a=1'] }, 'is not a parameter name'],
-    ['--grid', { grid: ['shard=1'] }, '{shard} is taken'],
+    ['--grid', { grid: ['shard=1'] }, '{shard} is reserved'],
     ['--array', { array: '1..9' }, 'is not an index or a range'],
     ['--env', { env: ['HOME'] }, 'is not of the form NAME=VALUE'],
     ['--env', { env: ['CORPGRID_SHARD=1'] }, 'are reserved'],

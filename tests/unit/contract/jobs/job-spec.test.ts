@@ -52,7 +52,7 @@ describe('a grid of parameters', () => {
     expect(complaint({ ...large, shards: { grid: { a: values, b: [...values, -1] } } })).toBe(
       'shards.grid: the grid has 1001000 combinations; 1000000 are allowed: give fewer values',
     );
-    expect(complaint({ ...large, args: ['{a}'] })).toBe('shards.grid.b: no argument says {b}: name it in args, or leave it out');
+    expect(complaint({ ...large, args: ['{a}'] })).toBe('shards.grid.b: no argument uses {b}: add it to args, or remove the parameter');
   });
 });
 
@@ -81,7 +81,7 @@ it.each([
   ['shards.grid.a[0]', { args: ['{a}'], shards: { grid: { a: ['\udc00'] } } }],
 ])('text that the database cannot read is refused in %s: nobody could cancel that job, nor delete any other', (path, wrong) => {
   const { error } = JobSpec.safeParse({ ...LEAST, shards: { count: 1 }, ...wrong });
-  expect(error && explainIssues(error)).toEqual({ path, message: 'it has U+0000 or half of a character: such text cannot be kept' });
+  expect(error && explainIssues(error)).toEqual({ path, message: 'it contains U+0000 or half a surrogate pair, which cannot be stored' });
 });
 
 it('ids in capitals, as some programs write them, are the same ids: a job that had one never ended', () => {

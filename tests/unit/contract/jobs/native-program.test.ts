@@ -17,7 +17,7 @@ function elf({
   return head;
 }
 
-const NONE = 'this is no program for Linux (ELF), and no script that begins with #! and the path of its interpreter';
+const NONE = 'this is neither a Linux program (ELF) nor a script that begins with #! and the path of its interpreter';
 
 describe('a native program', () => {
   it.each([
@@ -36,14 +36,14 @@ describe('a native program', () => {
     [
       'a script that was saved on Windows',
       Buffer.from('#!/usr/bin/python3\r\nprint(1)\r\n'),
-      'its first line ends as on Windows (CR LF), and Linux would look for an interpreter of that name: save it with LF',
+      'its first line has a Windows line ending (CR LF), which Linux reads as part of the interpreter name: save it with LF',
     ],
     ['the beginning of a program', elf().subarray(0, 20), NONE],
-    ['a WebAssembly module', Buffer.from('\0asm\x01\0\0\0', 'latin1'), 'this is a WebAssembly module: leave `kind: process` away'],
+    ['a WebAssembly module', Buffer.from('\0asm\x01\0\0\0', 'latin1'), 'this is a WebAssembly module: remove `kind: process`'],
     ['one for Windows', Buffer.from('MZ\x90\0'.padEnd(64), 'latin1'), 'this is a program for Windows: programs run on Linux machines'],
-    ['one of 32 bits', elf({ wide: 1, machine: 3 }), 'the program is for another processor than x64 and arm64'],
-    ['one for RISC-V', elf({ machine: 243 }), 'the program is for another processor than x64 and arm64'],
-    ['an object file', elf({ type: 1 }), 'this is no program, but a part of one: link it'],
+    ['one of 32 bits', elf({ wide: 1, machine: 3 }), 'the program is built for a processor other than x64 or arm64'],
+    ['one for RISC-V', elf({ machine: 243 }), 'the program is built for a processor other than x64 or arm64'],
+    ['an object file', elf({ type: 1 }), 'this is an object file, not a program: link it'],
   ])('is refused in words that help: %s', (_what, head, reason) => {
     expect(readProgram(head)).toEqual({ ok: false, reason });
   });

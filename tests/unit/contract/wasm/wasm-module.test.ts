@@ -133,7 +133,7 @@ describe('imports and exports', () => {
 
   it('refuses an imported memory', () => {
     const imported = vector([[...text('env'), ...text('memory'), 2, 0, 1]]);
-    expect(reasonFor(buildModule({ sections: { 2: imported } }))).toMatch(/env\.memory, which is no function/);
+    expect(reasonFor(buildModule({ sections: { 2: imported } }))).toMatch(/env\.memory, which is not a function/);
   });
 
   it('requires _start of the right type, and a memory', () => {

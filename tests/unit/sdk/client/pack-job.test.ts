@@ -278,7 +278,7 @@ describe('a file with several jobs', () => {
     ['jobs.a.module', 'the module b.wasm cannot be read', { a: { ...work, module: 'b.wasm' } }],
     [
       'jobs.a.kind',
-      'prompts are no shards of jobs: `corpgrid batches run FILE` or POST /v1/batches answers them line by line',
+      'prompts do not run as job shards: submit them with `corpgrid batches run FILE` or POST /v1/batches',
       { a: { ...work, kind: 'inference' } },
     ],
     ['jobs', 'expected at least one job', {}],
