@@ -22,6 +22,7 @@ import { DriverFailure, failureOf } from './attempt-failure.ts';
 import { createAttemptReporter } from './attempt-reporter.ts';
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt } from './attempt.protocol.ts';
 import { createCheckpointKeeper } from './checkpoint-keeper.ts';
+import { moduleInWorkdir } from './module-in-workdir.ts';
 import { withProcessRequest } from './process-request.ts';
 import type { VoteSigner } from './vote-signer.ts';
 
@@ -112,6 +113,7 @@ export const attemptActor = defineActor({
       // The module comes last: the cache holds it for a while only, and the inputs may take long.
       const cache = { folder: args.cacheFolder, now: () => context.clock.wall() };
       const modulePath = process?.argv === undefined ? await cachedObject(command.module, cache, transfer) : '';
+      const module = { ...command.module, file: modulePath, args: command.args };
       const request: Parameters<JobRunner['run']>[0] = {
         job,
         kind,
@@ -121,7 +123,7 @@ export const attemptActor = defineActor({
         outputPath,
         limits,
         kernel,
-        process,
+        process: process && (await moduleInWorkdir(process, module, path.join(folder, 'module'))),
         log: (stream, bytes) => reporter.log(stream, bytes),
         signal: abort.signal,
         started(handle) {

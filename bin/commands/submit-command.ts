@@ -5,10 +5,10 @@ import type { Command } from 'commander';
 
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, sayJob } from '#bin/terminal/job-summary.ts';
-import { say, sayJson } from '#bin/terminal/print.ts';
+import { sayJson } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 
-import { withGrid } from './job-commands.ts';
+import { sayOutcome, withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
 type SubmitOptions = GridOptions & { readonly name?: string; readonly quorum?: string; readonly root?: string; readonly wait: boolean };
@@ -36,9 +36,13 @@ export function submitCommand(program: Command): void {
       const summaries: JobSummary[] = [];
       for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);
       if (options.json) sayJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
-      else for (const summary of summaries) sayJob(summary);
-      const result = summaries.at(-1);
-      if (!options.json && result?.state === 'done') say(`  results: corpgrid results ${result.id} --out ./results`);
+      else {
+        for (const summary of summaries) {
+          // The results of a pipeline are those of its last job.
+          if (summary.state === 'done' && summary !== summaries.at(-1)) sayJob(summary);
+          else await sayOutcome(client, summary);
+        }
+      }
       for (const summary of summaries) exitFor(summary);
     });
 }

@@ -105,6 +105,28 @@ it('passes the declared outputs of one job to the next as files', async () => {
   expect(await readFiles(path.join(folder, 'out'))).toEqual({ 'shard-000000': '8\n', 'shard-000001': '10\n' });
 });
 
+it.each([
+  ['workdir', { workdir: '.' }],
+  ['inputs', { inputs: ['helper.py'] }],
+])('lets a script that is the module import a file of its %s', async (_field, files) => {
+  const { folder, corpgrid } = await userFolder(grid, {
+    'main.py': '#!/usr/bin/python3\nimport sys, helper\nprint(helper.RATE * int(sys.argv[1]))\n',
+    'helper.py': 'RATE = 7\n',
+    'job.yaml': JSON.stringify({
+      version: 1,
+      name: 'imports',
+      kind: 'process',
+      module: './main.py',
+      args: ['{shard}'],
+      shards: { count: 3 },
+      ...files,
+    }),
+  });
+  stdoutOf(await corpgrid('submit', 'job.yaml'));
+  stdoutOf(await corpgrid('results', 'imports', '--out', 'out'));
+  expect(Object.values(await readFiles(path.join(folder, 'out'))).toSorted()).toEqual(['0\n', '14\n', '7\n']);
+});
+
 it('accepts the exit codes that it is told to', async () => {
   const { corpgrid } = await userFolder(grid, { 'a.log': 'ERROR\n', 'b.log': 'fine\n' });
   expect(stdoutOf(await corpgrid('run', '--each', '*.log', '--ok-exit', '0,1', '--', 'grep', '-c', 'ERROR', '{file}'))).toBe('1\n0\n');
