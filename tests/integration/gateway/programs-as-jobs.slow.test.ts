@@ -28,7 +28,7 @@ describe.runIf(process.platform === 'linux')('native programs as jobs', () => {
     const { id, state } = JSON.parse(submitted.stdout) as { id: string; state: string };
     expect(state).toBe('done');
     expect((await grid.corpgrid('results', id, '--out', file('sums'))).code).toBe(0);
-    const outputs = (await readdir(file('sums'))).filter((name) => name !== 'receipts.json');
+    const outputs = (await readdir(file('sums'))).filter((name) => name !== 'receipts.json' && name !== 'shards.json');
     const sums = await Promise.all(outputs.map((name) => readFile(path.join(file('sums'), name), 'utf8')));
     const pages = (await readdir(DOCS, { recursive: true })).filter((name) => name.endsWith('.md'));
     const expected = await Promise.all(
