@@ -21,7 +21,7 @@ export const MAX_WHOLE_JSON_BYTES = 256 * 1024 * 1024;
  *
  * @throws SyntaxError, JsonTooLarge, or an error of the file system
  */
-export async function* readJsonArray(file: string): AsyncGenerator<unknown> {
+export async function* readJsonArray(file: string): AsyncGenerator {
   const handle = await open(file);
   try {
     const stats = await handle.stat();
@@ -31,7 +31,7 @@ export async function* readJsonArray(file: string): AsyncGenerator<unknown> {
       return yield* Array.isArray(parsed) ? parsed : [parsed];
     }
     let isClosed = false;
-    for await (const line of handle.readLines({ start: 2, autoClose: false })) {
+    for await (const line of linesOf(handle.createReadStream({ start: 2, encoding: 'utf8', autoClose: false }))) {
       if (isClosed && line !== '') throw new SyntaxError('there is text after the end of the array');
       isClosed ||= line === ']';
       if (!isClosed) yield JSON.parse(line.endsWith(',') ? line.slice(0, -1) : line);
@@ -40,6 +40,18 @@ export async function* readJsonArray(file: string): AsyncGenerator<unknown> {
   } finally {
     await handle.close();
   }
+}
+
+/** Splits at line feeds only. `node:readline` also splits at U+2028 and U+2029, which JSON leaves unescaped in strings. */
+async function* linesOf(chunks: AsyncIterable<string>): AsyncGenerator<string> {
+  let unfinished = '';
+  for await (const chunk of chunks) {
+    const [first = '', ...others] = chunk.split('\n');
+    const lines = [unfinished + first, ...others];
+    unfinished = lines.pop() ?? '';
+    yield* lines;
+  }
+  yield unfinished;
 }
 
 /** A pipe has the size 0, and cannot be read twice. */

@@ -44,7 +44,8 @@ const SafePath = z.string().refine((name) => outputPathProblem(name) === null);
 /** A declared output: `path` is its name in the shard's working directory, and `savedAs` its place in the folder. */
 const SavedFile = z.object({
   path: SafePath,
-  savedAs: SafePath,
+  // The folder of a shard does not count toward the limits of a path.
+  savedAs: z.string().refine((name) => outputPathProblem(name.replace(/^shard-\d{6,}\//, '')) === null),
   size: z.number().int().nonnegative(),
   sha256: Sha256,
   executable: z.boolean(),

@@ -57,6 +57,14 @@ it('replaces its own files, and neither a file of the user nor one that the user
   expect(await readdir(folder)).not.toContain('old');
 });
 
+it('replaces its own results after a path of the greatest depth went below the folder of its shard', async () => {
+  const folder = await temporaryFolder('results');
+  const deep = { [`${'d/'.repeat(63)}file`]: 'x' };
+  await save(folder, [deep, deep]);
+  await save(folder, [{ next: '2' }], 'second');
+  expect(await readFiles(folder)).toEqual({ next: '2' });
+});
+
 it('follows no link in the folder, when it writes or when it deletes', async () => {
   const [folder, outside] = [await temporaryFolder('results'), await temporaryFolder('outside')];
   await writeFiles(outside, { file: 'kept' });
@@ -106,9 +114,9 @@ it('refuses an output that is not the one that was signed', async () => {
   );
 });
 
-it('reads a large array line by line, and notices that it was cut off', async () => {
+it('reads a large array line by line, whatever its strings contain, and notices that it was cut off', async () => {
   const file = path.join(await temporaryFolder('array'), 'array.json');
-  const elements = Array.from({ length: 3_000 }, (_, n) => ({ n, text: 'x\n'.repeat(200) }));
+  const elements = Array.from({ length: 3_000 }, (_, n) => ({ n, text: 'x\n\u2028\u2029'.repeat(200) }));
   const text = [...jsonArrayLines(elements)].join('');
   await writeFile(file, text);
   expect(await Array.fromAsync(readJsonArray(file))).toEqual(JSON.parse(text));
