@@ -2,6 +2,8 @@ import { lstat, readdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Layer } from '#agent/drivers/driver.ts';
+import { planLayers } from '#agent/drivers/process/working-directory.ts';
+import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 import { encodeListing, type Entry, type FileEntry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
@@ -9,7 +11,7 @@ import { globMatcher, literalOf } from '#runtime/files/glob.ts';
 import { outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 
 export interface Collection {
-  /** Holds at least what the program created or changed. No process writes to it any more. */
+  /** As the program left it, without the files that were mounted. No process writes to it any more. */
   readonly workdir: string;
   /** What the working directory started with. */
   readonly layers: readonly Layer[];
@@ -33,7 +35,7 @@ const MAX_DEPTH = 64;
 const quoted = (name: string): string => JSON.stringify(name.slice(0, 300));
 
 /**
- * Writes a shard's declared outputs as a file set. A wildcard takes only files that the program created or changed. A pattern without
+ * Writes a shard's declared outputs as a file set. A wildcard takes only files that the program created or wrote to. A pattern without
  * wildcards must match. Returns null, or the reason why the attempt fails. Rejects only on a fault of the machine.
  */
 export async function collectOutputs(collection: Collection): Promise<string | null> {
@@ -60,7 +62,10 @@ async function describeOutputs(collection: Collection): Promise<{ entries: FileE
   for (const name of literals) {
     const original = given.get(name);
     if (locations.has(name) || folders.has(name)) continue;
-    if (original?.entry.type === 'file') locations.set(name, path.join(original.layer.folder, name));
+    // A copy that is missing was deleted by the program.
+    const wasMounted =
+      original?.entry.type === 'file' && (original.layer.readOnly || planLayers([original.layer]).entries.get(name)?.kind !== 'copy');
+    if (wasMounted) locations.set(name, path.join(original.layer.folder, name));
     else
       throw new BadOutput(
         `the program did not write the declared output ${quoted(name)}: check its path, or use a wildcard if it is optional`,
@@ -74,8 +79,8 @@ async function describeOutputs(collection: Collection): Promise<{ entries: FileE
   };
   for (const [name, location] of locations) {
     const original = literals.has(name) ? undefined : given.get(name)?.entry;
-    const { size } = await readable(name, lstat(location));
-    const mayBeUnchanged = original?.type === 'file' && original.size === size;
+    const { size, mtimeMs } = await readable(name, lstat(location));
+    const mayBeUnchanged = original?.type === 'file' && original.size === size && mtimeMs === FILE_TIME * 1000;
     // Before hashing: a sparse file can claim any size.
     if (!mayBeUnchanged) checkSize(bytes + size);
     const entry = await readable(name, describeFile(location, name));
