@@ -298,7 +298,10 @@ function writesInputFiles({ shards }: Pick<JobSpec, 'shards'>): boolean {
 /** Whether only agents with the process-tree sandbox can run the job. */
 export function needsProcessTree(spec: KindFields & Pick<JobSpec, 'shards'>): boolean {
   if (spec.kind !== 'process') return false;
-  return processSettingsOf(spec).length + raisedLimitsOf(spec.limits).length > 0 || spec.checkpoint !== undefined || writesInputFiles(spec);
+  // A program may read an index or a column from its variable, which an older agent does not set.
+  const hasVariables = 'array' in spec.shards || ('table' in spec.shards && spec.shards.table.columns.length > 0);
+  if (hasVariables || spec.checkpoint !== undefined || writesInputFiles(spec)) return true;
+  return processSettingsOf(spec).length + raisedLimitsOf(spec.limits).length > 0;
 }
 
 /** Whether the other shards keep running after one has failed. */

@@ -3,11 +3,12 @@ import { escapeGlob } from '#runtime/files/glob.ts';
 import type { ShardInput } from '../api/shard-reports.ts';
 import { indexAt } from './index-ranges.ts';
 import { type JobSpec, mapShardCount } from './job-spec.ts';
-import { combinationOf } from './parameter-grid.ts';
+import { scriptPositions } from './nested-shell.ts';
+import { combinationOf, longestValues } from './parameter-grid.ts';
 import { fillPlaceholders, placeholdersIn, resolverOf } from './placeholders.ts';
 import type { Run } from './process-fields.ts';
-import type { TableRow } from './shard-table.ts';
-import { fillScript, scriptPositions } from './shell-script.ts';
+import { MAX_VALUE_BYTES, type TableRow } from './shard-table.ts';
+import { fillScript } from './shell-script.ts';
 
 /** What one shard runs once its placeholders are filled in. The coordinator and `corpgrid run --local` both use this. */
 
@@ -77,7 +78,8 @@ export function shardCommandOf(spec: Template, index: number, row: TableRow | nu
     const value = valueOf(written);
     if (value === undefined || !isArithmetic) return value?.variable;
     const checked = value.variable.replace('CORPGRID_', 'CORPGRID_INTEGER_');
-    env[checked] = /^[-+]?\d+$/.test(value.text) ? value.text : 'not an integer';
+    // A shell reads a padded index such as 010 as octal.
+    env[checked] = /^[-+]?\d+$/.test(value.text) ? value.text.replace(/(?<=^[-+]?)0+(?=\d)/, '') : 'not an integer';
     return checked;
   }
 
@@ -94,6 +96,28 @@ export function shardCommandOf(spec: Template, index: number, row: TableRow | nu
 /** The texts of a job that may hold placeholders. */
 export function templatesOf({ run, args, env = {}, outputs = [] }: Omit<Template, 'shards'>): string[] {
   return [...(run === undefined ? args : argvOf(run)), ...Object.values(env), ...outputs];
+}
+
+/** Linux passes at most 2 MiB of arguments and variables to a program. */
+const MAX_SUBSTITUTED_LENGTH = 2 * 1024 * 1024;
+
+/**
+ * Returns a function that says why the values of a shard make its command too long, or null. It fills nothing in, because a long value in
+ * many placeholders can exceed the coordinator's memory. For a grid it takes the longest values.
+ */
+export function substitutionCheck(spec: Template): (row: TableRow | null) => string | null {
+  const { run, shards } = spec;
+  const scripts = scriptPositions(run === undefined ? [] : argvOf(run));
+  const written = templatesOf(spec).flatMap((template, n) => (scripts.has(n) ? [] : placeholdersIn(template)));
+  if (written.length * MAX_VALUE_BYTES <= MAX_SUBSTITUTED_LENGTH) return () => null;
+  const uses = Map.groupBy(written, resolverOf([...valuesOf(spec, 0, null).keys()]));
+  const longest = 'grid' in shards ? longestValues(shards.grid) : undefined;
+  return (row) => {
+    let length = 0;
+    for (const [name, { text }] of valuesOf(spec, 0, row)) length += (uses.get(name)?.length ?? 0) * (longest?.get(name) ?? text.length);
+    if (length <= MAX_SUBSTITUTED_LENGTH) return null;
+    return `its values add ${length} characters to the command, and the limit is ${MAX_SUBSTITUTED_LENGTH}: use fewer placeholders`;
+  };
 }
 
 /** Placeholders that look like names but have no value, and the names that do. An unknown one reaches the program as it was typed. */

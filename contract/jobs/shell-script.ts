@@ -1,3 +1,4 @@
+import { matchAt, nestedScriptAt, nestedWord } from './nested-shell.ts';
 import { fillPlaceholders } from './placeholders.ts';
 
 /**
@@ -5,41 +6,36 @@ import { fillPlaceholders } from './placeholders.ts';
  * quoted to suit its position. The shell does not parse the result of an expansion, so the value stays data whatever it contains.
  */
 
-const SHELLS: ReadonlySet<string> = new Set(['sh', 'bash', 'dash', 'ash', 'ksh', 'mksh', 'zsh']);
-/** Shell options that are followed by an argument. */
-const TAKES_ARGUMENT = /^([-+][A-Za-z]*[oO]|--rcfile|--init-file)$/;
-
-/** The positions of the arguments that a shell runs as scripts, also behind wrappers as in `timeout 5 bash -ec SCRIPT`. */
-export function scriptPositions(argv: readonly string[]): ReadonlySet<number> {
-  const positions = new Set<number>();
-  for (const [start, word] of argv.entries()) {
-    if (!SHELLS.has(word.slice(word.lastIndexOf('/') + 1))) continue;
-    let hasScript = false;
-    let at = start + 1;
-    for (let option = argv[at]; option !== undefined && /^[-+][A-Za-z-]*$/.test(option); option = argv[at]) {
-      hasScript ||= /^-[A-Za-z]*c/.test(option);
-      at += TAKES_ARGUMENT.test(option) ? 2 : 1;
-    }
-    if (hasScript && at < argv.length) positions.add(at);
-  }
-  return positions;
-}
-
 /**
  * Returns the variable that holds a placeholder's value, or undefined to leave the text as it is. Bash evaluates the contents of a variable
  * in arithmetic as code, so with `isArithmetic` the variable must hold an integer or something that is a syntax error.
  */
 export type VariableOf = (written: string, isArithmetic: boolean) => string | undefined;
 
-type Context = 'plain' | 'subshell' | 'backtick' | 'double' | 'single' | 'ansi' | 'arithmetic' | 'heredoc';
+/** `test` is Bash's `[[ … ]]`, `subscript` its `a[…]` and `$[…]`, and `offset` its `${a:…}`. */
+type Context =
+  | 'plain'
+  | 'subshell'
+  | 'backtick'
+  | 'test'
+  | 'double'
+  | 'single'
+  | 'ansi'
+  | 'arithmetic'
+  | 'subscript'
+  | 'offset'
+  | 'heredoc';
 
 const REFERENCE: Readonly<Record<Context, (name: string) => string>> = {
   plain: (name) => `"\${${name}}"`,
   subshell: (name) => `"\${${name}}"`,
   backtick: (name) => `"\${${name}}"`,
+  test: (name) => `"\${${name}}"`,
   double: (name) => `\${${name}}`,
   heredoc: (name) => `\${${name}}`,
   arithmetic: (name) => `\${${name}}`,
+  subscript: (name) => `\${${name}}`,
+  offset: (name) => `\${${name}}`,
   single: (name) => `'"\${${name}}"'`,
   ansi: (name) => `'"\${${name}}"$'`,
 };
@@ -47,12 +43,30 @@ const REFERENCE: Readonly<Record<Context, (name: string) => string>> = {
 const CLOSER: Readonly<Partial<Record<Context, string>>> = {
   subshell: ')',
   arithmetic: ')',
+  subscript: ']',
+  offset: '}',
   backtick: '`',
   double: '"',
   single: "'",
   ansi: "'",
 };
 const IS_COMMAND: ReadonlySet<Context> = new Set<Context>(['plain', 'subshell', 'backtick']);
+const IS_QUOTE: ReadonlySet<Context> = new Set<Context>(['double', 'single', 'ansi']);
+const IS_ARITHMETIC: ReadonlySet<Context> = new Set<Context>(['arithmetic', 'subscript', 'offset']);
+/** The bracket that nests in an arithmetic context. */
+const OPENER: Readonly<Partial<Record<Context, string>>> = { arithmetic: '(', subscript: '[', offset: '{' };
+/** Each level quotes the one inside it again, which multiplies its length. */
+const MAX_NESTED_SHELLS = 3;
+
+const WORD_START = /(?<![^\s;&|(`])/y;
+const TEST_START = /\[\[\s/y;
+const TEST_END = /(?<=[\s)])\]\]/y;
+const AFTER_COMPARISON = /(?<=\s-(?:eq|ne|[lg][te])\s{1,80}\S{0,80})/y;
+const BEFORE_COMPARISON = /\S{0,80}\s{1,80}-(?:eq|ne|[lg][te])\s/y;
+const OFFSET = /\$\{(?:\w+|[@*])(?:\[[@*]\])?:(?![-=?+])/y;
+const ELEMENT = /\$\{[#!]?(\w+)\[/y;
+const ASSIGNED_ELEMENT = /(\w+)\[(?=[^\]\n]{1,400}\]\+?=)/y;
+const ASSOCIATIVE = /\b(?:declare|local|typeset|readonly) +-[a-z]*A([^\n;]*)/g;
 const PLACEHOLDER = /\{([^{}\n]{1,200})\}/y;
 const HEREDOC = /<<(-?)[ \t]*((?:[^\s;&|<>()'"\\]|\\.|'[^'\n]*'|"[^"\n]*")+)/y;
 
@@ -62,29 +76,55 @@ interface Heredoc {
   readonly isQuoted: boolean;
 }
 
-function matchAt(pattern: RegExp, text: string, at: number): RegExpExecArray | null {
-  pattern.lastIndex = at;
-  return pattern.exec(text);
+interface Opened {
+  readonly contexts: Context[];
+  readonly length: number;
 }
 
 /** The contexts that the text at this position opens, and the length of that text. */
-function opened(script: string, at: number, context: Context): { contexts: Context[]; length: number } | null {
-  const isCommand = IS_COMMAND.has(context);
+function opened(script: string, at: number, context: Context): Opened | null {
   const starts = (text: string): boolean => script.startsWith(text, at);
   if (starts('$((')) return { contexts: ['arithmetic', 'arithmetic'], length: 3 };
   if (starts('$(')) return { contexts: ['subshell'], length: 2 };
   if (starts('`')) return { contexts: ['backtick'], length: 1 };
-  if (context === 'arithmetic' && starts('(')) return { contexts: ['arithmetic'], length: 1 };
-  if (!isCommand) return null;
-  if (starts('((')) return { contexts: ['arithmetic', 'arithmetic'], length: 2 };
+  if (script[at] === OPENER[context]) return { contexts: [context], length: 1 };
+  if (!IS_COMMAND.has(context) && context !== 'test') return null;
   if (starts("$'")) return { contexts: ['ansi'], length: 2 };
-  if (starts('(')) return { contexts: ['subshell'], length: 1 };
   if (starts('"')) return { contexts: ['double'], length: 1 };
-  return starts("'") ? { contexts: ['single'], length: 1 } : null;
+  if (starts("'")) return { contexts: ['single'], length: 1 };
+  if (context === 'test') return null;
+  if (starts('((')) return { contexts: ['arithmetic', 'arithmetic'], length: 2 };
+  return starts('(') ? { contexts: ['subshell'], length: 1 } : null;
+}
+
+/** The same for the other places where Bash evaluates arithmetic. The key of an associative array is text. */
+function openedInBash(script: string, at: number, context: Context, associative: ReadonlySet<string>): Opened | null {
+  const startsWord = IS_COMMAND.has(context) && matchAt(WORD_START, script, at) !== null;
+  if (script.startsWith('$[', at)) return { contexts: ['subscript'], length: 2 };
+  if (startsWord && matchAt(TEST_START, script, at) !== null) return { contexts: ['test'], length: 2 };
+  const [offset] = matchAt(OFFSET, script, at) ?? [];
+  if (offset !== undefined) return { contexts: ['offset'], length: offset.length };
+  const [element, array = ''] = matchAt(ELEMENT, script, at) ?? (startsWord ? matchAt(ASSIGNED_ELEMENT, script, at) : null) ?? [];
+  if (element === undefined || associative.has(array)) return null;
+  return { contexts: element.startsWith('$') && context === 'offset' ? ['offset', 'subscript'] : ['subscript'], length: element.length };
 }
 
 /** Replaces the placeholders of a script by references to variables. */
-export function fillScript(script: string, variableOf: VariableOf, outermost: Context = 'plain'): string {
+export function fillScript(script: string, variableOf: VariableOf): string {
+  const associative = new Set(Array.from(script.matchAll(ASSOCIATIVE), ([, names = '']) => names.split(/\W+/)).flat());
+  return fill(script, { variableOf, associative, depth: 0 }, 'plain');
+}
+
+interface Scope {
+  readonly variableOf: VariableOf;
+  /** The names of the script's associative arrays. */
+  readonly associative: ReadonlySet<string>;
+  /** The number of shells around this one. */
+  readonly depth: number;
+}
+
+function fill(script: string, scope: Scope, outermost: Context): string {
+  const { variableOf, associative, depth } = scope;
   const stack: Context[] = [];
   const pending: (Heredoc & { readonly outputIndex: number })[] = [];
   const output: string[] = [];
@@ -94,10 +134,16 @@ export function fillScript(script: string, variableOf: VariableOf, outermost: Co
     at += length;
   };
 
+  function isArithmetic(context: Context, length: number): boolean {
+    if ((IS_QUOTE.has(context) ? stack.at(-2) : context) !== 'test') return IS_ARITHMETIC.has(context);
+    return matchAt(AFTER_COMPARISON, script, at) !== null || matchAt(BEFORE_COMPARISON, script, at + length) !== null;
+  }
+
   function placeholder(context: Context): boolean {
     const [whole, written] = (script[at - 1] === '$' ? null : matchAt(PLACEHOLDER, script, at)) ?? [];
-    const variable = written === undefined ? undefined : variableOf(written, context === 'arithmetic');
-    if (whole === undefined || variable === undefined) return false;
+    if (whole === undefined || written === undefined) return false;
+    const variable = variableOf(written, isArithmetic(context, whole.length));
+    if (variable === undefined) return false;
     output.push(REFERENCE[context](variable));
     at += whole.length;
     return true;
@@ -106,7 +152,7 @@ export function fillScript(script: string, variableOf: VariableOf, outermost: Co
   function heredocBodies(): void {
     for (const { outputIndex, ...heredoc } of pending.splice(0)) {
       const { body, length } = readHeredoc(script.slice(at), heredoc);
-      const filled = heredoc.isQuoted ? fillQuotedHeredoc(body, variableOf) : fillScript(body, variableOf, 'heredoc');
+      const filled = heredoc.isQuoted ? fillQuotedHeredoc(body, variableOf) : fill(body, scope, 'heredoc');
       if (heredoc.isQuoted && filled !== body) output[outputIndex] = `<<${heredoc.stripsTabs ? '-' : ''}${heredoc.delimiter}`;
       output.push(filled);
       at += body.length;
@@ -114,7 +160,21 @@ export function fillScript(script: string, variableOf: VariableOf, outermost: Co
     }
   }
 
-  /** Handles comments and here-documents, which exist only where commands do. */
+  /** A nested shell parses its script again, so it must be the one that expands the references. */
+  function nestedShell(): boolean {
+    const nested = depth < MAX_NESTED_SHELLS && matchAt(WORD_START, script, at) !== null ? nestedScriptAt(script, at) : null;
+    // Backticks change the meaning of a backslash.
+    if (nested === null || (stack.includes('backtick') && /[\\`]/.test(script.slice(at, nested.end)))) return false;
+    const inner = { ...scope, depth: depth + 1 };
+    const text = fill(nested.text, inner, 'plain');
+    if (text === nested.text) return false;
+    copy(nested.start - at);
+    output.push(nestedWord({ text, expansions: nested.expansions.map((expansion) => fill(expansion, inner, 'heredoc')) }));
+    at = nested.end;
+    return true;
+  }
+
+  /** Handles comments, here-documents and nested shells, which exist only where commands do. */
   function commandSyntax(): boolean {
     const [operator, dash, word] = (script[at - 1] === '<' ? null : matchAt(HEREDOC, script, at)) ?? [];
     if (operator !== undefined && word !== undefined) {
@@ -127,7 +187,7 @@ export function fillScript(script: string, variableOf: VariableOf, outermost: Co
     } else if (script[at] === '\n') {
       copy(1);
       heredocBodies();
-    } else return false;
+    } else return nestedShell();
     return true;
   }
 
@@ -135,12 +195,13 @@ export function fillScript(script: string, variableOf: VariableOf, outermost: Co
     const context = stack.at(-1) ?? outermost;
     if (placeholder(context)) continue;
     if (script[at] === '\\' && context !== 'single') copy(2);
-    else if (script[at] === CLOSER[context]) {
+    else if (script[at] === CLOSER[context] || (context === 'test' && matchAt(TEST_END, script, at) !== null)) {
       stack.pop();
       copy(1);
     } else if (context === 'single' || context === 'ansi') copy(1);
     else if (!(IS_COMMAND.has(context) && commandSyntax())) {
-      const { contexts, length } = opened(script, at, context) ?? { contexts: [], length: 1 };
+      const { contexts, length } = opened(script, at, context) ??
+        openedInBash(script, at, context, associative) ?? { contexts: [], length: 1 };
       stack.push(...contexts);
       copy(length);
     }

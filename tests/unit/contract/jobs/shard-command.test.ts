@@ -27,6 +27,10 @@ describe('a value in shell text', () => {
     [`cat <<-'EOF'\n\t$x \\ \`{v}\`\n\tEOF`, `$x \\ \`${VALUE}\`\n`],
     [`v=own; printf '<%s>' \${v} \\{v} '{print $1}'`, '<own><{v}><{print $1}>'],
     [`case a in a) printf '<%s>' {v};; esac; (printf '<%s>' '{v}')`, `<${VALUE}>`.repeat(2)],
+    [`sh -c 'printf "<%s>" {v} "{v}"'; /bin/sh -e -c 'printf "<%s>" '{v} && echo`, `${`<${VALUE}>`.repeat(3)}\n`],
+    [`x=own; echo 1 | xargs bash -o pipefail -c "printf '<%s>' $x \\"\\$0\\" $(echo 2) '{v}' {v}"`, `<own><1><2><${VALUE}><${VALUE}>`],
+    [`printf '<%s>' "$(sh -c "sh -c 'printf %s {v}'")"`, `<${VALUE}>`],
+    [`sh -c 'printf "<%s>" "$1"' name {v}`, `<${VALUE}>`],
   ];
 
   it.each(['sh', 'bash'].flatMap((shell) => SCRIPTS.map(([script, expected]) => ({ shell, script, expected }))))(
@@ -39,15 +43,28 @@ describe('a value in shell text', () => {
     },
   );
 
-  it('works in arithmetic only as an integer, because bash would evaluate anything else', async () => {
+  it.each([
+    ['echo $(( ({v} + 1) * 2 )) {v}', '22 010'],
+    ['echo $[{v} + 1]', '11'],
+    ['[[ {v} -gt 9 && ( 11 -ge "{v}" ) && {v} == 010 ]] && echo yes', 'yes'],
+    ['a=({0..20}); echo "${a[{v}]}" ${a[a[1] + {v}]} ${a[@]:{v}:1}', '10 11 10'],
+    ['s=abcdefghijklm; echo ${s:{v}} "${s:${#x}:{v}}" ${x:-{v}}', 'klm abcdefghij 010'],
+    ['a[{v}]={v}; echo ${!a[@]} ${a[@]}', '10 010'],
+  ])('works in arithmetic only as a decimal integer, because bash would evaluate anything else: %s', async (script, expected) => {
     const cwd = await temporaryFolder('shell');
     const run = (value: string) => {
-      const { argv, env } = commandOf('bash', 'echo $(( ({v} + 1) * 2 )) {v}', value);
+      const { argv, env } = commandOf('bash', script, value);
       return spawnSync('/usr/bin/env', argv, { cwd, env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] });
     };
-    expect(run('20').stdout).toBe('42 20\n');
     expect(run('x[$(touch hacked)]').status).not.toBe(0);
     expect(await readdir(cwd)).toEqual([]);
+    expect(run('010').stdout).toBe(`${expected}\n`);
+  });
+
+  it('stays text in what only resembles arithmetic', () => {
+    const script = 'declare -A m; m[{v}]=1; echo ${m[{v}]} ${!m[@]} a[{v}]; [[ $(echo -ne {v}) =~ ^[[:alpha:]]+$ ]] && echo -ne {v}';
+    const { argv, env } = commandOf('bash', script, 'key');
+    expect(execFileSync('/usr/bin/env', argv, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] })).toBe('1 key a[key]\nkey');
   });
 });
 
@@ -115,6 +132,11 @@ it('gives `run` the defaults of real programs, and keeps those of a module', () 
     job({ kind: 'process', module: OBJECT, ...more }),
   );
   expect([released, ...newer].map(needsProcessTree)).toEqual([false, true, true, true]);
+});
+
+it('keeps a module away from older agents if its values come in variables', () => {
+  const forms = [{ array: '1-3' }, table({ columns: ['v'] }), table({})];
+  expect(forms.map((shards) => needsProcessTree(job({ kind: 'process', module: OBJECT, shards })))).toEqual([true, true, false]);
 });
 
 it.each([
