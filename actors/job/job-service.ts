@@ -4,6 +4,7 @@ import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import { mapShardCount, needsOf, type JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
+import { substitutionCheck } from '#contract/jobs/shard-command.ts';
 import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
 import { MAX_INLINE_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -49,6 +50,13 @@ function tenantOf({ tenant }: JobSpec, by: Submitter): string {
     path: 'tenant',
     fix: 'leave tenant away, or use an admin key',
   });
+}
+
+/** @throws GridError BAD_SPEC, OBJECT_MISSING */
+async function checkShardValues(spec: JobSpec, objects: Services['objects']): Promise<void> {
+  if ('table' in spec.shards) return new TableRows(objects, spec.shards.table).check(substitutionCheck(spec));
+  const problem = 'grid' in spec.shards ? substitutionCheck(spec)(null) : null;
+  if (problem !== null) throw new GridError('BAD_SPEC', `the grid is invalid: ${problem}`, { path: 'shards.grid' });
 }
 
 /** The JobService of one coordinator. */
@@ -129,7 +137,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     const sent = await counted(submission.spec, tenant);
     await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(sent), clock.wall());
     const spec = await checkModules(sent, objects);
-    if ('table' in spec.shards) await new TableRows(objects, spec.shards.table).check();
+    await checkShardValues(spec, objects);
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const { created, job } = await store.createJob(

@@ -14,6 +14,7 @@ const MAX_CACHED_PAGES = 8;
 const NEWLINE = 0x0a;
 
 type Source = Pick<Objects, 'open' | 'head' | 'verify' | 'delete'>;
+type RowCheck = (row: TableRow) => string | null;
 
 /** Consecutive rows that are read with one range request. */
 interface Page {
@@ -35,10 +36,10 @@ export class TableRows {
     this.#table = table;
   }
 
-  /** Validates every row. @throws GridError BAD_SPEC, OBJECT_MISSING */
-  async check(): Promise<void> {
+  /** Validates every row. `problemOf` says what else is wrong with a valid one. @throws GridError BAD_SPEC, OBJECT_MISSING */
+  async check(problemOf: RowCheck = () => null): Promise<void> {
     await this.#scan((line, index) => {
-      const problem = lineProblem(this.#table, line);
+      const problem = lineProblem(this.#table, line, problemOf);
       if (problem !== null) throw badTable(`row ${index}: ${problem}`);
     });
   }
@@ -145,7 +146,7 @@ function badTable(problem: string): GridError {
   });
 }
 
-function lineProblem(table: ShardTable, line: Buffer): string | null {
+function lineProblem(table: ShardTable, line: Buffer, problemOf: RowCheck): string | null {
   if (line.length > MAX_ROW_BYTES) return TOO_LONG;
   let value: unknown;
   try {
@@ -154,7 +155,7 @@ function lineProblem(table: ShardTable, line: Buffer): string | null {
     return 'it is not JSON';
   }
   const row = TableRow.safeParse(value);
-  if (row.success) return rowProblem(table, row.data);
+  if (row.success) return rowProblem(table, row.data) ?? problemOf(row.data);
   const { path, message } = explainIssues(row.error);
   return path === '' ? message : `${path}: ${message}`;
 }

@@ -83,10 +83,12 @@ export const shardActor = defineActor({
         }
         const [{ applied, shardState, failures } = { applied: false, shardState: null, failures: 0 }] = result.value;
         const hasFailed = state === 'failed' && failures >= job.spec.maxFailures;
+        // A commit whose answer was lost is repeated, and then applies nothing. The job must still learn that the shard has failed.
+        const isClosed = hasFailed && shardState === 'failed';
         // A settled shard wants no other attempt.
-        if (!applied || shardState === null || !(OPEN_SHARD_STATES.includes(shardState) || (hasFailed && shardState === 'failed'))) return;
+        if (!isClosed && (!applied || shardState === null || !OPEN_SHARD_STATES.includes(shardState))) return;
         if (hasFailed) {
-          if (shardState === 'failed') closeShard(index);
+          if (isClosed) closeShard(index);
           owner.shardFailed({
             index,
             reason: failures === 1 ? `its attempt failed: ${reason}` : `${failures} attempts failed, the last one: ${reason}`,

@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, type Fault } from '#contract/agent/attempt-report.ts';
@@ -131,6 +131,28 @@ scenario('a job that stops at its first failure has no receipts, and its retry k
 scenario('failing inputs do not pause the machine for the other shards', async (grid) => {
   await grid.addDevice('only', (command, device) => fails(command, device), CURRENT);
   expect(await grid.run({ run: 'work', shards: { count: 40 } }, 6_000)).toMatchObject({ state: 'failed', counts: { failed: 40 } });
+});
+
+scenario('a job ends although the answer to the commit that failed a shard was lost', async (grid) => {
+  const commit = grid.store.commit.bind(grid.store);
+  vi.spyOn(grid.store, 'commit').mockImplementationOnce(async (changes) => {
+    await commit(changes);
+    throw Object.assign(new Error('connection reset'), { code: 'ECONNRESET' });
+  });
+  await grid.addDevice('only', (command, device) => fails(command, device), CURRENT);
+  expect(await grid.run({ run: 'work' })).toMatchObject({ state: 'failed', counts: { failed: 1 } });
+});
+
+scenario('a job whose filled-in command could exhaust the memory of the coordinator is refused', async (grid) => {
+  const often = '{v}'.repeat(10_000);
+  const object = grid.objects.keep(Buffer.from(`{"values":["x"]}\n{"values":["${'x'.repeat(100_000)}"]}\n`));
+  const table = { table: { object, count: 2, columns: ['v'] } };
+  const refused = (text: string) => ({ code: 'BAD_SPEC', message: expect.stringContaining(text) as string });
+  await expect(grid.run({ run: ['echo', often], shards: table }, 0)).rejects.toMatchObject(refused('row 1: its values add 1000000000'));
+  const values = { grid: { V: ['x', 'x'.repeat(4_000)] } };
+  await expect(grid.run({ run: 'work', env: { A: often }, shards: values }, 0)).rejects.toMatchObject(refused('add 40000000'));
+  // Shell text refers to a variable instead.
+  expect(await grid.run({ run: often, shards: table }, 0)).toMatchObject({ state: 'running' });
 });
 
 scenario('a fault of the machine does not use up the only attempt', async (grid) => {
