@@ -168,7 +168,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       ...(tracing && { tracing }),
       onCrash: (crash) => log.error({ ...crash }, 'actor crashed'),
       onGaveUp: options.onFailed,
-      onSlow: (report) => log.warn({ ...report }, 'an actor held the thread'),
+      onSlow: (report) => log.warn({ ...report }, 'an actor blocked the event loop'),
       onDeadLetter: (letter) => log.debug({ ...letter }, 'dead letter'),
     });
     stops.push({ part: 'actors', end: () => system.shutdown() });

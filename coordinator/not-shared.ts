@@ -19,8 +19,9 @@ export function notShared({ redisUrl, address, host }: Started, others: readonly
     ...(unreachable.length === 0
       ? []
       : [
-          `no other machine reaches ${unreachable.join(' and ')}: start each coordinator with --listen 0.0.0.0, or name its address with --advertise`,
+          `other machines cannot reach ${unreachable.join(' and ')}: start each coordinator with --listen 0.0.0.0, or give its ` +
+            'address with --advertise',
         ]),
-    ...(redisUrl === undefined ? ['each coordinator notices silent devices by itself: give all of them one Redis (REDIS_URL)'] : []),
+    ...(redisUrl === undefined ? ['each coordinator detects unresponsive devices separately: give all of them one Redis (REDIS_URL)'] : []),
   ];
 }

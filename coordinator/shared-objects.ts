@@ -20,7 +20,8 @@ const WITHIN_MS = 5_000;
 /** An address that nobody signed: files refuse it, and where objects lie in S3 there is nothing to be found. */
 const UNSIGNED = `/objects/sha256/${'0'.repeat(64)}`;
 const FIX =
-  'give all coordinators of one DATABASE_URL the same S3 (S3_ENDPOINT, S3_BUCKET …), or this one a database of its own. Files do only where all have one folder';
+  'give all coordinators of one DATABASE_URL the same S3 (S3_ENDPOINT, S3_BUCKET …), or give this one its own database. A disk ' +
+  'store works only in a folder that all of them share';
 
 /**
  * Jobs need their modules and inputs wherever they are placed: a coordinator that keeps its objects elsewhere would fail correct jobs of all.

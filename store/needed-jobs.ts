@@ -8,7 +8,7 @@ import { GridError } from '#runtime/errors.ts';
  */
 export function refuseWithout(needs: readonly string[], there: { has(id: string): boolean }): void {
   const gone = needs.find((id) => !there.has(id));
-  if (gone !== undefined) throw new GridError('NOT_FOUND', `job ${gone}, which it needs, is gone`, { fix: 'submit that one again first' });
+  if (gone !== undefined) throw new GridError('NOT_FOUND', `job ${gone}, which it needs, is gone`, { fix: 'submit that job again first' });
 }
 
 /** The jobs that must exist when a job with this spec is created. */

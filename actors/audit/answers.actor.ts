@@ -95,14 +95,14 @@ export const answersActor = defineActor({
         const problem = falsehoodOf(receipt, seen);
         if (problem !== null) return { problem };
       } catch (error) {
-        services.log.error({ error, answer: id, device: seen.device }, 'receipt of an answer set aside: it cannot be checked');
+        services.log.error({ error, answer: id, device: seen.device }, 'completion receipt skipped: it cannot be checked');
         return null;
       }
       for (const anew of [false, true]) {
         const device = await deviceOf(seen.device, anew);
         if (device !== null && isSignedBy(receipt, device.publicKey)) return { publicKey: device.publicKey };
       }
-      return { problem: 'the signature on its answer is not its own' };
+      return { problem: 'the signature on its completion is not its own' };
     }
 
     async function write(): Promise<void> {
@@ -133,7 +133,7 @@ export const answersActor = defineActor({
     async function refuse(answer: FinishedAnswer, problem: string): Promise<void> {
       const { id, seen, pool } = answer;
       tell(answer, 0, problem);
-      services.log.warn({ answer: id, device: seen.device, problem }, 'receipt of an answer refused');
+      services.log.warn({ answer: id, device: seen.device, problem }, 'completion receipt refused');
       await teach(id, null, seen.model, [{ device: seen.device, kind: 'quarantine', why: problem }]);
       pool.judged();
     }

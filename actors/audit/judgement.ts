@@ -129,7 +129,7 @@ export function judge(device: string, opinions: readonly Opinion[]): Judgement |
   else lessons.push({ device, kind: 'strike', why: `an answer of it is not the model's: ${deciding.why}` });
   for (const { auditor, trusted, right } of opinions) {
     if (right !== deciding.right && !trusted)
-      lessons.push({ device: auditor, kind: 'voted' }, { device: auditor, kind: 'strike', why: 'others do not confirm its audit' });
+      lessons.push({ device: auditor, kind: 'voted' }, { device: auditor, kind: 'strike', why: 'other devices did not confirm its audit' });
   }
   const why = `${word} computed it again: ${deciding.doubt ?? deciding.why}`;
   // Who ended it wrote its own part as it should.

@@ -56,8 +56,8 @@ export function createDeviceService({ store, devices, placement, clock }: Device
       await rowOf(id);
       const isPausing = (await placement.pauses(id, ASK)).some((pause) => pause.app === app);
       if (!(await store.pardon(id, app, clock.wall())) && !isPausing) {
-        throw new GridError('CONFLICT', `${id} is not in quarantine for app ${app}, and has no pause from it`, {
-          fix: '`corpgrid devices ID` shows its quarantines and pauses',
+        throw new GridError('CONFLICT', `${id} is neither in quarantine nor in backoff for app ${app}`, {
+          fix: '`corpgrid devices ID` shows its quarantines and backoffs',
         });
       }
       placement.pardoned({ device: id, app });
@@ -94,5 +94,5 @@ export function createDeviceService({ store, devices, placement, clock }: Device
 }
 
 function revoked(id: string): GridError {
-  return new GridError('CONFLICT', `${id} is revoked`, { fix: 'enrol the machine anew' });
+  return new GridError('CONFLICT', `${id} is revoked`, { fix: 'enrol the machine again' });
 }

@@ -31,7 +31,7 @@ function gpuSummary(
     usedBytes: session.vitals.gpuUsedBytes[at] ?? null,
     modelBytes: session.modelsOnGpu(at),
     celsius: session.vitals.gpuCelsius?.[at] ?? null,
-    unused: engine === undefined ? (unused ?? 'its agent does not say why') : null,
+    unused: engine === undefined ? (unused ?? 'its agent reports no reason') : null,
   };
 }
 

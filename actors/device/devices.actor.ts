@@ -103,7 +103,7 @@ export const devicesActor = defineActor({
             message(message) {
               // A full mailbox means that this coordinator does not keep up; the agent's votes wait in its journal.
               const { promise, resolve } = Promise.withResolvers<void>();
-              if (ref.fromAgent({ message, consumed: resolve }) === 'full') link.close('the coordinator does not keep up');
+              if (ref.fromAgent({ message, consumed: resolve }) === 'full') link.close('the coordinator is overloaded');
               return promise;
             },
             suspended: () => void ref.suspended(),

@@ -83,7 +83,7 @@ const CHECKPOINTS = 'checkpoints';
 export function refusalOf(command: RunCommand, features: ReadonlySet<string>): string | null {
   if (command.inputList !== undefined && !features.has(INPUT_LISTS))
     return 'the agent of the device is too old for a shard of so many inputs';
-  return isTooLarge(command) ? 'its arguments and inputs are larger than a message to a device may be' : null;
+  return isTooLarge(command) ? 'its arguments and inputs exceed the size limit of a message to a device' : null;
 }
 
 /** What agents say that stop their work when the machine is wanted back. */

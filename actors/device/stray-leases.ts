@@ -30,6 +30,6 @@ export async function takeBack(services: Services, { fence, job }: LeasedAttempt
   try {
     await services.ledger.submit({ type: 'end', partition, epoch, fence, state: 'expired', reason: 'no device held its lease', at });
   } catch (error) {
-    services.log.warn({ job, fence: fenceText(fence), error }, 'a stray lease was not taken back yet');
+    services.log.warn({ job, fence: fenceText(fence), error }, 'a stray lease was not released yet');
   }
 }

@@ -83,7 +83,7 @@ export const generationActor = defineActor({
     /** What happens when the others agree, while they are asked. */
     let agreed: (() => void) | null = null;
     const deadline = new Deadline({ now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) });
-    awaitReplica('no replica had room for it in time');
+    awaitReplica('no replica had free capacity in time');
 
     const forgetCleanup = context.onStop(() => {
       abandon();
@@ -157,7 +157,7 @@ export const generationActor = defineActor({
       const admission = pool.acquire({ owner: context.self, key: args.usage.apiKey, exclude, prompt, readyOnly, priority, notAvoided });
       if (admission === 'accepted') return waitIn(pool);
       if (attempt !== null) return;
-      if (admission === 'full') fail('the model is overwhelmed', 'BUSY');
+      if (admission === 'full') fail('the model is overloaded', 'BUSY');
       else fail('nobody has it any more', 'UNREACHABLE');
     }
 
@@ -245,7 +245,8 @@ export const generationActor = defineActor({
       drop(cancel);
       moves += 1;
       args.services.log.info({ generation, model, device, reason: failure.reason, tokens: log.length, moves }, 'generation moves');
-      if (answer.isBare) return fail(`${failure.reason}, and what it said cannot be continued elsewhere: its engine tells no tokens`);
+      if (answer.isBare)
+        return fail(`${failure.reason}, and the completion cannot continue on another device: its engine does not report tokens`);
       if (moves > limits.moves) return fail(failure.reason);
       if (device !== undefined && !tried.includes(device)) tried = [...tried, device];
       elsewhere(failure);
@@ -260,7 +261,7 @@ export const generationActor = defineActor({
     }
 
     function tooMuch(): void {
-      lost({ code: 'ENGINE', reason: 'the replica said more than there can be', promptTokens: 0 }, true);
+      lost({ code: 'ENGINE', reason: 'the replica sent more output than the request allows', promptTokens: 0 }, true);
     }
 
     /** Not a failure of the device, and no move: nothing was begun there. */
@@ -357,7 +358,7 @@ export const generationActor = defineActor({
         if (surplus || isOther) found.pool.release({ device: found.device, owner: context.self, tokens: 0, unused: true });
         if (surplus) return;
         if (isOther && attempt !== null) return void (attempt.leaving = false);
-        if (isOther) return fail('its name stands for another file now, which cannot go on with this');
+        if (isOther) return fail('the model was replaced while this completion was running; send the request again');
         modelFile = found.file;
         if (attempt !== null) {
           left += 1;
@@ -429,7 +430,7 @@ export const generationActor = defineActor({
         }
         if (outcome === 'failed' && retryable) return lost(failure, false);
         // Cancelled by somebody, and not by us: the agent lets go of its work.
-        if (outcome === 'cancelled') return lost({ ...failure, code: 'UNLOADED', reason: 'the device gave it back' }, false);
+        if (outcome === 'cancelled') return lost({ ...failure, code: 'UNLOADED', reason: 'the device released it' }, false);
         // Whatever it says that it read: nobody got anything for it.
         if (outcome === 'failed') return finish(() => sink.refused(failure), 'refused', 0);
         const { device, said } = attempt;
@@ -438,7 +439,7 @@ export const generationActor = defineActor({
         if (receipt !== undefined) keep(attempt, receipt, outcome, end.promptTokens);
         const result = { finish: outcome, device, ...used };
         if (quorum === 1) return finish(() => sink.ended(result), outcome, used.completionTokens);
-        if (receipt === undefined) return fail('its engine does not say what it computed, so nobody can agree on the answer');
+        if (receipt === undefined) return fail('its engine does not report what it computed, so no quorum can confirm the completion');
         // Nobody has to go on with it, and its slot may be what the others wait for.
         abandon();
         drop(false);
@@ -453,7 +454,7 @@ export const generationActor = defineActor({
         if (over || attempt === null) return;
         if (line !== null || answer.isBare) return void attempt.pool.stays(context.self);
         drop(true);
-        awaitReplica('its turn did not come again');
+        awaitReplica('it was not scheduled again in time');
         seek();
       },
       leave: (id) => depart(id, 'for any'),

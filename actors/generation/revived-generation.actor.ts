@@ -28,12 +28,12 @@ export const revivedGenerationActor = defineActor({
     }
     const asked = Promise.all([models.find(model, ASK), localModels.find(model, ASK)]);
     const [found, local] = await asked.catch(() =>
-      giveUp(new GridError('UNREACHABLE', `nobody could say where model ${model} is`, { fix: 'ask again from the beginning' })),
+      giveUp(new GridError('UNREACHABLE', `no coordinator could locate model ${model}`, { fix: 'send the request again' })),
     );
     const { file = found?.model.sha256 } = revived.note;
     // Another one could not go on with its tokens.
     if (file !== undefined && found?.model.sha256 === file && local?.model.sha256 === file)
       return generationActor.start(context, { ...args, pool: found.pool, modelFile: file, revived: { ...revived, pool: local.pool } });
-    return giveUp(new GridError('NOT_FOUND', `model ${model} is not there any more, or its name stands for another file`));
+    return giveUp(new GridError('NOT_FOUND', `model ${model} was deleted or replaced`));
   },
 });

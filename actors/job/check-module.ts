@@ -30,7 +30,7 @@ export async function checkModules(spec: JobSpec, objects: Stored): Promise<JobS
     if (!allowed.includes(arch)) {
       throw new GridError('BAD_SPEC', `${path}: the program is for ${arch}, and the job for machines of ${allowed.join(', ')}`, {
         path: only === undefined ? 'constraints.arch' : path,
-        fix: 'all programs of a job run on the same machines: build them for one processor, and leave constraints.arch away',
+        fix: 'all programs of a job run on the same machines: build them for one architecture, and omit constraints.arch',
       });
     }
     only = arch;
@@ -52,7 +52,7 @@ async function readStart(
 ): Promise<Uint8Array> {
   if (ref.size > mostBytes) throw new GridError('BAD_BUNDLE', `the ${path} has ${ref.size} bytes; ${mostBytes} are allowed`, { path });
   const opened = await objects.open(ref.sha256);
-  if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is gone from the store`, { path });
+  if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is missing from the store`, { path });
   const chunks: Uint8Array[] = [];
   let size = 0;
   for await (const chunk of opened.stream) {

@@ -35,7 +35,7 @@ export async function withCheckpoint(source: CheckpointSource, lease: Lease, com
   const rows = (await store.checkpointsOf(job.id, lease.index)).filter((row) => mayContinue(row, lease.device, source));
   for (const { object, steps, device } of rows.toSorted((a, b) => b.steps - a.steps)) {
     if ((await objects.head(object.sha256)) === null) continue;
-    log.info({ job: job.id, shard: lease.index, device: lease.device, of: device, steps }, 'a shard goes on from a checkpoint');
+    log.info({ job: job.id, shard: lease.index, device: lease.device, of: device, steps }, 'a shard resumes from a checkpoint');
     return { ...command, checkpoint: { ...rule, from: { ...object, get: await objects.presignGet(object, URL_TTL_SECONDS) } } };
   }
   return { ...command, checkpoint: rule };

@@ -47,27 +47,27 @@ function holdOf({
   at,
 }: Omit<PendingFacts, 'pending' | 'devices'>): { hold: JobHold; text: string } | null {
   if (job.state === 'queued' && needsOf(job.spec).length > 0)
-    return { hold: 'needs', text: job.reason ?? 'it waits for the jobs that it needs' };
-  if (job.state === 'queued') return { hold: 'queued', text: job.reason ?? 'the job has not begun yet' };
-  if (job.state === 'paused') return { hold: 'paused', text: 'the job is paused: `corpgrid resume ID` lets it go on' };
-  if (job.state !== 'running') return { hold: 'ended', text: `the job is ${job.state}: nothing waits` };
+    return { hold: 'needs', text: job.reason ?? 'it is waiting for the jobs that it needs' };
+  if (job.state === 'queued') return { hold: 'queued', text: job.reason ?? 'the job has not started yet' };
+  if (job.state === 'paused') return { hold: 'paused', text: 'the job is paused: continue it with `corpgrid resume ID`' };
+  if (job.state !== 'running') return { hold: 'ended', text: `the job is ${job.state}: no shard is waiting` };
   if (shard?.state === 'blocked') {
     return { hold: 'merge', text: `it merges the results of the ${mapShardCount(job.spec)} others and waits for them` };
   }
-  if (shard !== null && shard.wanted === 0) return { hold: 'none', text: `the shard is ${shard.state}: it waits for no device` };
+  if (shard !== null && shard.wanted === 0) return { hold: 'none', text: `the shard is ${shard.state}: it is not waiting for a device` };
   if (shard !== null && shard.retryAt !== undefined && shard.retryAt > at) {
-    return { hold: 'retry', text: `an attempt of it failed: it runs again in ${Math.ceil((shard.retryAt - at) / 1_000)} s` };
+    return { hold: 'retry', text: `an attempt failed: the shard is retried in ${Math.ceil((shard.retryAt - at) / 1_000)} s` };
   }
   const { maxParallel } = job.spec;
   if (maxParallel !== undefined && running >= maxParallel) {
     return { hold: 'parallel', text: `${running} shards are running, and the job allows ${maxParallel} at a time (maxParallel)` };
   }
-  if (blocks?.overQuota === true) return { hold: 'quota', text: `the tenant ${job.tenant} runs as much as it may` };
+  if (blocks?.overQuota === true) return { hold: 'quota', text: `the tenant ${job.tenant} has reached its quota` };
   return null;
 }
 
 function sentence(eligible: number, devices: number, reasons: WhyPending['reasons']): string {
-  if (devices === 0) return 'no device is enrolled: `corpgrid tokens create` makes a token to join with';
+  if (devices === 0) return 'no device is enrolled: create an enrolment token with `corpgrid tokens create`';
   if (eligible > 0) return `${eligible} of ${devices} devices could take it now: it waits for its turn`;
   const told = reasons.slice(0, 3).map(({ devices: n, text }) => `${n} ${text}`);
   return `no device can take it now: of ${devices}, ${told.join('; ')}`;

@@ -15,7 +15,7 @@ async function inputNote(inputs: Inputs, index: number): Promise<string> {
 /** The reason of a job that ends because of one shard. Removes a damaged input first, because the submitter may try again at once. */
 export async function shardFailure(inputs: Inputs, index: number, reason: string): Promise<string> {
   const wasDamaged = await inputs.removeDamagedInput(index, reason);
-  const advice = wasDamaged ? '; its copy in the store was damaged and is removed: submit the job again that brings it' : '';
+  const advice = wasDamaged ? '; its copy in the store was damaged and has been removed: submit the job again to upload it' : '';
   return `shard ${index}: ${reason}${advice}${await inputNote(inputs, index)}`;
 }
 

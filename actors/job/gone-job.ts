@@ -10,7 +10,7 @@ export function goneJob(id: string): Handlers<typeof JobProtocol> {
 
 /** For the actor of a job that another coordinator has taken, until this one is told to let go of it. */
 export function takenJob(id: string): Handlers<typeof JobProtocol> {
-  return deaf(() => new GridError('UNREACHABLE', `job ${id} is on its way to another coordinator`, { fix: 'try again in a moment' }));
+  return deaf(() => new GridError('UNREACHABLE', `job ${id} is moving to another coordinator`, { fix: 'try again in a moment' }));
 }
 
 function deaf(refusal: () => GridError): Handlers<typeof JobProtocol> {

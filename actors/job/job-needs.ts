@@ -51,7 +51,7 @@ export async function specAgain(store: Store, { id, spec, state, tenant }: JobRo
   const missed = [...gone].find((need) => state === 'failed' || ('outputsOf' in spec.shards && spec.shards.outputsOf === need));
   if (missed !== undefined) {
     throw new GridError('NOT_FOUND', `job ${id} needs job ${missed}, which is deleted`, {
-      fix: 'submit that one again, then the file of this one with the new id in it',
+      fix: "submit that job again, then submit this job's file with the new id",
     });
   }
   const left = needs.filter((need) => !gone.has(need));

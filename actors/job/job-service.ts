@@ -48,7 +48,7 @@ function tenantOf({ tenant }: JobSpec, by: Submitter): string {
   if (by.role === 'admin') return tenant;
   throw new GridError('FORBIDDEN', `tenant: the key belongs to ${by.tenant}, not to ${tenant}`, {
     path: 'tenant',
-    fix: 'leave tenant away, or use an admin key',
+    fix: 'omit tenant, or use an admin key',
   });
 }
 
@@ -77,7 +77,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       const fix = '`corpgrid jobs` lists them';
       if (job === null || job.tenant !== tenant) throw new GridError('NOT_FOUND', `${path(id)}: no job ${id}`, { path: path(id), fix });
       if (job.state === 'failed' || job.state === 'cancelled') {
-        const again = 'submit that one again, and name the new one';
+        const again = 'submit that job again, and use the new id';
         throw new GridError('CONFLICT', `${path(id)}: job ${id} is ${job.state}: it will never be done`, { path: path(id), fix: again });
       }
       if (!('outputsOf' in spec.shards) || spec.shards.outputsOf !== id) continue;
@@ -86,7 +86,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
         const most = count > MAX_INLINE_SHARDS ? `; ${MAX_INLINE_SHARDS} are the most` : '';
         throw new GridError('BAD_SPEC', `shards.outputsOf: job ${id} has ${count} outputs${most}`, {
           path: 'shards.outputsOf',
-          fix: count > MAX_INLINE_SHARDS ? 'give that job a merge step, or fewer shards' : 'leave shards.count away',
+          fix: count > MAX_INLINE_SHARDS ? 'give that job a merge step, or fewer shards' : 'omit shards.count',
         });
       }
       return { ...spec, shards: { outputsOf: id, count } };
@@ -146,7 +146,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     );
     if (job.tenant !== tenant) throw new GridError('CONFLICT', 'this job id is taken', { path: 'id', fix: 'use a fresh random UUID' });
     if (!created && !isMadeFrom(job.spec, spec)) {
-      throw new GridError('CONFLICT', `id: job ${id} is there already, with another spec`, { path: 'id', fix: 'use a fresh random UUID' });
+      throw new GridError('CONFLICT', `id: job ${id} already exists with a different spec`, { path: 'id', fix: 'use a fresh random UUID' });
     }
     if (!isFinal(job.state)) jobs.created(id);
     const provisional = inherited?.length ?? 0;
@@ -160,8 +160,8 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       const row = await rowOf(job, by.role === 'admin' ? null : by.tenant);
       const { state, tenant } = row;
       if (state !== 'failed' && state !== 'cancelled') {
-        throw new GridError('CONFLICT', `job ${job} is ${state}: only what failed or was cancelled is tried again`, {
-          fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it is over, or cancel it',
+        throw new GridError('CONFLICT', `job ${job} is ${state}: only failed or cancelled jobs can be retried`, {
+          fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it has finished, or cancel it',
         });
       }
       const spec = { ...(await specAgain(store, row)), tenant };
@@ -182,7 +182,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     async remove(id, tenant) {
       const { state } = await rowOf(id, tenant);
       if (!isFinal(state)) {
-        throw new GridError('CONFLICT', `job ${id} is ${state}: only jobs that are over can be deleted`, { fix: 'cancel it first' });
+        throw new GridError('CONFLICT', `job ${id} is ${state}: only finished jobs can be deleted`, { fix: 'cancel it first' });
       }
       const [gone] = await store.deleteJobs({ ids: [id] });
       if (gone !== undefined) return void feed.gone([id]);
@@ -194,10 +194,10 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       }
       if (by !== null) {
         throw new GridError('CONFLICT', `job ${id} is needed by job ${by}, which is open`, {
-          fix: 'wait until that one is over, or cancel it',
+          fix: 'wait until that job has finished, or cancel it',
         });
       }
-      throw new GridError('CONFLICT', `somebody else is at work with job ${id} at this moment`, { fix: 'try again' });
+      throw new GridError('CONFLICT', `another operation on job ${id} is in progress`, { fix: 'try again' });
     },
     async summary(id, tenant) {
       await rowOf(id, tenant);

@@ -318,7 +318,7 @@ export const jobActor = defineActor({
         // It may have passed while nothing could be done about it.
         watchDeadline();
       }
-      services.log.info({ job: job.id, shards: result.reopened.length }, 'shards taken back: their voters lost credit');
+      services.log.info({ job: job.id, shards: result.reopened.length }, 'shards reopened: their voters lost reputation');
       placement.wake(job.id);
       return null;
     }

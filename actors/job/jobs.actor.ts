@@ -61,7 +61,7 @@ export const jobsActor = defineActor({
     /** A row whose partition is not the one of its id would end every coordinator that reads it, one after the other. */
     function wakeListed({ id, partition }: OpenJob): void {
       if (owned.has(partitionOf(id))) wake(id);
-      else services.log.error({ job: id, partition }, 'an open job stands in a partition that is not its own');
+      else services.log.error({ job: id, partition }, 'an open job is stored in the wrong partition');
     }
 
     function wakeForgotten(open: Promise<readonly OpenJob[]>): void {
@@ -117,7 +117,7 @@ export const jobsActor = defineActor({
         if (result.ok) {
           if (result.value && owned.has(partitionOf(id))) wake(id);
         } else if (isRetryable(result.error))
-          services.log.warn({ error: result.error, job: id }, 'a late word of a device not answered yet');
+          services.log.warn({ error: result.error, job: id }, 'a late message from a device is not answered yet');
         else if (!isHandedOver(result.error)) throw result.error;
       });
     }
@@ -182,7 +182,7 @@ export const jobsActor = defineActor({
       offer(offer) {
         const { job: id, fence, from } = offer;
         if (live.get(id)?.offer(offer) === 'accepted') return;
-        late(id, async () => void from.voteSettled({ fence, outcome: 'refused', reason: 'the job takes no more results' }));
+        late(id, async () => void from.voteSettled({ fence, outcome: 'refused', reason: 'the job accepts no more results' }));
       },
       attempt(event) {
         live.get(event.job)?.attempt(event);

@@ -59,7 +59,7 @@ export class SealedLog {
     if (from > grown.size) {
       throw new GridError('CONFLICT', `the log has ${grown.size} manifests, not ${from}`, {
         path: 'from',
-        fix: 'either this is another grid, or its log was cut: keep the head that you have as evidence',
+        fix: 'either this is another grid, or its log was truncated: keep your saved head as evidence',
       });
     }
     const log = this.#sign(grown, at);

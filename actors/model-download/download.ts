@@ -63,7 +63,7 @@ export async function download(wanted: Download): Promise<{ sha256: string; size
     await forget(wanted.part);
     throw new Hopeless('HASH_MISMATCH', `the file's SHA-256 is ${sha256}, expected ${expected}`, {
       path: 'sha256',
-      fix: 'pull it again; when it happens again the source has another file',
+      fix: 'pull it again; if the error repeats, the source has a different file',
     });
   }
   return { sha256, size: remote.size };
@@ -102,8 +102,8 @@ async function persist<T>({ part, signal, after, random }: Download, work: () =>
       if (received > furthest) failures = 1;
       furthest = Math.max(furthest, received);
       if (failures === TRIES) {
-        throw new GridError('MODEL_FAILED', `the download broke ${TRIES} times without getting on: ${reasonOf(error)}`, {
-          fix: 'pull it again later: it goes on where it broke',
+        throw new GridError('MODEL_FAILED', `the download failed ${TRIES} times without progress: ${reasonOf(error)}`, {
+          fix: 'pull it again later: the download resumes where it stopped',
           cause: error,
         });
       }
@@ -138,12 +138,12 @@ async function follow(url: string, signal: AbortSignal): Promise<Remote> {
     const location = response.headers.get('location');
     if (response.status >= 300 && response.status < 400 && location !== null) {
       at = new URL(location, at).href;
-      if (!/^https?:/.test(at)) throw new Hopeless('MODEL_FAILED', 'the server sends us to an address that is not http(s)');
+      if (!/^https?:/.test(at)) throw new Hopeless('MODEL_FAILED', 'the server redirects to a URL that is not http(s)');
       continue;
     }
     checkStatus(response.status);
     const size = sizeOf(response);
-    if (size === null) throw new Hopeless('MODEL_FAILED', 'the server does not say how large the file is');
+    if (size === null) throw new Hopeless('MODEL_FAILED', 'the server does not report the size of the file');
     // The address that a redirect led to may hold a token that ends soon, so each try starts at the given one.
     return { url, etag: response.headers.get('etag') ?? '', size, ...(sha256 === undefined ? {} : { sha256 }) };
   }
@@ -155,7 +155,7 @@ function checkStatus(status: number): void {
   if (status === 429 || status >= 500) throw new Error(`the server answered ${status}`);
   throw new Hopeless('MODEL_FAILED', `the server answered ${status}`, {
     path: 'source',
-    fix: status === 401 || status === 403 ? 'the file is not public; pull it by hand and give the local file' : 'check the address',
+    fix: status === 401 || status === 403 ? 'the file is not public; download it yourself and give the local file' : 'check the address',
   });
 }
 
@@ -189,7 +189,7 @@ async function checkRoom({ missingRoom }: Download, received: number, size: numb
   const missing = await missingRoom(received, size);
   if (missing === 0) return;
   throw new Hopeless('TOO_LARGE', `the file has ${size} bytes, and ${missing} more would have to be free on the grid's disk`, {
-    fix: 'delete models that nobody needs with `corpgrid models rm`, or give the grid more disk',
+    fix: 'delete unused models with `corpgrid models rm`, or give the grid more disk space',
   });
 }
 

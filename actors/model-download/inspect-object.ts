@@ -59,7 +59,7 @@ async function readHeader<T>(objects: Objects, { sha256, size }: ObjectRef, pars
       if (!(error instanceof BadGguf)) throw error;
       throw new GridError('BAD_MODEL', `this is not a GGUF file that CorpGrid would load: ${error.message}`, {
         path: error.where,
-        fix: 'take a whole, unmodified model file in GGUF format',
+        fix: 'use a complete, unmodified model file in GGUF format',
         cause: error,
       });
     }

@@ -58,7 +58,7 @@ export const modelDownloadActor = defineActor({
     context.every(SWEEP_EVERY_MS, () => {
       const busy = new Set([...pulls.values()].filter(isRunning).map(({ name }) => partOf(name)));
       return sweepParts(folder, context.clock.wall() - REST_KEPT_MS, busy).catch((error: unknown) =>
-        log.warn({ error }, 'what failed pulls left was not swept'),
+        log.warn({ error }, 'the leftovers of failed pulls were not deleted'),
       );
     });
 
@@ -203,7 +203,7 @@ export const modelDownloadActor = defineActor({
     async function register(row: StoredModelRow): Promise<void> {
       const { name, header, contextSize } = row;
       if (contextSize !== null && contextSize > (header.contextLength ?? contextSize)) {
-        throw new GridError('BAD_REQUEST', `the model was made for texts of ${header.contextLength} tokens, and not of ${contextSize}`, {
+        throw new GridError('BAD_REQUEST', `the model supports a context of ${header.contextLength} tokens, not ${contextSize}`, {
           path: 'contextSize',
           fix: `ask for a context of at most ${header.contextLength} tokens`,
         });
@@ -234,13 +234,13 @@ export const modelDownloadActor = defineActor({
         if (scale === undefined) return null;
         throw new GridError('BAD_REQUEST', 'only an adapter has a scale', {
           path: 'scale',
-          fix: 'name the model that it is for with --base',
+          fix: 'give the adapter’s base model with --base',
         });
       }
       const base = await storedModel(name);
       if (base === undefined) throw noBase(name);
       if (base.adapter === null) return base;
-      throw new GridError('CONFLICT', `${name} has an adapter itself`, { path: 'base', fix: 'name the model without one' });
+      throw new GridError('CONFLICT', `${name} has an adapter itself`, { path: 'base', fix: 'give a base model without an adapter' });
     }
 
     async function storedModel(name: string): Promise<StoredModelRow | undefined> {
@@ -284,7 +284,7 @@ export const modelDownloadActor = defineActor({
     function fail(id: string, error: unknown): void {
       log.warn({ pull: id, error }, 'a model could not be pulled');
       const listed = error instanceof GridError ? error : null;
-      const reason = Refusal.is(error) ? error.message : 'the file could not be kept; the coordinator’s log says why';
+      const reason = Refusal.is(error) ? error.message : 'the file could not be stored; see the coordinator’s log';
       update(id, { state: 'failed', reason, fix: listed?.fix ?? null, ...(listed !== null && { code: listed.code }) });
       trim();
     }
@@ -305,9 +305,9 @@ function isWanted(known: StoredModelRow, { sha256, scale = 1 }: PullModel, base:
 }
 
 function noBase(name: string): GridError {
-  return new GridError('NOT_FOUND', `the grid keeps no model ${name} that an adapter could change`, {
+  return new GridError('NOT_FOUND', `the grid stores no model ${name} to apply the adapter to`, {
     path: 'base',
-    fix: 'bring it first with `corpgrid models pull SOURCE`; `corpgrid models` lists those that are there',
+    fix: 'add it first with `corpgrid models pull SOURCE`; `corpgrid models` lists the models',
   });
 }
 
@@ -316,7 +316,7 @@ function noPart({ sha256 }: ObjectRef): GridError {
 }
 
 function taken(name: string): GridError {
-  return new GridError('CONFLICT', `the name ${name} stands for another file`, {
+  return new GridError('CONFLICT', `the name ${name} is already used for another file`, {
     path: 'name',
     fix: `give another name, or delete the old model with \`corpgrid models rm ${name}\``,
   });

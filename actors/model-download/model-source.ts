@@ -11,7 +11,7 @@ export interface ModelSource {
 
 export const DEFAULT_HUB = 'https://huggingface.co';
 
-const FIX = 'give hf:OWNER/REPOSITORY/FILE.gguf (with @REVISION, if you like), an http(s) address that ends with .gguf, or a local file';
+const FIX = 'give hf:OWNER/REPOSITORY/FILE.gguf (optionally with @REVISION), an http(s) URL that ends with .gguf, or a local file';
 const SEGMENT = /^[\w.-]+$/;
 
 function refuse(text: string, why: string): never {
@@ -27,9 +27,9 @@ function refuse(text: string, why: string): never {
 export function parseModelSource(text: string, hub: string = DEFAULT_HUB): ModelSource {
   if (text.startsWith('hf:')) return fromHub(text, hub);
   const url = URL.canParse(text) ? new URL(text) : refuse(text, 'it has none of the known forms');
-  if (url.protocol !== 'https:' && url.protocol !== 'http:') refuse(text, `${url.protocol} is no way to fetch a file`);
+  if (url.protocol !== 'https:' && url.protocol !== 'http:') refuse(text, `the protocol ${url.protocol} is not supported`);
   // It would end up in the log and in the list of models.
-  if (url.username !== '' || url.password !== '') refuse('', 'an address with a password in it is not kept');
+  if (url.username !== '' || url.password !== '') refuse('', 'a URL must not contain a password');
   return { text, url: url.href, name: nameOf(text, decodeURIComponent(url.pathname)) };
 }
 
@@ -38,7 +38,8 @@ function fromHub(text: string, hub: string): ModelSource {
   const segments = path.split('/');
   if (more.length > 0 || segments.length < 3) refuse(text, 'it needs an owner, a repository and a file');
   for (const segment of [...segments, revision]) {
-    if (!SEGMENT.test(segment) || segment === '.' || segment === '..') refuse(text, `${JSON.stringify(segment)} is no part of a path`);
+    if (!SEGMENT.test(segment) || segment === '.' || segment === '..')
+      refuse(text, `${JSON.stringify(segment)} is not a valid path segment`);
   }
   const [owner, repository, ...file] = segments;
   return { text, url: `${hub}/${owner}/${repository}/resolve/${revision}/${file.join('/')}`, name: nameOf(text, path) };

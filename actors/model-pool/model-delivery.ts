@@ -20,7 +20,7 @@ export async function deliveryOf(objects: Objects, row: StoredModelRow, contextS
 
 async function fileDeliveryOf(objects: Objects, file: Pick<StoredModelRow, 'sha256' | 'size' | 'chunks'>): Promise<FileDelivery> {
   const chunks = await objects.head(file.chunks);
-  if (chunks === null) throw new GridError('OBJECT_MISSING', `object ${file.chunks} is gone from the store`);
+  if (chunks === null) throw new GridError('OBJECT_MISSING', `object ${file.chunks} is missing from the store`);
   const get = await objects.presignGet({ sha256: file.sha256, size: file.size }, DELIVERY_TTL_SECONDS);
   const getChunks = await objects.presignGet(chunks, DELIVERY_TTL_SECONDS);
   return { size: file.size, get, chunks: { ...chunks, get: getChunks } };

@@ -203,7 +203,7 @@ export class Replicas {
     this.#quieted.clear();
     const entry = retired(this.open);
     if (entry === undefined) return;
-    this.#args.services.log.info({ model: this.#args.model.name, device: entry.device }, 'one replica less will do');
+    this.#args.services.log.info({ model: this.#args.model.name, device: entry.device }, 'unloaded a replica that is no longer needed');
     entry.retiring = true;
     this.releaseDrained(entry);
   }
@@ -300,7 +300,7 @@ export class Replicas {
     const { name } = this.#args.model;
     const code = reasons !== '' && !this.#hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
     return new GridError(code, `model ${name} cannot be served now: ${reasons || this.#whyNone()}`, {
-      fix: '`corpgrid models` shows what it needs, `corpgrid devices` who could serve it',
+      fix: '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
     });
   }
 

@@ -195,7 +195,7 @@ export const placementActor = defineActor({
 
     function readPolicies(): void {
       context.pipe(services.store.tenantPolicies(), (result) => {
-        if (!result.ok) return services.log.warn({ error: result.error }, 'policies of tenants not read');
+        if (!result.ok) return services.log.warn({ error: result.error }, 'tenant policies could not be read');
         for (const [tenant, { weight, maxRunning, maxGpus }] of result.value) {
           book.tenants.setWeight(tenant, weight);
           if (maxRunning === null && maxGpus === null) book.tenants.setRoom(tenant, undefined);

@@ -59,9 +59,9 @@ export const retentionActor = defineActor({
       if (skew <= MOST_SKEW_MS) return;
       throw new GridError(
         'CONFLICT',
-        `this machine's clock is ${Math.round(skew / 3_600_000)} hours from the database's: nothing is swept`,
+        `this machine's clock is ${Math.round(skew / 3_600_000)} hours from the database's: the retention sweep is skipped`,
         {
-          fix: 'set the clocks of both machines',
+          fix: 'synchronise the clocks of both machines',
         },
       );
     }
@@ -78,7 +78,7 @@ export const retentionActor = defineActor({
           goOn,
         });
         next = EVERY_MS;
-        log.info({ ...report }, 'what is old or unwanted was swept');
+        log.info({ ...report }, 'deleted expired and unused data');
         return report;
       } finally {
         await store.endSweep(holder, context.clock.wall() + next);

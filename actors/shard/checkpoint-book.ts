@@ -103,9 +103,12 @@ export function createCheckpointBook({ services, job, epoch, at: begunAt }: Chec
   }
 
   async function noGood({ index, device }: CheckpointEvent, { checkpoint, reason }: CheckpointMessage) {
-    if (from !== undefined && from !== checkpoint.sha256) return 'the attempt was not told to go on from it';
+    if (from !== undefined && from !== checkpoint.sha256) return 'the attempt was not asked to resume from it';
     from = null;
-    log.warn({ job: job.id, shard: index, device, sha256: checkpoint.sha256, reason }, 'a checkpoint is no good: the shard begins anew');
+    log.warn(
+      { job: job.id, shard: index, device, sha256: checkpoint.sha256, reason },
+      'a checkpoint is unusable: the shard restarts from the beginning',
+    );
     await store.dropCheckpoint(job.id, epoch, index, checkpoint.sha256);
     return null;
   }

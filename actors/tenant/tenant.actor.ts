@@ -38,7 +38,7 @@ export const tenantActor = defineActor({
     function tellOfRecovered({ keyId, name }: Principal): void {
       if (!name.startsWith(RECOVERED) || told.has(keyId)) return;
       told.add(keyId);
-      log.warn({ id: keyId, name }, 'an admin key is in use that `corpgrid keys recover` made');
+      log.warn({ id: keyId, name }, 'an admin key created by `corpgrid keys recover` is in use');
     }
 
     function lookUp(hash: string, reply: Reply<Principal | null>): void {

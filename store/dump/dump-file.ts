@@ -80,7 +80,7 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
       await written;
       await link(draft, file).catch((error: unknown) => {
         if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
-        throw new GridError('CONFLICT', `${file} is there already`, { fix: 'choose another name: exports are never written over' });
+        throw new GridError('CONFLICT', `${file} is there already`, { fix: 'choose another name: an export never overwrites a file' });
       });
       await rm(draft);
       await syncFolder(path.dirname(file));
@@ -123,7 +123,7 @@ export async function checkDump(file: string, signal?: AbortSignal): Promise<Dum
   let end: z.infer<typeof End> | null = null;
   for await (const text of linesOf(file, signal)) {
     if (header === null) header = headerOf(file, text);
-    if (end !== null) throw damaged(file, 'it goes on after its end');
+    if (end !== null) throw damaged(file, 'it has data after its end');
     if (text.startsWith('E ')) {
       end = End.safeParse(jsonOf(text.slice(2))).data ?? null;
       if (end === null || end.lines !== lines || end.sha256 !== hash.copy().digest('hex')) throw damaged(file, 'it was altered');
@@ -198,7 +198,7 @@ function jsonOf(text: string): unknown {
 }
 
 function foreign(file: string): GridError {
-  return new GridError('BAD_EXPORT', `${file} is no export of a grid`, { fix: '`corpgrid db export FILE` writes one' });
+  return new GridError('BAD_EXPORT', `${file} is not a grid export`, { fix: '`corpgrid db export FILE` writes one' });
 }
 
 function damaged(file: string, what: string): GridError {

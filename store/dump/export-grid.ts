@@ -42,9 +42,13 @@ export async function exportGrid(options: ExportOptions): Promise<ExportReport> 
   await refuseNewer(orm);
   const schema = (await orm.migrator.getExecuted()).map(({ name }) => name);
   if (schema.length === 0 || (await orm.migrator.getPending()).length > 0) {
-    throw new GridError('CONFLICT', schema.length === 0 ? 'the database holds no grid' : 'the database is of an older CorpGrid', {
-      fix: 'start the grid once with this CorpGrid, and export again',
-    });
+    throw new GridError(
+      'CONFLICT',
+      schema.length === 0 ? 'the database contains no grid' : 'the database was written by an older CorpGrid',
+      {
+        fix: 'start the grid once with this CorpGrid, and export again',
+      },
+    );
   }
   const header: DumpHeader = {
     format: 'corpgrid export',

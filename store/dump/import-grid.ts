@@ -72,7 +72,7 @@ async function undo({ migrator }: MikroORM, stored: readonly string[], objects: 
 async function refuseForeignSchema(orm: MikroORM, { schema }: DumpHeader): Promise<void> {
   const executed = await orm.migrator.getExecuted();
   if (executed.length > 0) {
-    throw new GridError('CONFLICT', 'the database holds a grid already', {
+    throw new GridError('CONFLICT', 'the database already contains a grid', {
       fix: 'import into an empty data folder (--data), or give DATABASE_URL an empty database',
     });
   }

@@ -271,9 +271,9 @@ describe('an export', () => {
     await expect(checkDump(await other(bytes.subarray(0, bytes.length / 2)))).rejects.toMatchObject(refused(/its end is missing/));
     const lines = gunzipSync(bytes).toString().split('\n');
     await expect(checkDump(await other(gzipSync(lines.toSpliced(9, 1).join('\n'))))).rejects.toMatchObject(refused(/altered/));
-    await expect(checkDump(await other(gzipSync(`${lines.join('\n')}R {}\n`)))).rejects.toMatchObject(refused(/goes on after its end/));
-    await expect(checkDump(await other(Buffer.from('create table jobs ();')))).rejects.toMatchObject(refused(/no export/));
-    await expect(checkDump(await other(gzipSync('{}\n')))).rejects.toMatchObject(refused(/no export/));
+    await expect(checkDump(await other(gzipSync(`${lines.join('\n')}R {}\n`)))).rejects.toMatchObject(refused(/has data after its end/));
+    await expect(checkDump(await other(Buffer.from('create table jobs ();')))).rejects.toMatchObject(refused(/not a grid export/));
+    await expect(checkDump(await other(gzipSync('{}\n')))).rejects.toMatchObject(refused(/not a grid export/));
     await expect(checkDump(`${file}.none`)).rejects.toMatchObject({ code: 'NOT_FOUND' });
     const newer = await rewritten(file, ([head = '', ...rest]) => [head.replace('"version":1', '"version":2'), ...rest]);
     await expect(checkDump(newer)).rejects.toMatchObject(refused(/version 2/));

@@ -29,7 +29,7 @@ describe('a checkpoint', () => {
     await untilPresent(grid, [second.device]);
     await waitUntil('the job is done', async () => (await grid.client.job(id)).state === 'done', 200_000);
 
-    const [taken] = said(grid.coordinator.output(), 'a shard goes on from a checkpoint');
+    const [taken] = said(grid.coordinator.output(), 'a shard resumes from a checkpoint');
     expect(taken).toMatchObject({ device: second.device, of: first?.device });
     // What the first agent had done by then was not run again.
     expect(taken?.steps).toBeGreaterThanOrEqual(kept?.steps ?? STEPS);

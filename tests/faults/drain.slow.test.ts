@@ -27,7 +27,7 @@ describe('a machine that is drained', () => {
     const second = await grid.startAgent('b');
     await untilPresent(grid, [second.device]);
     await waitUntil('the job is done', async () => (await grid.client.job(id)).state === 'done', 200_000);
-    expect(grid.coordinator.output()).toContain('a shard goes on from a checkpoint');
+    expect(grid.coordinator.output()).toContain('a shard resumes from a checkpoint');
     expect(await attempts()).toEqual([
       [device, 'released'],
       [second.device, 'voted'],

@@ -37,7 +37,7 @@ it('a machine that its owner pauses gives its shard back with a checkpoint, keep
   expect((await grid.corpgrid('agent', 'resume', ...state)).code).toBe(0);
   await waitUntil('the job is done', async () => (await grid.client.job(id)).state === 'done', 200_000);
   expect(await attempts()).toEqual(['released', 'voted']);
-  expect(grid.coordinator.output()).toContain('a shard goes on from a checkpoint');
+  expect(grid.coordinator.output()).toContain('a shard resumes from a checkpoint');
   const output = await (await grid.client.output(id, 0)).arrayBuffer();
   expect(Buffer.from(output).equals(walkAlone(WALK))).toBe(true);
 });

@@ -239,7 +239,7 @@ describe('a shard whose command is larger than a message may be', () => {
       const changes = { args: ['{text}'.repeat(600)], shards: { grid: { text: ['x'.repeat(16_000)] } }, maxFailures: 2 };
       await grid.submit(JOB, 1, 1, { changes });
       expect(await runToEnd(stage, grid)).toBe('failed');
-      expect((await grid.store.findJob(JOB))?.reason).toMatch(/2 attempts failed, the last one: .* larger than a message/);
+      expect((await grid.store.findJob(JOB))?.reason).toMatch(/2 attempts failed, the last one: .* exceed the size limit of a message/);
       expect(device.connected).toBe(true);
     });
   });

@@ -97,7 +97,7 @@ it('a job that cannot run again without one that is deleted says so: it told peo
     await expect(grid.jobService.retry(NEXT, AGAIN, by)).rejects.toMatchObject({
       code: 'NOT_FOUND',
       message: expect.stringContaining(`needs job ${FIRST}, which is deleted`),
-      fix: expect.stringContaining('submit that one again'),
+      fix: expect.stringContaining('submit that job again'),
     });
     await grid.close();
   });

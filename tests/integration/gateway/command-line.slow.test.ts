@@ -149,7 +149,7 @@ describe('the command line', () => {
       const { id } = JSON.parse(ended.stdout) as JobSummary;
       const { shards, counts } = await grid.client.job(id);
       expect([shards, counts.failed]).toEqual([2, 0]);
-      await expectRefusal(['delete', id], 1, [/only jobs that are over can be deleted/, /fix: cancel it first/]);
+      await expectRefusal(['delete', id], 1, [/only finished jobs can be deleted/, /fix: cancel it first/]);
       expect((await run(['cancel', id])).code).toBe(0);
       expect(await run(['delete', id])).toMatchObject({ code: 0, stdout: `deleted ${id}\n` });
       await expectRefusal(['jobs', id], 2, [/no job/]);

@@ -42,7 +42,7 @@ it('what the disk had damaged was never uploaded again: every job that named it 
   await damage(input);
   expect(await submit()).toMatchObject({
     code: 1,
-    stdout: expect.stringMatching(/has other bytes than promised.*damaged and is removed: submit/) as string,
+    stdout: expect.stringMatching(/has other bytes than promised.*damaged and has been removed: submit/) as string,
   });
   expect(await submit(), 'the damaged input is uploaded again').toMatchObject({ code: 0 });
 

@@ -115,7 +115,7 @@ it('a grid moves into a new folder: what was sealed stays proven, its machines c
   });
   await writeFile(`${file}.foreign`, 'something else');
   const foreign = await grid.corpgrid('db', 'import', `${file}.foreign`, '--data', `${data}.new`);
-  expect(foreign).toMatchObject({ code: 2, stderr: expect.stringContaining('no export of a grid') });
+  expect(foreign).toMatchObject({ code: 2, stderr: expect.stringContaining('is not a grid export') });
   expect(existsSync(`${data}.new`)).toBe(false);
 
   await grid.coordinator.stop();

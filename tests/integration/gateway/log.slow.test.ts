@@ -20,7 +20,7 @@ it('a log that was emptied counted as bad input, and not as one that was cut', a
   await writeFile(kept, head);
   expect(await grid.corpgrid('log', '--kept', kept)).toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(/the log has 0 manifests, not 2\n.*its log was cut/) as string,
+    stderr: expect.stringMatching(/the log has 0 manifests, not 2\n.*its log was truncated/) as string,
   });
   // With --keys the check was left out without a word.
   expect(await grid.corpgrid('log', '--kept', kept, '--keys', keys)).toMatchObject({

@@ -21,7 +21,7 @@ it('a lost admin key locked everybody out for good: whoever has the data folder 
     stderr: expect.stringMatching(/created the admin key .*\nstill valid: .*"first admin"/) as string,
   });
   expect(await whoami(first.stdout.trim())).toMatchObject({ role: 'admin', name: expect.stringMatching(/^recovered by /) as string });
-  await waitUntil('the coordinator tells of it', () => grid.coordinator.output().includes('`corpgrid keys recover` made'));
+  await waitUntil('the coordinator tells of it', () => grid.coordinator.output().includes('created by `corpgrid keys recover` is in use'));
 
   await grid.coordinator.stop();
   const second = await recover();

@@ -77,7 +77,7 @@ describe('models that are pulled', () => {
     const other = path.join(grid.folder, 'other.gguf');
     writeTinyLlama(other, { contextLength: 2_048 });
     const refused = await grid.corpgrid('models', 'pull', other, '--name', 'mine');
-    expect(refused).toMatchObject({ code: 1, stderr: expect.stringContaining('stands for another file') });
+    expect(refused).toMatchObject({ code: 1, stderr: expect.stringContaining('is already used for another file') });
     expect(await grid.corpgrid('models', 'rm', 'mine')).toMatchObject({ code: 0 });
     expect((await models()).map((m) => m.name)).not.toContain('mine');
     expect(await grid.corpgrid('models', 'rm', 'mine')).toMatchObject({ code: 2 });

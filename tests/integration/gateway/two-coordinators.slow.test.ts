@@ -69,7 +69,7 @@ describe('models of two coordinators', () => {
   it('belong to one grid: both coordinators have its key', async () => {
     const there = await createGridClient({ url: second.url, key: grid.adminKey }).whoami();
     expect(there.gridKey).toBe(grid.gridKey);
-    await waitUntil('the second one warns', () => second.output().includes('each coordinator notices silent devices by itself'));
+    await waitUntil('the second one warns', () => second.output().includes('each coordinator detects unresponsive devices separately'));
   });
 
   it('come from no coordinator that keeps its objects elsewhere: correct jobs failed for want of their modules', async () => {

@@ -73,7 +73,7 @@ describe('a generation that moves', () => {
       a.end(LOST);
       await stage.host.settle();
       expect(answer.text).toBe('one two');
-      expect(answer.result).toContain('its engine tells no tokens');
+      expect(answer.result).toContain('its engine does not report tokens');
       expect(b.asked).toHaveLength(0);
       expect(await play.usage()).toEqual({ requests: 1, completionTokens: 2 });
     });
@@ -295,7 +295,7 @@ describe('a generation that moves', () => {
         a.end(signed);
       }
       await stage.host.settle();
-      expect(all.map(({ result }) => result)).toEqual([null, null, expect.stringMatching(/^failed: MODEL_FAILED .*nobody can agree/)]);
+      expect(all.map(({ result }) => result)).toEqual([null, null, expect.stringMatching(/^failed: MODEL_FAILED .*no quorum can confirm/)]);
       for (const [index, agree] of [2, 1].entries()) waiting[index]?.quorum?.asker.judged({ agree, why: 'so it is' });
       await stage.host.settle();
       expect(all[0]).toMatchObject({ text: WHOLE, result: { finish: 'length', device: 'a' } });

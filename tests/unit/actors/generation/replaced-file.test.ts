@@ -25,7 +25,7 @@ describe('an answer whose model’s name is given to another file while it waits
       await stage.host.settle();
       after.end();
       await stage.host.settle();
-      expect(begun.result).toMatch(/^failed: MODEL_FAILED .*another file/);
+      expect(begun.result).toMatch(/^failed: MODEL_FAILED .*the model was replaced/);
       expect(after.asked.map(({ generation }) => generation)).toEqual([uuid(2)]);
       expect(await play.usage()).toMatchObject({ completionTokens: 2 });
     });
@@ -57,7 +57,7 @@ describe('an answer whose model’s name is given to another file while it waits
       await stage.host.settle();
       play.replaced([after]);
       await stage.host.settle();
-      expect(audit.result).toMatch(/^failed: MODEL_FAILED .*another file/);
+      expect(audit.result).toMatch(/^failed: MODEL_FAILED .*the model was replaced/);
     });
   });
 

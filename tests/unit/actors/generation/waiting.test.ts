@@ -29,7 +29,7 @@ describe('a generation that finds no place for an hour', () => {
       play.ask(2, 'other');
       await stage.host.advance(10_000);
       expect(one.cancelled).toEqual([uuid(1)]);
-      expect(waits.result).toMatch(/^failed: UNREACHABLE .*its turn did not come again/);
+      expect(waits.result).toMatch(/^failed: UNREACHABLE .*it was not scheduled again in time/);
     });
   });
 });

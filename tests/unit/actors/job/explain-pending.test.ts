@@ -43,7 +43,7 @@ describe('why a shard is pending', () => {
     expect(hold({ shard: { index: 0, state: 'leased', wanted: 1, retryAt: 5_001 } })).toBe('retry');
     expect(hold({ shard: { index: 0, state: 'leased', wanted: 1, retryAt: 5_000 } })).toBe('none');
     expect(hold({})).toBe('none');
-    expect(explainPending({ ...facts, shard: { index: 0, state: 'voting', wanted: 0 } }).text).toContain('waits for no device');
+    expect(explainPending({ ...facts, shard: { index: 0, state: 'voting', wanted: 0 } }).text).toContain('is not waiting for a device');
     expect(explainPending({ ...facts, blocks: { ...BLOCKS, eligible: 2 } }).text).toContain('waits for its turn');
     expect(explainPending({ ...facts, devices: [] }).text).toContain('tokens create');
   });

@@ -109,7 +109,7 @@ describe('the checkpoints of one attempt', () => {
     const { say, keep, kept, book } = await scene();
     await keep('one', 10);
     book.given(null);
-    expect(await say('refused', refOf('one'))).toBe('the attempt was not told to go on from it');
+    expect(await say('refused', refOf('one'))).toBe('the attempt was not asked to resume from it');
     expect(await kept()).toHaveLength(1);
     book.given(refOf('one').sha256);
     expect(await say('refused', refOf('one'))).toBeNull();
