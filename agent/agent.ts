@@ -191,7 +191,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const [sensed, paused] = [await vitals(), await readPaused()];
     if (paused !== null) {
       const until = paused.until === null ? {} : { until: new Date(paused.until).toISOString() };
-      log.warn(until, 'this machine is paused by its owner; `corpgrid agent resume` ends that');
+      log.warn(until, 'this machine is paused by its owner; resume it with `corpgrid agent resume`');
     }
     const epochs = await openEpochs(folder.root);
     tracing = tracingOfProcess();
@@ -273,7 +273,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
               if (!troubles.has(reason)) log.warn({ reason }, 'the grid cannot be reached, trying again');
               troubles.add(reason);
             },
-            onFault: (error) => log.warn({ error }, 'the link to the grid met a fault'),
+            onFault: (error) => log.warn({ error }, 'the connection to the grid had an error'),
           }),
         onRefused: options.onRefused,
         onState: options.onState,
@@ -306,7 +306,7 @@ function sayGpus(gpus: Capabilities['gpus'], problems: readonly string[], log: L
     if (engine === undefined) log.warn({ gpu: name, reason: unused }, 'models do not use this GPU');
     else log.info({ gpu: name, memoryBytes, engine }, 'models use this GPU');
   }
-  for (const problem of problems) log.warn({ problem }, 'GPUs could not be looked for');
+  for (const problem of problems) log.warn({ problem }, 'GPU detection failed');
 }
 
 /** The coordinators by turns: the one that answered last is tried first, then each of the others. */
@@ -347,7 +347,7 @@ async function join(folder: string, key: KeyPair, { url, more = [], token, name 
   if (token === undefined) {
     throw new GridError('BAD_TOKEN', 'this machine is not enrolled yet', {
       path: '--token',
-      fix: 'make a token on the grid with `corpgrid tokens create` and give it with --token',
+      fix: 'create a token with `corpgrid tokens create` and pass it with --token',
     });
   }
   return enrol({ url, more, token, name: name ?? hostname(), key, folder });
@@ -375,7 +375,7 @@ async function readUpstreams({ upstreams = [], upstreamKey, contextSize, log }: 
     const ids = await upstreamModels(url, upstreamKey, AbortSignal.timeout(UPSTREAM_MS)).catch((cause: unknown) => {
       throw new GridError('BAD_CONFIGURATION', `the upstream ${url} does not list its models: ${messageOf(cause)}`, {
         path: '--upstream',
-        fix: 'give the address up to and with /v1 of a server that runs, and its key in CORPGRID_UPSTREAM_KEY',
+        fix: 'give the base URL (ending in /v1) of a running server, and its API key in CORPGRID_UPSTREAM_KEY',
         cause,
       });
     });
@@ -415,7 +415,7 @@ async function ggufFiles(given: string): Promise<string[]> {
   if (there === null)
     throw new GridError('BAD_CONFIGURATION', `there is no model file or folder ${given}`, {
       path: '--models',
-      fix: 'give a .gguf file or a folder that holds some',
+      fix: 'give a .gguf file or a folder that contains such files',
     });
   if (!there.isDirectory()) return [given];
   const names = await readdir(given);

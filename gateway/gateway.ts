@@ -143,7 +143,7 @@ function isSmall({ headers }: FastifyRequest): boolean {
 function listenRefusal(error: unknown, host: string, port: number): unknown {
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
   if (code === 'EADDRINUSE') {
-    const fix = 'choose another with --port, or end the program that listens there';
+    const fix = 'choose another port with --port, or stop the program that uses this one';
     return new GridError('BAD_CONFIGURATION', `port ${port} on ${host} is taken by another program`, { path: '--port', fix });
   }
   if (code === 'EACCES') {
@@ -152,7 +152,7 @@ function listenRefusal(error: unknown, host: string, port: number): unknown {
   }
   if (code === 'EADDRNOTAVAIL' || code === 'ENOTFOUND' || code === 'EAI_AGAIN' || code === 'EINVAL') {
     const fix = 'give 127.0.0.1 for this machine alone, 0.0.0.0 for the network, or an address that this machine has';
-    return new GridError('BAD_CONFIGURATION', `${JSON.stringify(host)} is no address of this machine`, { path: '--listen', fix });
+    return new GridError('BAD_CONFIGURATION', `${JSON.stringify(host)} is not an address of this machine`, { path: '--listen', fix });
   }
   return error;
 }
@@ -206,7 +206,7 @@ async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
     const address = request.url.split('?')[0] ?? '';
     // An OpenAI client that was given the grid's address alone: it shows only what comes in OpenAI's form.
     const isShort = app.hasRoute({ method: request.method, url: `/v1${address}` });
-    const fix = isShort ? { fix: 'the OpenAI API is below /v1: end the base URL of the client with it' } : {};
+    const fix = isShort ? { fix: "the OpenAI-compatible API is under /v1: add /v1 to the client's base URL" } : {};
     const problem = new GridError('NOT_FOUND', `nothing answers ${request.method} ${address}`, fix);
     if (!isShort && !request.url.startsWith('/v1/')) return sendProblem(reply, request, problem);
     const { status, body } = openAiError(problem, request.id);

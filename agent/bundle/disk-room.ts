@@ -36,7 +36,9 @@ export class NoRoomError extends Error {}
 async function checkRoom(needed: number, look: () => Promise<Disk>): Promise<void> {
   const { free, total } = await look();
   if (free - needed >= Math.min(RESERVE_BYTES, total / 50)) return;
-  throw new NoRoomError(`its machine has no room for the input: ${gib(needed)} GiB are to come, and ${gib(free)} GiB of its disk are free`);
+  throw new NoRoomError(
+    `its machine has too little disk space for the input: ${gib(needed)} GiB are needed, and ${gib(free)} GiB are free`,
+  );
 }
 
 function gib(bytes: number): string {

@@ -45,7 +45,7 @@ function readFrom<T>(path: string, parse: (source: ByteSource) => T): T {
       `The model file ${path} is not a GGUF file that CorpGrid would load: ${error.where}: ${error.message}.`,
       {
         path: error.where,
-        fix: 'Take a whole, unmodified model file in GGUF format.',
+        fix: 'Use a complete, unmodified model file in GGUF format.',
         cause: error,
       },
     );

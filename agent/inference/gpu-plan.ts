@@ -111,10 +111,10 @@ function refusalOf(
   wish: GpuWish,
   environment: PlanOptions['environment'],
 ): Unused | null {
-  if (wish === 'off') return { reason: 'its owner keeps it (--gpu off)' };
-  if (wish !== 'auto' && !wish.includes(at)) return { reason: 'its owner keeps it (--gpu names others)' };
+  if (wish === 'off') return { reason: 'disabled by its owner (--gpu off)' };
+  if (wish !== 'auto' && !wish.includes(at)) return { reason: 'disabled by its owner (--gpu selects others)' };
   if (wish === 'auto' && gpu.integrated)
-    return { reason: 'it is made for the screen and no faster than the processor', fix: `--gpu ${at} uses it all the same` };
+    return { reason: 'it is a display GPU and no faster than the CPU', fix: `use it anyway with --gpu ${at}` };
   const shown = gpu.backend === 'cuda' ? environment[CUDA_VISIBLE]?.split(',') : undefined;
   const number = String(found.filter((other) => other.backend === 'cuda').indexOf(gpu));
   const isShown = shown?.some((name) => name === number || (name.startsWith('GPU-') && gpu.uuid?.startsWith(name) === true)) ?? true;
@@ -133,5 +133,5 @@ function mistaken(found: readonly FoundGpu[], order: readonly number[], seen: nu
   const dedicated = found.filter((gpu) => !gpu.integrated).length;
   const told = found.length === 1 || found.every((gpu) => gpu.pci !== null);
   if (seen > 0 && told && (seen === order.length || seen === dedicated)) return null;
-  return { reason: `Vulkan sees ${seen} of the GPUs, the system ${found.length}: which is which cannot be told` };
+  return { reason: `Vulkan reports ${seen} GPUs and the system ${found.length}, so they cannot be matched` };
 }

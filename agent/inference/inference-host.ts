@@ -102,9 +102,9 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
 
   const watchdog = createWatchdog(host, limits.silenceMs, () =>
     // An upstream is silent for reasons of its own too, such as loading a model.
-    condemn('HOST_SILENT', `the engine gave no sign of life for ${limits.silenceMs} ms`, session?.process.pid !== undefined),
+    condemn('HOST_SILENT', `the engine was unresponsive for ${limits.silenceMs} ms`, session?.process.pid !== undefined),
   );
-  const pulse = createWatchdog(host, limits.frozenMs, () => condemn('HOST_SILENT', `its process stood still for ${limits.frozenMs} ms`));
+  const pulse = createWatchdog(host, limits.frozenMs, () => condemn('HOST_SILENT', `its process was frozen for ${limits.frozenMs} ms`));
   let computes = false;
 
   function rest(): void {
@@ -246,8 +246,8 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     if (adapterFile !== undefined) {
       const found = await inspectFile(adapterFile.path, adapterFile, signal);
       if (found.sha256 !== adapterFile.sha256) {
-        throw new GridError('HASH_MISMATCH', `The adapter ${found.path} is not the one that it was.`, {
-          fix: 'Put the right file there, or register the model anew.',
+        throw new GridError('HASH_MISMATCH', `The adapter file ${found.path} has changed.`, {
+          fix: 'Restore the file, or register the model again.',
         });
       }
       adapterFile = found;
@@ -255,7 +255,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     file = await inspectModelFile(modelPath, file, signal);
     if (expected !== undefined && file.sha256 !== expected) {
       throw new GridError('HASH_MISMATCH', `The model file ${modelPath} has the SHA-256 ${file.sha256}, expected ${expected}.`, {
-        fix: 'Put the right file there, or register the model anew.',
+        fix: 'Restore the file, or register the model again.',
       });
     }
     return adapterFile === undefined ? [file] : [file, adapterFile];

@@ -34,7 +34,7 @@ export async function readMembership(folder: string): Promise<Membership | null>
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null;
     throw new GridError('BAD_CONFIGURATION', `${path.join(folder, 'grid.json')} cannot be read`, {
-      fix: 'remove the state folder and enrol the machine anew',
+      fix: 'remove the state folder and enrol the machine again',
       cause: error,
     });
   }

@@ -118,7 +118,7 @@ export async function openJournal(
   /** The oldest go first. */
   async function makeRoom(votes: number, bytes: number, dropped?: (vote: VoteMessage) => void): Promise<void> {
     for (const [key, { at, vote }] of kept) {
-      if (clock.wall() - at > KEEP_MS) await drop(key, 'a vote that nobody took for a day dropped');
+      if (clock.wall() - at > KEEP_MS) await drop(key, 'dropped a vote that no coordinator acknowledged for a day');
       else if (kept.size + votes > mostVotes || held + bytes > mostBytes) await drop(key, 'too many unsettled votes: the oldest dropped');
       else return;
       dropped?.(vote);

@@ -35,7 +35,10 @@ export async function rotateKey({ folder, key, membership, unsettled, wanted, lo
   const file = path.join(folder, `${NEXT}.key`);
   if (!wanted && !existsSync(file)) return key;
   if (unsettled > 0 && !existsSync(file)) {
-    log.warn({ unsettled }, 'the key stays until the grid has settled the votes that it signed; start with --new-key again');
+    log.warn(
+      { unsettled },
+      'the key cannot be replaced until the grid has processed the votes that it signed; then start with --new-key again',
+    );
     return key;
   }
   const next = loadOrCreateKey(folder, NEXT);
@@ -70,7 +73,7 @@ async function ask(url: string, request: object): Promise<void> {
   });
   const answer = await response.text();
   if (response.ok) return;
-  throw new GridError('CONFLICT', `the grid does not take the new key: ${answer}`, {
+  throw new GridError('CONFLICT', `the grid rejected the new key: ${answer}`, {
     fix: 'remove device-next.key from the state folder to stay with the old one',
   });
 }

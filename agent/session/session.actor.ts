@@ -137,7 +137,7 @@ export const sessionActor = defineActor({
       pipe: (work, then) => context.pipe(work, then),
       dropped(vote) {
         outbox.forget(vote.fence);
-        tellFailed(vote, 'its machine had no room left for results that wait', 'machine');
+        tellFailed(vote, 'its machine had no space left for pending results', 'machine');
       },
     });
     context.onStop(() => writer.idle());
@@ -151,7 +151,7 @@ export const sessionActor = defineActor({
         for (const { ref } of attempts.values()) ref.checkpointNow();
       },
       release: () => {
-        for (const held of attempts.values()) giveBack(held, 'the machine is drained and its grace is over');
+        for (const held of attempts.values()) giveBack(held, 'the machine is draining and its grace period has ended');
       },
       drained: () => void send({ type: 'drained' }),
     });
@@ -264,7 +264,7 @@ export const sessionActor = defineActor({
       const key = fenceText(command.fence);
       takesFaults = command.reports === true;
       if (attempts.has(key) || stoppedEarly.delete(key)) return;
-      if (drain.on) return giveBack(command, 'the machine drains and takes nothing new');
+      if (drain.on) return giveBack(command, 'the machine is draining and accepts no new work');
       if (vitals.paused !== undefined && command.through !== undefined) return giveBack(command, PAUSED);
       if (isDiskFull(vitals) && command.through !== undefined) return giveBack(command, 'disk full: its machine takes no jobs');
       const admitted = await admits(command.partition, command.fence.epoch);
@@ -305,7 +305,7 @@ export const sessionActor = defineActor({
           checkpointNow: () => void ref.checkpointNow(),
           resultPatienceMs: resultPatienceMs(limits),
           giveBack() {
-            if (attempts.has(key)) giveBack(command, 'its machine was wanted back');
+            if (attempts.has(key)) giveBack(command, 'its machine was reclaimed by its user');
           },
         });
       const held = { ref, fence, job, shard, way: through === undefined ? null : createWay(), through: through ?? [] };
@@ -398,8 +398,8 @@ export const sessionActor = defineActor({
           return tellModels(message, models, logs);
         case 'drain':
           // Each session begins with how it is: only what changes is news.
-          if (message.on) log.info({ graceSeconds: message.graceSeconds }, 'the grid drains this machine: it takes nothing new');
-          else if (drain.on) log.info({}, 'this machine takes work again');
+          if (message.on) log.info({ graceSeconds: message.graceSeconds }, 'the grid is draining this machine: it accepts no new work');
+          else if (drain.on) log.info({}, 'this machine accepts work again');
           // A coordinator that gives no grace would not understand the answers: it sends nothing new and waits.
           if (message.on && message.graceSeconds !== undefined) drain.begin(message.graceSeconds * 1_000);
           else drain.end();

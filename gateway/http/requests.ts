@@ -19,13 +19,13 @@ const ASK = { timeoutMs: 5_000 };
 
 export async function authenticate(tenants: TenantRef, key: string | undefined): Promise<Principal> {
   if (key === undefined || key === '') {
-    throw new GridError('UNAUTHENTICATED', 'no key came with the request', {
+    throw new GridError('UNAUTHENTICATED', 'the request has no API key', {
       fix: 'send `Authorization: Bearer cg_…`; the first start printed an admin key',
     });
   }
   const principal = await tenants.authenticate(key, ASK);
   if (principal === null)
-    throw new GridError('UNAUTHENTICATED', 'the key is unknown or revoked', { fix: '`corpgrid keys create` makes a new one' });
+    throw new GridError('UNAUTHENTICATED', 'the key is unknown or revoked', { fix: 'create a new one with `corpgrid keys create`' });
   return principal;
 }
 
@@ -58,7 +58,7 @@ export function parse<T extends z.ZodType>(schema: T, value: unknown, code: 'BAD
   if (result.success) return result.data;
   const { path, message } = explainIssues(result.error);
   // Every field of a spec has its line there.
-  throw new GridError(code, message, code === 'BAD_SPEC' ? { path, fix: 'docs/job-spec.md says what each field takes' } : { path });
+  throw new GridError(code, message, code === 'BAD_SPEC' ? { path, fix: 'docs/job-spec.md describes each field' } : { path });
 }
 
 /** The answer to a failure. What is not an expected one says nothing of the inside. */
@@ -69,8 +69,8 @@ export function problemOf(thrown: unknown, requestId?: string): ProblemJson {
     const refused = serverRefusal(error);
     if (refused !== null) return { code: refused.status === 413 ? 'TOO_LARGE' : 'BAD_REQUEST', message: refused.message, ...id };
     if (statusOf(error) === 503)
-      return { code: 'UNREACHABLE', message: 'the grid could not answer this right now', fix: 'try again', ...id };
-    return { code: 'INTERNAL', message: 'something went wrong inside the grid', ...id };
+      return { code: 'UNREACHABLE', message: 'the grid could not serve this request right now', fix: 'try again', ...id };
+    return { code: 'INTERNAL', message: 'the grid had an internal error', ...id };
   }
   return {
     code: error.code,

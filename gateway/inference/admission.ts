@@ -102,7 +102,7 @@ export class AdmissionControl {
 function messageOf({ limit, retryAfterMs }: Admission, { limits }: KeyMeter): string {
   const wait = `Please try again in ${Math.max(1, Math.ceil(retryAfterMs / 1_000))} s.`;
   if (limit === 'budget')
-    return `The budget of this key, ${limits.monthlyTokens} tokens a month, is used up. It begins anew with the next month.`;
+    return `The budget of this key, ${limits.monthlyTokens} tokens a month, is used up. It resets at the start of the next month.`;
   if (limit === 'tokens') return `Rate limit reached: ${limits.tokensPerMinute} tokens a minute. ${wait}`;
   return `Rate limit reached: ${limits.requestsPerMinute} requests a minute. ${wait}`;
 }

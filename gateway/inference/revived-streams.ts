@@ -50,7 +50,7 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
     kept.giveUp = () => reply.cancel();
     const late = host.scheduler.after(AGENTS_BACK_MS, () => {
       complete();
-      const lost = new GridError('UNREACHABLE', 'A choice was lost with its machine.', { fix: 'Ask again from the beginning.' });
+      const lost = new GridError('UNREACHABLE', 'The device that was generating a choice was lost.', { fix: 'Send the request again.' });
       for (let index = 0; index < choice.of; index++) if (!choices.has(index)) reply.sinkOf(index).failed(lost);
     });
     const complete = (): void => {

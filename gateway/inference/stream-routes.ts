@@ -27,7 +27,7 @@ export function streamRoutes(scope: FastifyInstance, { args, streams }: Streamin
     const { from } = parse(Query, request.query);
     const stream = await streams.awaited(id, by.keyId);
     if (stream === null) {
-      throw new GridError('NOT_FOUND', `There is no stream '${id}' any more.`, { path: 'id', fix: 'Ask again from the beginning.' });
+      throw new GridError('NOT_FOUND', `There is no stream '${id}' any more.`, { path: 'id', fix: 'Send the request again.' });
     }
     const last = LAST_EVENT.exec(String(request.headers['last-event-id'] ?? ''))?.groups;
     const seen = from ?? (last?.['id'] === id ? last['position'] : undefined) ?? '0';

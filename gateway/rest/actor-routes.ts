@@ -24,7 +24,7 @@ export function actorRoutes(app: FastifyInstance, { tenants, actors }: GatewayAr
     if (found === undefined) {
       throw new GridError('NOT_FOUND', `there is no actor ${path} on this coordinator`, {
         path: 'path',
-        fix: '`corpgrid actors` lists those that there are',
+        fix: '`corpgrid actors` lists them',
       });
     }
     return actors.examine(found, ASK);

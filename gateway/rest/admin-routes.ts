@@ -69,9 +69,9 @@ export function adminRoutes(app: FastifyInstance, { tenants, services }: Gateway
     requireAdmin(by);
     const { id } = parse(ById, request.params);
     if (!(await tenants.revokeToken(id, ASK))) {
-      throw new GridError('NOT_FOUND', `no token ${id} that lets machines in: it is unknown, used up, expired or already revoked`, {
+      throw new GridError('NOT_FOUND', `no token ${id} is valid: it is unknown, used up, expired or already revoked`, {
         path: 'id',
-        fix: '`corpgrid tokens list` names them',
+        fix: '`corpgrid tokens list` shows the valid tokens',
       });
     }
     services.log.info({ id, by: by.name }, 'enrolment token revoked');

@@ -26,7 +26,7 @@ export function enrolRoute(app: FastifyInstance, { services, host, randomBytes }
     const id = `dev-${[...randomBytes(10)].map((b) => ID_ALPHABET[b % ID_ALPHABET.length]).join('')}`;
     const device = await services.store.enrol(secretHash(token, sha256), { id, name, publicKey }, host.clock.wall());
     if (device === null) {
-      throw new GridError('BAD_TOKEN', 'the enrolment token is unknown, spent, expired or revoked', {
+      throw new GridError('BAD_TOKEN', 'the enrolment token is unknown, used up, expired or revoked', {
         path: 'token',
         fix: 'ask an administrator for a new one: `corpgrid tokens create`',
       });
@@ -51,7 +51,7 @@ export function enrolRoute(app: FastifyInstance, { services, host, randomBytes }
     // The machine lost our answer and asks again.
     if (known?.publicKey === to && known.state !== 'revoked') return { device };
     if (!(await services.store.rotateKey(device, { from, to }, host.clock.wall()))) {
-      throw new GridError('CONFLICT', 'this is not the key of the device, or the new one is or was a key already', { path: 'from' });
+      throw new GridError('CONFLICT', "this is not the device's current key, or the new key has been used before", { path: 'from' });
     }
     services.log.info({ device }, 'key of a device replaced');
     return { device };

@@ -174,7 +174,7 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, rando
       .header('etag', `"${ref.sha256}"`);
     if (bytes !== null) return reply.send(Buffer.from(bytes));
     const opened = await objects.open(ref.sha256);
-    if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is gone from the store`);
+    if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is missing from the store`);
     return reply.header('content-length', opened.size).send(opened.stream satisfies Readable);
   }
 }

@@ -103,7 +103,7 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
 }
 
 function unknown(name: string): GridError {
-  return new GridError('NOT_FOUND', `there is no model ${name}`, { path: 'name', fix: '`corpgrid models` lists those that are there' });
+  return new GridError('NOT_FOUND', `there is no model ${name}`, { path: 'name', fix: '`corpgrid models` lists them' });
 }
 
 function modelReport({ model, stored, fitsOn, fitsGpusOf, needsBytes, replicas }: PoolReport): ModelReport {

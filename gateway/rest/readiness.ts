@@ -50,7 +50,7 @@ export function createReadiness({
   const probes = [
     probe('database', 'PostgreSQL does not answer', () => store.tenantPolicies()),
     probe('objects', 'the object store does not answer', () => objects.head(NO_OBJECT)),
-    probe('presence', 'Redis does not answer: silent devices are noticed later', () => presence.remove('readyz', 'nobody')),
+    probe('presence', 'Redis does not answer: unresponsive devices are detected later', () => presence.remove('readyz', 'nobody')),
   ];
 
   return async () => {

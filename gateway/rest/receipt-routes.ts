@@ -25,7 +25,7 @@ export function receiptRoutes(app: FastifyInstance, { tenants, services, answers
     // Whose it is must not show to others.
     if (row === null || (scope !== null && row.tenant !== scope)) {
       throw new GridError('NOT_FOUND', `there is no receipt of an answer ${id}`, {
-        fix: 'answers of engines that do not tell their tokens are not signed; others are when they ended by themselves',
+        fix: 'a completion is signed only if it finished normally and its engine reports tokens',
       });
     }
     return receiptOf(row, services.key);

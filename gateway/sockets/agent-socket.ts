@@ -42,7 +42,7 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
       const hello = AgentHello.safeParse(session.hello);
       if (!hello.success) {
         services.log.warn({ device: session.peer, error: hello.error }, 'hello refused');
-        return session.close('the hello does not fit this coordinator: run the same version of CorpGrid on both');
+        return session.close("the agent's handshake is incompatible with this coordinator: run the same version of CorpGrid on both");
       }
       // Sessions are stored in batches, so text that PostgreSQL refuses would also fail those of other devices.
       const field = unlastingText(hello.data.capabilities)?.join('.');

@@ -37,7 +37,7 @@ export function holdStrangers(engine: Server['engine']): (session: Session) => v
     // A proxy may leave an `Upgrade` in the head of what is none; then others use the connection after it.
     if (response instanceof ServerResponse) {
       const isSmall = headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) <= STRANGERS_BYTES;
-      return next(isSmall || isKnown() ? undefined : new Error('a stranger sends too much'));
+      return next(isSmall || isKnown() ? undefined : new Error('an unauthenticated client sent too much data'));
     }
     const before = socket.bytesRead;
     socket.on('data', function count() {

@@ -31,7 +31,7 @@ interface Visitor {
 }
 
 function noKey(): GridError {
-  return new GridError('UNAUTHENTICATED', 'no key came with the connection', { fix: 'connect with io(url, { auth: { key: "cg_…" } })' });
+  return new GridError('UNAUTHENTICATED', 'the connection has no API key', { fix: 'connect with io(url, { auth: { key: "cg_…" } })' });
 }
 
 /** Job submission and the live feed over socket.io. The events are defined in contract/api/live.ts. */

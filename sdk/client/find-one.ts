@@ -88,7 +88,7 @@ export function findOne<T extends Named>(given: string, all: readonly T[], { wha
   if (others.length === 0) return one.id;
   const ids = found.slice(0, 5).map((one) => (about === undefined ? one.id : `${one.id} (${about(one)})`));
   const more = found.length > ids.length ? ' ...' : '';
-  throw new GridError('BAD_REQUEST', `${found.length} ${what}s could be meant by ${JSON.stringify(given)}`, {
+  throw new GridError('BAD_REQUEST', `${found.length} ${what}s match ${JSON.stringify(given)}`, {
     path: 'ID',
     fix: `give the id of one: ${ids.join(', ')}${more}`,
   });

@@ -80,7 +80,7 @@ export function checkGridUrl(text: string): string {
   if (url === null || (url.protocol !== 'http:' && url.protocol !== 'https:')) {
     throw new GridError('BAD_URL', `${JSON.stringify(text)} is not the address of a grid`, {
       path: '--url',
-      fix: 'give it like http://127.0.0.1:7070',
+      fix: 'give a URL such as http://127.0.0.1:7070',
     });
   }
   return url.origin;
@@ -112,7 +112,7 @@ async function problemOf(response: Response, url: string): Promise<GridError> {
   if (openAi.success) return new GridError(OPENAI_CODES[response.status] ?? 'BAD_REQUEST', openAi.data.error.message);
   const problem = Problem.safeParse(body);
   if (!problem.success)
-    return new GridError('UNREACHABLE', `what answers there is not a grid (HTTP ${response.status})`, { path: '--url' });
+    return new GridError('UNREACHABLE', `the server at this URL is not a grid (HTTP ${response.status})`, { path: '--url' });
   const { code, message, path, fix } = problem.data;
   // A key is good for one grid: whoever has several wants to know which one refused it.
   const said = code === 'UNAUTHENTICATED' ? `${message}, says the grid at ${url}` : message;
@@ -124,7 +124,7 @@ async function problemOf(response: Response, url: string): Promise<GridError> {
 
 function brokenOff(cause: unknown): GridError {
   const isSilent = Silence.safeParse(cause).success;
-  const what = isSilent ? 'nothing came from the grid for five minutes' : 'the connection broke before the answer had come';
+  const what = isSilent ? 'the grid sent nothing for five minutes' : 'the connection broke before the response was complete';
   return new GridError('UNREACHABLE', what, { fix: 'run the command again', cause });
 }
 
@@ -148,7 +148,7 @@ async function jsonOf<T>(response: Response): Promise<T> {
   try {
     return JSON.parse(text) as T;
   } catch (cause) {
-    throw new GridError('UNREACHABLE', 'what answers there is not a grid', { path: '--url', fix: 'check the address', cause });
+    throw new GridError('UNREACHABLE', 'the server at this URL is not a grid', { path: '--url', fix: 'check the address', cause });
   }
 }
 
@@ -167,7 +167,7 @@ export function createGridClient({ url: given, key, scheduler = realHost().sched
     if (key === undefined) {
       throw new GridError('UNAUTHENTICATED', 'no key was given', {
         path: '--key',
-        fix: 'give --key or set CORPGRID_KEY; the first start of the grid printed an admin key, and `corpgrid keys recover` makes another',
+        fix: 'give --key or set CORPGRID_KEY; the first start of the grid printed an admin key, and `corpgrid keys recover` creates another',
       });
     }
     if (!/^[!-~]+$/.test(key)) {
@@ -196,7 +196,7 @@ export function createGridClient({ url: given, key, scheduler = realHost().sched
   async function reachOne(at: string, init: RequestInit, patienceMs: number, ask: Ask): Promise<Response | GridError> {
     const patience = new AbortController();
     const timer = scheduler.after(patienceMs, () => {
-      const fix = 'it may be busy, and may still do what it was asked: look before you ask again';
+      const fix = 'it may be busy and may still carry out the request: check before you retry';
       patience.abort(new GridError('UNREACHABLE', `the grid at ${url} has not answered for ${patienceMs / 1_000} s`, { fix }));
     });
     const signal = init.signal ? AbortSignal.any([patience.signal, init.signal]) : patience.signal;

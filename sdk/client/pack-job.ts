@@ -46,7 +46,7 @@ export interface PackedJob {
 }
 
 const MAX_JOB_FILE_BYTES = MIB;
-const SEE = 'docs/job-spec.md says what each field takes';
+const SEE = 'docs/job-spec.md describes each field';
 
 /**
  * Reads a job file, checks its modules, packs its files, and returns what to upload and submit. Files are never held in memory, and the
@@ -102,7 +102,7 @@ export function packJob(job: JobFile, folder: string, id: string, options: PackO
 /** A name that is not in the file must be the id of an existing job. */
 function jobIdAt(text: string, at: string): string {
   if (JobId.safeParse(text).success) return text;
-  throw new GridError('BAD_SPEC', `there is no job ${text} in this file, and it is no job id`, {
+  throw new GridError('BAD_SPEC', `there is no job ${text} in this file, and it is not a job id`, {
     path: at,
     fix: 'name a job of this file, or give the id that `corpgrid jobs` shows',
   });
@@ -120,7 +120,7 @@ function inOrder({ jobs }: JobsFile): string[] {
     if (work === undefined || done.has(key)) return;
     if (above.includes(key)) {
       const circle = [...above.slice(above.indexOf(key)), key].join(' needs ');
-      throw new GridError('BAD_SPEC', `${circle}: none of them could begin`, {
+      throw new GridError('BAD_SPEC', `${circle}: these jobs depend on each other, so none can start`, {
         path: `jobs.${key}.needs`,
         fix: 'break the circle',
       });

@@ -24,7 +24,7 @@ export async function saveFile(file: string, content: string | AsyncIterable<Uin
     if (Refusal.is(cause)) throw cause;
     throw new GridError('BAD_REQUEST', `cannot write ${file}: ${cause instanceof Error ? cause.message : String(cause)}`, {
       path: option,
-      fix: 'name a place where you may write and that has room',
+      fix: 'choose a writable path with enough free space',
       cause,
     });
   }

@@ -139,7 +139,7 @@ export function readCheckpoint(file: number, owner: CheckpointOwner, limits: Che
   const outputAt = HEAD + stored * STORED_PAGE;
   if (outputAt > end) throw new CheckpointRefused('it ends in the middle of its pages');
   const numbers = readNumbers(file, stored, pages);
-  if (BigInt(end - outputAt) !== head.readBigUInt64LE(124)) throw new CheckpointRefused('its output has another length than it says');
+  if (BigInt(end - outputAt) !== head.readBigUInt64LE(124)) throw new CheckpointRefused('its output length differs from the stated length');
   if (end - outputAt > limits.outputMiB * MIB) throw new CheckpointRefused('its output is larger than limits.outputMiB');
   return {
     steps: safe(head.readBigUInt64LE(76)),
@@ -198,7 +198,7 @@ function readAt(file: number, at: number, into: Uint8Array): void {
 }
 
 function safe(value: bigint): number {
-  if (value > BigInt(Number.MAX_SAFE_INTEGER)) throw new CheckpointRefused('it counts further than anybody can');
+  if (value > BigInt(Number.MAX_SAFE_INTEGER)) throw new CheckpointRefused('a counter in it is out of range');
   return Number(value);
 }
 

@@ -102,7 +102,7 @@ export function parse<T>(schema: z.ZodType<T>, text: string): T {
   try {
     value = JSON.parse(text);
   } catch (cause) {
-    throw new ServedError('UPSTREAM', 'the server answered with something that is no JSON', { cause });
+    throw new ServedError('UPSTREAM', "the server's response is not JSON", { cause });
   }
   const parsed = schema.safeParse(value);
   if (parsed.success) return parsed.data;

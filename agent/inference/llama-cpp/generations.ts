@@ -266,6 +266,6 @@ function checkBias(model: LlamaModel, sampling: SamplingOptions): void {
 function checkTokens(model: LlamaModel, tokens: readonly number[]): Token[] {
   const count = model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0;
   const bad = tokens.find((token) => token >= count);
-  if (bad !== undefined) throw new Failure('PROMPT', `The model has ${count} tokens, and ${bad} is none of them.`);
+  if (bad !== undefined) throw new Failure('PROMPT', `The model has ${count} tokens, and ${bad} is not one of them.`);
   return [...tokens] as Token[];
 }

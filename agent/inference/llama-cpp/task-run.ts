@@ -53,8 +53,7 @@ export async function runTask(task: ModelTask, options: TaskOptions): Promise<Ge
 async function embed(inputs: readonly (string | readonly number[])[], options: TaskOptions): Promise<void> {
   const { loaded, evaluating, cancelled, count, values } = options;
   // The library takes the one number that a reranker gives for a vector.
-  if (loaded.purpose === 'scores')
-    throw new Failure('UNSUPPORTED', 'The model is made to rank documents by a query, and gives texts no vectors');
+  if (loaded.purpose === 'scores') throw new Failure('UNSUPPORTED', 'The model is a reranker and does not compute embeddings');
   const embedder = await evaluating(loaded.embedder()).catch(unsupported);
   for (const [from, input] of inputs.entries()) {
     if (cancelled.aborted) return;

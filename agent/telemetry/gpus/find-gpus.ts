@@ -47,7 +47,7 @@ export async function findGpus({ platform, root = '/', withinMs = WITHIN_MS }: G
   if (Array.isArray(nvidia)) return { gpus: [...nvidia, ...others], problems };
   // A missing NVIDIA driver is a problem only if the machine has an NVIDIA GPU.
   if (!isMissing(nvidia)) problems.push(`nvidia-smi ${whyNot(nvidia, withinMs)}`);
-  else if (hasNvidia) problems.push('there is a GPU of NVIDIA, but no nvidia-smi, which comes with its driver');
+  else if (hasNvidia) problems.push('an NVIDIA GPU was found, but no nvidia-smi: install the NVIDIA driver');
   return { gpus: others, problems };
 }
 

@@ -73,8 +73,8 @@ export function openAiError(thrown: unknown, requestId: string, promptField = 'm
   }
   // The kernel's own refusals: a mailbox is full, a part is gone, an answer took too long. All of them pass.
   if (Refusal.is(error) && !DEFECTS.has(error.code))
-    return reply(503, error.code.toLowerCase(), 'The grid could not answer this request right now. Try again.');
-  return reply(500, 'internal_error', `The grid failed at this request. Its id is ${requestId}.`);
+    return reply(503, error.code.toLowerCase(), 'The grid could not serve this request right now. Try again.');
+  return reply(500, 'internal_error', `The grid had an internal error. The request id is ${requestId}.`);
 }
 
 function refusalOf({ failure: { code, reason, promptTokens }, contextSize, isList }: ModelRefused, param: string): OpenAiErrorReply {

@@ -67,7 +67,7 @@ export async function findFile({ args }: InferenceContext, id: string, tenant: s
 /** @throws GridError OBJECT_MISSING */
 export async function openFile({ args }: InferenceContext, { id, sha256 }: FileRow): Promise<Readable> {
   const opened = await args.services.objects.open(sha256);
-  if (opened === null) throw new GridError('OBJECT_MISSING', `The bytes of ${id} are gone.`);
+  if (opened === null) throw new GridError('OBJECT_MISSING', `The content of ${id} is missing.`);
   return opened.stream;
 }
 

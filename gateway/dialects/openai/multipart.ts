@@ -43,5 +43,5 @@ export function readMultipart(body: Buffer, contentType: string): FormPart[] {
 }
 
 function malformed(why: string): GridError {
-  return new GridError('BAD_REQUEST', `The body is no multipart/form-data: ${why}.`);
+  return new GridError('BAD_REQUEST', `The body is not valid multipart/form-data: ${why}.`);
 }

@@ -87,7 +87,7 @@ export function quorumProblem({
   readonly quorum?: number | null | undefined;
   readonly stream?: boolean | null | undefined;
 }): string | null {
-  return (quorum ?? 1) > 1 && stream === true ? 'needs a whole answer: what was streamed cannot be taken back' : null;
+  return (quorum ?? 1) > 1 && stream === true ? 'is not supported with streaming: streamed text cannot be retracted' : null;
 }
 
 export function runOf({ deterministic }: { readonly deterministic?: boolean | null | undefined }): { deterministic?: true } {

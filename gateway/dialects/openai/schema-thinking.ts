@@ -56,7 +56,7 @@ export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: stri
     if (wish === undefined || wish === thinking) continue;
     // An effort says more than that there shall be one.
     if (wish === 'on' && thinking !== 'auto' && thinking !== 'none') continue;
-    if (thinking !== 'auto') return refuse(param, 'says something else than another field about thinking');
+    if (thinking !== 'auto') return refuse(param, 'conflicts with another reasoning field');
     thinking = wish;
   }
   return thinking;

@@ -249,7 +249,7 @@ function checkTogether(body: Body): void {
   const { max_tokens: maxTokens, max_completion_tokens: maxCompletionTokens } = body;
   if (body.stream_options != null && body.stream !== true) refuse('stream_options', "is only allowed when 'stream' is true");
   if (maxTokens != null && maxCompletionTokens != null && maxTokens !== maxCompletionTokens)
-    refuse('max_tokens', "says something else than 'max_completion_tokens'");
+    refuse('max_tokens', "conflicts with 'max_completion_tokens'");
   if (body.top_logprobs != null && body.logprobs !== true) refuse('top_logprobs', "needs 'logprobs' to be true");
   const problem = quorumProblem(body);
   if (problem !== null) refuse('quorum', problem);

@@ -98,7 +98,7 @@ export class SchemaWriter {
     } catch (error) {
       // A RangeError: schemas of thousands of levels come to the end of the stack.
       if (!(error instanceof TooComplex || error instanceof RangeError)) throw error;
-      throw new UnsupportedSchema('', 'it is too large to be enforced, or put together of too many others');
+      throw new UnsupportedSchema('', 'it is too large to be enforced, or combines too many schemas');
     }
   }
 
@@ -280,7 +280,7 @@ export class SchemaWriter {
     if (Object.keys(more).some((key) => !WITHOUT_EFFECT.has(key))) {
       const whole = this.#combined(more, target);
       if (whole !== null) return this.#whole(whole, place);
-      this.#cannot(place, '$ref', "what stands beside '$ref' cannot be enforced here");
+      this.#cannot(place, '$ref', "keywords beside '$ref' cannot be enforced here");
     }
     return this.#once(target, target, place);
   }

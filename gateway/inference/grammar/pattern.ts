@@ -67,7 +67,7 @@ class Reader {
   }
 
   #choice(): Pattern {
-    if (++this.#depth > MAX_PATTERN_DEPTH) throw new UnreadPattern(`it has more than ${MAX_PATTERN_DEPTH} groups in each other`);
+    if (++this.#depth > MAX_PATTERN_DEPTH) throw new UnreadPattern(`it has more than ${MAX_PATTERN_DEPTH} nested groups`);
     const parts = [this.#sequence()];
     while (this.#take('|')) parts.push(this.#sequence());
     this.#depth -= 1;

@@ -219,7 +219,10 @@ describe('the command line', () => {
   });
 
   it('address and key: what is wrong with them, and 3 only where nobody answers', async () => {
-    await expectRefusal(['jobs', '--url', 'nonsense'], 2, [/--url: "nonsense" is not the address of a grid/, /fix: give it like http/]);
+    await expectRefusal(['jobs', '--url', 'nonsense'], 2, [
+      /--url: "nonsense" is not the address of a grid/,
+      /fix: give a URL such as http/,
+    ]);
     await expectRefusal(['jobs', '--url', 'ftp://127.0.0.1'], 2, [/--url/]);
     await expectRefusal(['jobs', '--url', NOBODY], 3, [/--url: no grid answers at/, /fix: check the address/]);
     await expectRefusal(['jobs'], 3, [/--url/], { CORPGRID_URL: NOBODY });
@@ -237,7 +240,7 @@ describe('the command line', () => {
     await expectRefusal(agent('--jobs', 'wasm,docker'), 2, [/--jobs: "wasm,docker"/, /fix: give wasm, process or kernel/]);
     await expectRefusal(agent('--url', 'nonsense'), 2, [/--url/, /fix: /]);
     await expectRefusal(agent('--url', grid.url), 2, [/--token: /, /fix: .*corpgrid tokens create/]);
-    await expectRefusal(agent('--token', 'cgt_wrong'), 2, [/--token: .*unknown, spent, expired or revoked/, /fix: /]);
+    await expectRefusal(agent('--token', 'cgt_wrong'), 2, [/--token: .*unknown, used up, expired or revoked/, /fix: /]);
     await expectRefusal(agent('--token', 'cgt_wrong', '--url', NOBODY), 3, [/--url: no grid answers/, /fix: /]);
     await expectRefusal(agent('--slots', 'many'), 2, [/--slots/, /fix: /]);
     await expectRefusal(agent('--log', 'loud'), 2, [/--log/, /fix: one of debug/]);

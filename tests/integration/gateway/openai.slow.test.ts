@@ -149,7 +149,7 @@ describe('the OpenAI door, with the official client', () => {
     expect(unknown).toMatchObject({ status: 404, code: 'model_not_found', param: 'model' });
     // Without the end of its address a client said "404 status code (no body)".
     const short = await refusal(new OpenAI({ baseURL: grid.url, apiKey: key, maxRetries: 0 }), {});
-    expect(short).toMatchObject({ status: 404, message: expect.stringContaining('end the base URL of the client with it') });
+    expect(short).toMatchObject({ status: 404, message: expect.stringContaining('add /v1 to the client') });
     for (const wrong of ['nonsense', `cg_${'x'.repeat(16)}_${'y'.repeat(32)}`]) {
       const stranger = await refusal(clientWith(wrong), {});
       expect(stranger).toBeInstanceOf(AuthenticationError);

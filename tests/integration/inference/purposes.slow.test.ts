@@ -72,7 +72,7 @@ describe('models that are not made for talk', () => {
     for (const score of scores) expect(score > 0 && score < 1).toBe(true);
     // Its score was given for a vector with one number.
     const vector = await compute(model, { kind: 'embedding', inputs: ['fox'] });
-    expect(vector.end).toMatchObject({ code: 'UNSUPPORTED', reason: expect.stringContaining('made to rank documents') });
+    expect(vector.end).toMatchObject({ code: 'UNSUPPORTED', reason: expect.stringContaining('is a reranker') });
   });
 
   it('write on from a prompt without a chat template, and refuse messages', async () => {

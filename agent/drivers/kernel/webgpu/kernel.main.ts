@@ -94,7 +94,7 @@ async function run({ engine, modulePath, inputPath, outputPath, args, launch, me
     print({ log: oneLine(`${lineNum}:${linePos}: ${type}: ${message}`) });
   }
   const wrong = messages.find(({ type }) => type === 'error');
-  if (wrong !== undefined) failed(`the shader is wrong in line ${wrong.lineNum}: ${wrong.message}`);
+  if (wrong !== undefined) failed(`the shader has an error in line ${wrong.lineNum}: ${wrong.message}`);
   await device.popErrorScope();
   const buffer = (binding: number, type: GPUBufferBindingType): GPUBindGroupLayoutEntry => ({
     binding,

@@ -125,7 +125,7 @@ export async function readLines(
     const parsed = BatchLine.safeParse(value);
     if (!parsed.success) {
       const issue = parsed.error.issues[0];
-      say(index, 'invalid_request', `This line is no request: ${issue?.message ?? ''}`, issue?.path.join('.') ?? null);
+      say(index, 'invalid_request', `This line is not a valid request: ${issue?.message ?? ''}`, issue?.path.join('.') ?? null);
     } else if (parsed.data.url !== endpoint) {
       say(index, 'mismatched_endpoint', `This line is for '${parsed.data.url}', the batch for '${endpoint}'.`, 'url');
     } else if (parsed.data.body['stream'] === true) {

@@ -104,7 +104,7 @@ export class Batches {
       .catch((error: unknown) => {
         // Its other lines are under way still.
         running.leave();
-        if (!this.#closing) services.log.error({ batch: row.id, error }, 'batch stopped; it is taken up again');
+        if (!this.#closing) services.log.error({ batch: row.id, error }, 'batch stopped; it will be resumed');
       })
       .finally(() => {
         this.#running.delete(row.id);

@@ -45,7 +45,9 @@ export const Item = z.discriminatedUnion('type', [
     summary: z.array(z.strictObject({ type: z.literal('summary_text'), text: Text })).max(1_000),
     content: optional(z.array(z.strictObject({ type: z.literal('reasoning_text'), text: Text })).max(1_000)),
     encrypted_content: optional(
-      z.string().refine((text) => text === '' || decodeThoughts(text) !== null, 'was made by another server, and only that can read it'),
+      z
+        .string()
+        .refine((text) => text === '' || decodeThoughts(text) !== null, 'was created by another server, and only that server can read it'),
     ),
     ...Ids,
   }),

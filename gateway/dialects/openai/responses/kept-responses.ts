@@ -170,8 +170,8 @@ const placeOf = (keyId: string, { id }: Pick<ConversationItem, 'id'>): string =>
 function notFound(keepMs: number, code: string, param: string, message: string): BadChatRequest {
   const why =
     keepMs > 0
-      ? `Answers are kept for ${keepMs / 60_000} minutes, by the coordinator that gave them: send the whole conversation.`
-      : "No answer is kept here: send the whole conversation. Many clients do so when they are told 'store: false'.";
+      ? `Responses are kept for ${keepMs / 60_000} minutes, by the coordinator that created them: send the whole conversation.`
+      : "This grid does not store responses: send the whole conversation. Many clients do so with 'store: false'.";
   return new BadChatRequest(code, param, `${message} ${why}`);
 }
 

@@ -207,8 +207,8 @@ const NAMES: readonly (readonly [RegExp, string])[] = [
   [/^(tools\[\d+\])\.function\./, '$1.'],
 ];
 
-const NOT_KEPT = 'Conversations are not kept here: name the previous answer, or send all of it.';
-const NOT_RUN = 'No tools are run here, neither a search of the web nor others of OpenAI: switch them off in the client.';
+const NOT_KEPT = "This grid does not store conversations: set 'previous_response_id', or send the whole conversation.";
+const NOT_RUN = 'This grid does not run hosted tools such as web search: disable them in the client.';
 
 /** Some of what clients send by themselves their users have never heard of, as Codex's search of the web. */
 function adviceOn({ path = '' }: BadChatRequest, body: unknown): string | null {

@@ -62,7 +62,7 @@ it('an input that would fill the disk of the owner fails its attempt before any 
       },
     });
   });
-  expect(reason).toMatch(/^its machine has no room for the input: 1048576\.0 GiB are to come, and \d+\.\d GiB of its disk are free$/);
+  expect(reason).toMatch(/^its machine has too little disk space for the input: 1048576\.0 GiB are needed, and \d+\.\d GiB are free$/);
   await expect.poll(() => existsSync(path.join(folder, fenceText(command.fence)))).toBe(false);
 });
 

@@ -72,7 +72,7 @@ describe('what computes models on a GPU', () => {
 
   it('is not guessed at when Vulkan sees other GPUs than the system', async () => {
     const { uses } = await plan([card('01', 'vulkan'), card('02', 'vulkan')], { engines: { vulkan: 1 } });
-    expect(uses).toEqual(Array.from({ length: 2 }, () => ({ reason: expect.stringContaining('which is which') as string })));
+    expect(uses).toEqual(Array.from({ length: 2 }, () => ({ reason: expect.stringContaining('cannot be matched') as string })));
   });
 
   it('is a GPU that works in the machine’s memory for models that lie there', async () => {

@@ -83,7 +83,7 @@ describe('a drain', () => {
     expect(logged).toEqual([]);
     await events.onMessage(drain(60));
     await events.onMessage(undrain);
-    expect(logged).toEqual(['the grid drains this machine: it takes nothing new', 'this machine takes work again']);
+    expect(logged).toEqual(['the grid is draining this machine: it accepts no new work', 'this machine accepts work again']);
   });
 
   it('takes nothing new and lets what runs end; undrained it works again', async () => {
@@ -281,9 +281,9 @@ describe('a machine that its owner has paused', () => {
     machine.vitals = { ...UNKNOWN_VITALS, owner: 'away' };
     await pass(5_100);
     expect(logged).toEqual([
-      'somebody uses this machine: the work of the grid makes way',
-      'paused by its owner: this machine does nothing for the grid',
-      'nobody uses this machine: it works for the grid',
+      'this machine is in use: its user has priority over grid work',
+      'paused by its owner: this machine accepts no work',
+      'this machine is idle and works for the grid',
     ]);
   });
 

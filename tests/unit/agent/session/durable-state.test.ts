@@ -69,7 +69,7 @@ describe('the journal of votes', () => {
     now += 1;
     expect(second.pending().map((v) => v.fence.seq)).toEqual([2]);
     await second.add(vote(3));
-    expect(warnings).toEqual(['a vote that nobody took for a day dropped']);
+    expect(warnings).toEqual(['dropped a vote that no coordinator acknowledged for a day']);
     expect((await readdir(path.join(folder, 'votes'))).sort()).toEqual(['1.2.vote', '1.3.vote']);
     now += KEEP_MS;
     expect((await openJournal(folder, log, { clock })).pending().map((v) => v.fence.seq)).toEqual([3]);

@@ -87,7 +87,7 @@ describe('NVIDIA GPUs', () => {
     const none = await machine({});
     expect(await findGpus({ platform: 'linux', root: none })).toEqual({ gpus: [], problems: [] });
     const bare = await machine({ files: pci('0000:01:00.0', { class: '0x030200', vendor: '0x10de', device: '0x27b8' }) });
-    expect((await findGpus({ platform: 'linux', root: bare })).problems).toEqual([expect.stringContaining('comes with its driver')]);
+    expect((await findGpus({ platform: 'linux', root: bare })).problems).toEqual([expect.stringContaining('install the NVIDIA driver')]);
   });
 
   it('are read by one long-running program, and are unknown after it has been silent for too long', async () => {

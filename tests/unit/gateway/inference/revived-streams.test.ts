@@ -88,7 +88,7 @@ it('a reply of which a choice was lost with its machine ends with an error, and 
   revived[0]?.sink.ended({ finish: 'cancelled', device: 'd', promptTokens: 5, completionTokens: 2, cachedTokens: 0 });
   await host.settle();
   expect(heard.at(-1)).toBe('over');
-  expect(heard.at(-2)).toContain('lost with its machine');
+  expect(heard.at(-2)).toContain('generating a choice was lost');
   expect(comes(0)).toBe(false);
 });
 

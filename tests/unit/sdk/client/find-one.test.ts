@@ -19,7 +19,7 @@ it('finds a thing by the beginning of its id, or by a name that only it has', ()
 });
 
 it('does not guess: it says which could be meant, or where they are listed', () => {
-  expect(() => find('390')).toThrow(expect.objectContaining({ code: 'BAD_REQUEST', message: '2 jobs could be meant by "390"' }));
+  expect(() => find('390')).toThrow(expect.objectContaining({ code: 'BAD_REQUEST', message: '2 jobs match "390"' }));
   // Somebody named his like the beginning of another one's id, and got what was meant for that.
   expect(() => find('390b')).toThrow(expect.objectContaining({ fix: `give the id of one: ${jobs[0]?.id}, ${jobs[2]?.id}` }));
   expect(() => find('word count')).toThrow(expect.objectContaining({ fix: `give the id of one: ${jobs[0]?.id}, ${jobs[1]?.id}` }));

@@ -273,8 +273,12 @@ describe('a file with several jobs', () => {
   });
 
   it.each<[string, string, object]>([
-    ['jobs.b.needs[0]', 'there is no job c in this file, and it is no job id', { b: { ...work, needs: ['c'] } }],
-    ['jobs.a.needs', 'a needs b needs a: none of them could begin', { a: { ...work, needs: ['b'] }, b: { ...work, needs: ['a'] } }],
+    ['jobs.b.needs[0]', 'there is no job c in this file, and it is not a job id', { b: { ...work, needs: ['c'] } }],
+    [
+      'jobs.a.needs',
+      'a needs b needs a: these jobs depend on each other, so none can start',
+      { a: { ...work, needs: ['b'] }, b: { ...work, needs: ['a'] } },
+    ],
     ['jobs.a.module', 'the module b.wasm cannot be read', { a: { ...work, module: 'b.wasm' } }],
     [
       'jobs.a.kind',

@@ -72,11 +72,16 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
   });
 
   it.each([
-    ['a shader that does not compile', 'the shader is wrong in line 2: ', '@compute @workgroup_size(1)\nfn main() { nowhere = 1; }', {}],
+    [
+      'a shader that does not compile',
+      'the shader has an error in line 2: ',
+      '@compute @workgroup_size(1)\nfn main() { nowhere = 1; }',
+      {},
+    ],
     ['a constant that it does not have', 'the shader cannot be launched: ', COPY, { args: ['rate=1'] }],
     [
       'a word as long as a book',
-      'the shader is wrong in line 1: ',
+      'the shader has an error in line 1: ',
       `@compute @workgroup_size(1) fn main() { ${'x'.repeat(300_000)} = 1; }`,
       {},
     ],

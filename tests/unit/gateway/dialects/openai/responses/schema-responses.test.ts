@@ -61,14 +61,18 @@ it.each([
   [
     { previous_response_id: 'resp_1' },
     'previous_response_id',
-    "Previous response with id 'resp_1' not found. No answer is kept here: send the whole conversation.",
+    "Previous response with id 'resp_1' not found. This grid does not store responses: send the whole conversation.",
   ],
   [
     { input: [{ type: 'item_reference', id: 'msg_1' }] },
     'input[0].id',
-    "Item with id 'msg_1' not found. No answer is kept here: send the whole conversation.",
+    "Item with id 'msg_1' not found. This grid does not store responses: send the whole conversation.",
   ],
-  [{ conversation: 'conv_1' }, 'conversation', 'Conversations are not kept here: name the previous answer, or send all of it.'],
+  [
+    { conversation: 'conv_1' },
+    'conversation',
+    "This grid does not store conversations: set 'previous_response_id', or send the whole conversation.",
+  ],
 ])('who refers to what is not kept was not told what to do instead: %j', (more, param, message) => {
   const parse = (): unknown => parseResponsesRequest({ model: 'tiny', input: 'one', ...more }, () => 1);
   expect(parse).toThrow(expect.objectContaining({ path: param, message: expect.stringContaining(message) as unknown }));
@@ -83,7 +87,7 @@ it.each([
   [
     { type: 'reasoning', id: 'rs_1', summary: [], encrypted_content: 'x' },
     'encrypted_content',
-    /made by another server, and only that can read it\.$/,
+    /created by another server, and only that server can read it\.$/,
   ],
   [{ type: 'function_call', name: 'f', arguments: '{}' }, 'call_id', /^Missing required parameter/],
 ])('an item that cannot be taken was refused for being no message: %j', (item, param, message) => {
@@ -143,7 +147,7 @@ it('a call to a tool in a namespace is one of that tool when it comes back', () 
 
 it('Codex’s search of the web, which it brings along by itself, was refused without a word of what to do', () => {
   const tools = [...CODEX.tools, { type: 'web_search', external_web_access: false }];
-  const refused = expect.objectContaining({ path: 'tools[2].type', message: expect.stringMatching(/switch them off in the client\.$/) as unknown }); // prettier-ignore
+  const refused = expect.objectContaining({ path: 'tools[2].type', message: expect.stringMatching(/disable them in the client\.$/) as unknown }); // prettier-ignore
   expect(() => parseResponsesRequest({ ...CODEX, tools }, () => 1)).toThrow(refused);
   const untyped = [{ name: 'f' }];
   expect(() => parseResponsesRequest({ ...CODEX, tools: untyped }, () => 1)).toThrow(/^Missing required parameter: 'tools\[0\]\.type'\.$/);
