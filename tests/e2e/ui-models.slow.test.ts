@@ -50,7 +50,7 @@ describePages('the pages of models', (pages) => {
     expect(await page.getByText('And then?').count()).toBe(0);
     await page.getByRole('link', { name: 'qwen2.5-0.5b-instruct' }).click();
     await page.getByText('And then?').waitFor();
-    await page.getByRole('button', { name: 'Begin anew' }).click();
+    await page.getByRole('button', { name: 'New conversation' }).click();
     expect(await page.getByText('And then?').count()).toBe(0);
   });
 
@@ -130,7 +130,7 @@ describePages('the pages of models', (pages) => {
     await page.keyboard.press('Enter');
     await page.getByText(/^4 tokens in /).waitFor();
     expect(await page.getByRole('log').innerText()).not.toContain('A story, then.');
-    await page.getByText('What it thought').click();
+    await page.getByText('Reasoning', { exact: true }).click();
     await page.getByText('A story, then.').waitFor();
     expect(await accessibilityViolations(page)).toEqual([]);
   });

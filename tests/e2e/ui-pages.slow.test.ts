@@ -35,7 +35,7 @@ describePages('the pages', (pages) => {
         ['/devices', 'zurich-render-12'],
         [`/devices/${devices[1]?.summary.id}`, 'Vouched for by'],
         ['/models', 'ready on 1 device'],
-        ['/models?model=bge-small', 'It writes no answers.'],
+        ['/models?model=bge-small', 'It does not generate text.'],
         ['/usage', 'my-app'],
         ['/nowhere', 'No such page'],
       ];
@@ -161,7 +161,7 @@ describePages('the pages', (pages) => {
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
     await main(page).getByText('20 of 20 settled').waitFor();
-    await page.getByText('one that the grid trusts decided').waitFor();
+    await page.getByText('than the quorum agreed, a trusted device decided').waitFor();
     expect(await page.getByRole('list', { name: 'What the cells mean' }).innerText()).toBe('settled');
   });
 
@@ -238,7 +238,7 @@ describePages('the pages', (pages) => {
     await page.getByText('owner:ann').waitFor();
     expect(await accessibilityViolations(page)).toEqual([]);
     await page.getByRole('button', { name: 'Drain' }).click();
-    await page.getByRole('button', { name: 'Give it work again' }).click();
+    await page.getByRole('button', { name: 'Resume work' }).click();
     await page.getByRole('button', { name: 'Drain' }).waitFor();
   });
 
@@ -296,7 +296,7 @@ describePages('the pages', (pages) => {
       forge: (receipt) => ({ ...receipt, leaf: { ...receipt.leaf, output: { ...receipt.leaf.output, size: 1 } } }),
     });
     const forged = await go(`/jobs/${job.summary.id}?shard=3`);
-    await forged.getByText('The receipt of this shard does not hold.').waitFor();
+    await forged.getByText('The receipt of this shard is not valid.').waitFor();
     expect(await forged.getByText('signature INVALID').count()).toBe(2);
     expect(await forged.getByText('verified in this browser').count()).toBe(0);
   });

@@ -101,7 +101,7 @@
 {#if connection.current.phase === 'lost'}
   <div class="banner">
     <Notice tone="warn" role="status">
-      <p><b>The connection to the grid is lost.</b> What you see is from {clock(connection.current.since, now.current)} and may be old. This page tries again by itself.</p>
+      <p><b>The connection to the grid is lost.</b> This data is from {clock(connection.current.since, now.current)} and may be out of date. This page reconnects automatically.</p>
     </Notice>
   </div>
 {:else if connection.current.phase === 'connecting' && connection.current.problem}
@@ -126,7 +126,7 @@
   {:else}
     <div class="page">
       <h1 tabindex="-1">No such page</h1>
-      <p>There is nothing at <code>{route.current.path}</code>. The <a href={hrefOf(JOBS)}>jobs</a> and the <a href={hrefOf(DEVICES)}>devices</a> are where they were.</p>
+      <p>There is nothing at <code>{route.current.path}</code>. Go to the <a href={hrefOf(JOBS)}>jobs</a> or the <a href={hrefOf(DEVICES)}>devices</a>.</p>
     </div>
   {/if}
 </main>

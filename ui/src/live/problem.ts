@@ -14,12 +14,16 @@ export class GridProblem extends Error {
 export const UNREACHABLE: ProblemJson = {
   code: 'UNREACHABLE',
   message: 'The grid did not answer.',
-  fix: 'Check that the coordinator runs and that this machine reaches it.',
+  fix: 'Check that the coordinator is running and reachable from this machine.',
 };
 
 /** What the grid says does not fit the contract of this page, which was loaded before an upgrade. `what` begins the sentence: `The grid described this job`. */
 export function unknownForm(what: string): ProblemJson {
-  return { code: 'INTERNAL', message: `${what} in a form that this page does not know.`, fix: 'Reload this page: the grid was updated.' };
+  return {
+    code: 'INTERNAL',
+    message: `${what} in a format that this page does not support.`,
+    fix: 'Reload this page: the grid was updated.',
+  };
 }
 
 const PASSING: ReadonlySet<string> = new Set([UNREACHABLE.code, 'DATABASE', 'BUSY']);

@@ -12,9 +12,9 @@ const replica = (state: string) => ({ device: 'd', state, memoryBytes: 0, engine
 it.each([
   ['ready on 2 devices', { replicas: [replica('ready'), replica('ready'), replica('loading')] }],
   ['loading', { replicas: [replica('downloading')] }],
-  ['loads when it is asked', {}],
-  ['loads when it is asked', { stored: false, fitsOn: [], replicas: [replica('offered')] }],
-  ['no device has room', { fitsOn: [] }],
+  ['loads on first request', {}],
+  ['loads on first request', { stored: false, fitsOn: [], replicas: [replica('offered')] }],
+  ['fits on no device', { fitsOn: [] }],
 ])('a model is %s', (text, over) => {
   expect(standingOf(inventModel('m', over)).text).toBe(text);
 });

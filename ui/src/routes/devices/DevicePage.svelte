@@ -35,7 +35,7 @@
   let problem = $state.raw<ProblemJson | null>(null);
   onDestroy(whenBack(socket.connection, () => problem, () => (problem = null)));
 
-  const failure = (error: unknown): ProblemJson => asProblem(error, { code: 'INTERNAL', message: 'This page could not finish.' });
+  const failure = (error: unknown): ProblemJson => asProblem(error, { code: 'INTERNAL', message: 'The action failed.' });
   async function look(): Promise<void> {
     try {
       trust = DeviceTrust.parse(await http.trust(id));
@@ -61,14 +61,14 @@
 
   const pause = $derived.by(() => {
     if (device?.paused === undefined) return null;
-    return device.paused.until === null ? 'until its owner lends it again' : `until ${clock(device.paused.until, now.current)}`;
+    return device.paused.until === null ? 'until its owner resumes it' : `until ${clock(device.paused.until, now.current)}`;
   });
   const load = $derived(device === undefined ? null : loadShare(device));
   const facts = $derived<readonly (readonly [what: string, text: string])[]>(
     device === undefined
       ? []
       : [
-          ['Running', isHere(device) ? `${count(device.running)} of ${count(device.slots)} slots` : 'nothing: it is away'],
+          ['Running', isHere(device) ? `${count(device.running)} of ${count(device.slots)} slots` : 'nothing: it is not connected'],
           ...(pause === null ? [] : ([['Paused by its owner', pause]] as const)),
           ['Load', load === null ? DASH : `${Math.round(load * 100)} %`],
           ['Processor', device.cores === null ? DASH : counted(device.cores, 'core')],
@@ -80,7 +80,7 @@
           ['Last seen', isHere(device) ? 'now' : device.lastSeenAt === null ? 'never' : ago(device.lastSeenAt, now.current)],
           ['Joined', clock(device.enrolledAt, now.current)],
           ['Agent', device.agentVersion ?? DASH],
-          ['Vouched for by', trust === null ? DASH : `${trust.principal}${trust.trusted ? ', and trusted: its results are taken as true' : ''}`],
+          ['Vouched for by', trust === null ? DASH : `${trust.principal}${trust.trusted ? ', and trusted: its results are accepted without a quorum' : ''}`],
           ['Key', device.fingerprint],
         ],
   );
@@ -99,8 +99,8 @@
     {#if device && isAdmin && device.state !== 'revoked'}
       <!-- One button for both, so that it keeps the focus. -->
       {@const drains = device.state === 'draining'}
-      <Button busy={doing !== null} title={drains ? undefined : 'It finishes what it has and gets nothing new'} onclick={() => act(drains ? 'undrain' : 'drain')}>
-        {drains ? 'Give it work again' : 'Drain'}
+      <Button busy={doing !== null} title={drains ? undefined : 'The device finishes its running work and gets no more'} onclick={() => act(drains ? 'undrain' : 'drain')}>
+        {drains ? 'Resume work' : 'Drain'}
       </Button>
     {/if}
   </header>
@@ -110,13 +110,13 @@
       {#each facts as [what, text] (what)}<div><dt>{what}</dt><dd>{text}</dd></div>{/each}
     </dl>
     {#if isHere(device)}
-      <Section title="If it is yours" hint="to be run on that machine">
+      <Section title="For the machine’s owner" hint="run this on that machine">
         <div class="owner">
           {#if pause === null}
-            <p>Whoever sits there comes first. This takes it back at once: what runs there goes on elsewhere, and nothing comes before the hour is over.</p>
+            <p>The machine’s user has priority. This command pauses the agent for one hour, and its running work moves to other devices.</p>
             <Command text="npm run corpgrid -- agent pause --for 1h" />
           {:else}
-            <p>It is paused {pause}. This lends it again at once.</p>
+            <p>It is paused {pause}. This command resumes it now.</p>
             <Command text="npm run corpgrid -- agent resume" />
           {/if}
         </div>
@@ -139,7 +139,7 @@
       </Section>
     {/if}
     {#if quarantined.length > 0}
-      <Section title="Quarantine" hint="it gets no work of these modules; `corpgrid pardon` ends that">
+      <Section title="Quarantine" hint="the device gets no work for these modules; undo with `corpgrid pardon`">
         <ul>{#each quarantined as app (app.app)}<li><code>{app.app}</code> {app.quarantine}</li>{/each}</ul>
       </Section>
     {/if}

@@ -129,7 +129,7 @@
     <!-- Why there is no list stands above. -->
   {:else if rows.length === 0}
     <Empty title="No devices yet" apiKey={session.key} commands={['npm run corpgrid -- tokens create']}>
-      A device is a machine that runs an agent. Make an enrolment token, and run the command that comes with it on the machine that shall join; it appears in this list within a second.
+      A device is a machine that runs an agent. Create an enrolment token, and run the printed command on the machine that you want to add; it appears in this list within a second.
     </Empty>
   {:else if shown.length === 0}
     <FleetBand {fleet} />

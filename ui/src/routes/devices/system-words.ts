@@ -3,8 +3,8 @@ import type { DeviceSummary } from '#contract/api/live.ts';
 import { DASH } from '../../parts/format.ts';
 
 const SANDBOX_WORDS: Readonly<Record<NonNullable<DeviceSummary['sandbox']>, string>> = {
-  weak: 'weak: jobs are bound by WebAssembly alone',
-  limited: 'limited: the operating system shuts jobs in',
+  weak: 'weak: only WebAssembly isolates jobs',
+  limited: 'limited: the operating system sandboxes jobs',
   strong: 'strong',
 };
 

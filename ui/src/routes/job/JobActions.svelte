@@ -47,7 +47,7 @@
     try {
       await run();
     } catch (error) {
-      onproblem(asProblem(error, { code: 'INTERNAL', message: `This page could not finish: ${what}.` }));
+      onproblem(asProblem(error, { code: 'INTERNAL', message: `The action failed: ${what}.` }));
     } finally {
       doing = null;
     }
@@ -71,14 +71,14 @@
   {/if}
   {#if open}<Button busy={doing === 'cancel'} onclick={() => cancelling.open()}>Cancel</Button>{/if}
   {#if hasFailed}<Button busy={doing === 'run again'} onclick={runAgain}>Run again</Button>{/if}
-  <Button look="solid" disabled={!hasResults} busy={doing === 'fetch'} title={hasResults ? undefined : hasFailed ? 'It ended before a shard was settled.' : 'There are results when the job is done.'} onclick={fetchResults}>
+  <Button look="solid" disabled={!hasResults} busy={doing === 'fetch'} title={hasResults ? undefined : hasFailed ? 'The job ended before any shard was accepted.' : 'Results are available when the job is done.'} onclick={fetchResults}>
     {doing === 'fetch' ? 'Fetching' : 'Fetch results'}
   </Button>
 </div>
 
 <Dialog bind:this={cancelling} title="Cancel {summary.name}?">
   {#snippet children(close)}
-    <p>{counted(unsettled, 'shard')} that {unsettled === 1 ? 'is' : 'are'} not settled will not run. This cannot be undone.</p>
+    <p>{counted(unsettled, 'shard')} that {unsettled === 1 ? 'is' : 'are'} not accepted yet will not run. This cannot be undone.</p>
     <div class="actions end">
       <Button onclick={close}>Keep the job</Button>
       <Button
@@ -95,9 +95,9 @@
 <Dialog bind:this={commanding} title="Fetch {counted(results.kind === 'many' ? results.outputs : 1, 'result')}">
   {#snippet children(close)}
     {#if hasFailed}
-      <p>The job did not get to its end. These commands put what was settled before into one folder, with a list of what is missing; a single output can be saved where its shard is shown.</p>
+      <p>The job did not finish. These commands download the accepted outputs into one folder, with a list of the missing ones. To save a single output, select its shard.</p>
     {:else}
-      <p>This job has no merge, so each shard has an output of its own. These commands put all of them into one folder; a single one can be saved where its shard is shown.</p>
+      <p>This job has no merge, so each shard has an output of its own. These commands download all of them into one folder. To save a single output, select its shard.</p>
     {/if}
     {#if results.kind === 'many'}
       {#each commandsOnGrid(key, [results.command]) as command (command)}<Command text={command} secret={key} />{/each}

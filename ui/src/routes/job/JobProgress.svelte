@@ -29,7 +29,7 @@
             { shards: counts.voting, words: 'awaiting quorum' },
             { shards: counts.leased, words: 'running' },
             { shards: counts.pending, words: 'waiting' },
-            { shards: counts.blocked, words: 'blocked until the others are settled' },
+            { shards: counts.blocked, words: 'blocked until the others are accepted' },
           ]),
       { shards: counts.failed, words: 'failed' },
     ].filter((figure) => figure.shards > 0),
@@ -57,7 +57,7 @@
     <span>{summary.finishedAt === null ? `${took} so far` : `took ${took}`}</span>
     {#if left !== null}<span class="running">about {duration(left)} left</span>{/if}
   </p>
-  {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, one that the grid trusts decided.</p>{/if}
+  {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}
   {#if waiting > 0}<WhyWaiting job={summary.id} {waiting} {stuck} />{/if}
   {#if summary.reasons.length > 0}
     <ul aria-label="Reasons">

@@ -28,8 +28,8 @@
   {@const valid = proof.check.votes.filter((vote) => vote.valid).length}
   {#if keyChanged && gridKey !== null}
     <Notice tone="bad" role="alert">
-      <p><b>This grid signs with another key than before.</b></p>
-      <p>The signatures hold, but by key <code title={gridKey}>{gridKey.slice(0, 16)}</code>. Trust it only if the grid was set up anew.</p>
+      <p><b>The signing key of this grid has changed.</b></p>
+      <p>The signatures are valid, but were made with key <code title={gridKey}>{gridKey.slice(0, 16)}</code>. Trust it only if the grid was reinstalled.</p>
       <p class="trust"><Button onclick={trust}>Trust this key from now on</Button></p>
     </Notice>
   {:else if proof.check.valid}
@@ -41,7 +41,7 @@
     </Notice>
   {:else}
     <Notice tone="bad" role="alert">
-      <p><b>The receipt of this shard does not hold.</b></p>
+      <p><b>The receipt of this shard is not valid.</b></p>
       {#each proof.check.reasons as reason (reason)}<p><Sentence text={reason} /></p>{/each}
     </Notice>
   {/if}

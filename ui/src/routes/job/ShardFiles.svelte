@@ -42,7 +42,7 @@
     </p>
     {#if problem}<Problem {problem} />{/if}
     {#if proof.phase === 'checked'}
-      <p class="how">The check above was made by scripts of the same server. For proof, run <code>npm run corpgrid -- verify {receiptName}</code></p>
+      <p class="how">The check above used scripts from this server. To verify independently, run <code>npm run corpgrid -- verify {receiptName}</code></p>
     {/if}
   </div>
 {/if}

@@ -51,7 +51,7 @@
         {#if detail.output}<span class="output" title={detail.output.sha256}>output <code>{shortHash(detail.output.sha256)}</code> · {bytes(detail.output.size)}</span>{/if}
       </p>
       {#if detail.votes.length === 0}
-        <p class="quiet">{detail.state === 'failed' || stopped ? 'No device brought a result.' : detail.attempts.some((attempt) => attempt.endedAt === null) ? 'No votes yet; a device is at work.' : 'No votes yet.'}</p>
+        <p class="quiet">{detail.state === 'failed' || stopped ? 'No device returned a result.' : detail.attempts.some((attempt) => attempt.endedAt === null) ? 'No votes yet; a device is running the shard.' : 'No votes yet.'}</p>
       {:else}
         <ul aria-label="Votes">
           {#each detail.votes as vote (`${vote.fence.epoch}.${vote.fence.seq}`)}<VoteRow {vote} {detail} proof={view.proof} />{/each}

@@ -65,7 +65,7 @@
   {/if}
 {/snippet}
 
-<Section title="Shards" hint={perCell === 1 ? 'each cell is one shard' : `each cell is ${count(perCell)} shards; it fills as they settle`} {controls}>
+<Section title="Shards" hint={perCell === 1 ? 'each cell is one shard' : `each cell is ${count(perCell)} shards; it fills as they are accepted`} {controls}>
   <CellGrid
     states={view.states}
     version={view.version}

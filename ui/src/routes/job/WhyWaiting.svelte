@@ -57,7 +57,7 @@
 <details bind:this={details} ontoggle={(event) => follow(event.currentTarget.open)}>
   <summary>Why {shard !== undefined ? 'does this shard' : waiting === 1 ? 'does 1 shard' : `do ${count(waiting)} shards`} wait?</summary>
   {#if problem}
-    <Problem {problem} title="The grid did not say." />
+    <Problem {problem} title="The reason could not be loaded." />
   {:else if why}
     <p><Sentence text={why.text} /></p>
     {#if why.reasons.length > 0}

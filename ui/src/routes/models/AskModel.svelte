@@ -81,7 +81,7 @@
       if (isCut) cut = tokens === null ? 'The answer was cut off here.' : `The answer was cut off here, after ${counted(tokens, 'token')}.`;
     } catch (error) {
       if (mine.signal.aborted) told = 'stopped';
-      else problem = asProblem(error, { code: 'INTERNAL', message: 'The answer broke off.' });
+      else problem = asProblem(error, { code: 'INTERNAL', message: 'The response was interrupted.' });
     } finally {
       asking = null;
       // A question without any answer goes back to where it can be asked again.
@@ -113,7 +113,7 @@
 </script>
 
 {#snippet controls()}
-  {#if turns.length > 0 && asking === null}<Button onclick={begin}>Begin anew</Button>{/if}
+  {#if turns.length > 0 && asking === null}<Button onclick={begin}>New conversation</Button>{/if}
 {/snippet}
 
 <Section title="Ask {model}" hint={told} {controls}>
@@ -121,7 +121,7 @@
     <details>
       <summary>System prompt</summary>
       <label class="hidden" for="{id}-system">System prompt</label>
-      <textarea id="{id}-system" bind:value={system} rows="3" placeholder="What the model is told before the conversation"></textarea>
+      <textarea id="{id}-system" bind:value={system} rows="3" placeholder="Instructions sent to the model before the conversation"></textarea>
     </details>
   {/if}
   <div class="talk" role="log" aria-label="Conversation" aria-busy={asking !== null}>
@@ -137,7 +137,7 @@
   </div>
   {#if thoughts}
     <details class="thoughts">
-      <summary>{asking && answer === '' ? 'It thinks …' : 'What it thought'}</summary>
+      <summary>{asking && answer === '' ? 'Reasoning …' : 'Reasoning'}</summary>
       <p>{thoughts}</p>
     </details>
   {/if}
@@ -149,10 +149,10 @@
     }}
   >
     <label class="hidden" for={id}>{chats ? 'Your question' : 'The beginning of a text'}</label>
-    <textarea {id} bind:this={field} bind:value={question} {onkeydown} rows={Math.min(8, question.split('\n').length)} placeholder={chats ? 'Ask something' : 'Begin a text; this model goes on with it'}></textarea>
+    <textarea {id} bind:this={field} bind:value={question} {onkeydown} rows={Math.min(8, question.split('\n').length)} placeholder={chats ? 'Ask something' : 'Enter a text for the model to continue'}></textarea>
     {#if asking}<Button onclick={() => asking?.abort()}>Stop</Button>{:else}<Button look="solid" type="submit">Ask</Button>{/if}
   </form>
-  <p class="keys">Enter asks, Shift+Enter begins a new line.</p>
+  <p class="keys">Enter sends, Shift+Enter adds a line.</p>
 </Section>
 
 <style>

@@ -59,7 +59,7 @@
     <!-- Whether there are any is not known. -->
   {:else if chosen === undefined}
     <Empty title="No models yet" apiKey={session.key} commands={['npm run corpgrid -- models pull hf:OWNER/REPOSITORY/FILE.gguf --name my-model']}>
-      The grid keeps one copy of a model. Machines with room for it fetch it when somebody asks it something, and answer any OpenAI client. An address or a file of your own will do too.
+      The grid stores one copy of each model. Devices with enough memory download it on the first request and serve it to any OpenAI client. The source can also be a URL or a local file.
     </Empty>
   {:else}
     <table class="things">
@@ -97,8 +97,8 @@
         <Section title={chosen.name}>
           <p class="silent">
             {kind === 'embeddings'
-              ? 'It turns each text into a vector, so that a program can find texts that mean alike. It writes no answers.'
-              : 'It gives each document a score for a query, so that a program can put the best first. It writes no answers.'}
+              ? 'It turns each text into a vector, so that a program can find similar texts. It does not generate text.'
+              : 'It gives each document a score for a query, so that a program can rank them. It does not generate text.'}
           </p>
         </Section>
       {/if}

@@ -10,8 +10,8 @@ export function standingOf({ replicas, stored, fitsOn }: ModelReport): { readonl
   if (ready > 0) return { kind: 'agreed', text: `ready on ${counted(ready, 'device')}` };
   if (replicas.some(({ state }) => state === 'loading' || state === 'downloading')) return { kind: 'running', text: 'loading' };
   if (replicas.length > 0 && replicas.every(({ state }) => state === 'failed')) return { kind: 'failed', text: 'could not be loaded' };
-  if (replicas.length > 0 || (stored && fitsOn.length > 0)) return { kind: 'idle', text: 'loads when it is asked' };
-  return { kind: 'blocked', text: 'no device has room' };
+  if (replicas.length > 0 || (stored && fitsOn.length > 0)) return { kind: 'idle', text: 'loads on first request' };
+  return { kind: 'blocked', text: 'fits on no device' };
 }
 
 /** A first request to each kind: where it goes, and what it says beside the model's name. */

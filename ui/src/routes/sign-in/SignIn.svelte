@@ -37,11 +37,11 @@
       <input {id} type={shown ? 'text' : 'password'} bind:value={key} autocomplete="off" spellcheck="false" autocapitalize="off" autofocus required aria-describedby="{id}-hint" />
       <button type="button" aria-pressed={shown} onclick={() => (shown = !shown)}>{shown ? 'Hide' : 'Show'}</button>
     </div>
-    <Button look="solid" type="submit" busy={trying}>{trying ? 'Asking the grid' : 'Sign in'}</Button>
+    <Button look="solid" type="submit" busy={trying}>{trying ? 'Signing in' : 'Sign in'}</Button>
   </form>
-  {#if problem}<Problem {problem} title={problem.code === 'UNAUTHENTICATED' ? 'The grid did not take this key.' : undefined} />{/if}
+  {#if problem}<Problem {problem} title={problem.code === 'UNAUTHENTICATED' ? 'The grid rejected this key.' : undefined} />{/if}
   <div class="hint" id="{id}-hint">
-    <p>The key stays in this browser until you sign out. <code>npm start</code> prints a link that signs you in; an administrator makes more keys with</p>
+    <p>The key stays in this browser until you sign out. <code>npm start</code> prints a link that signs you in; an administrator creates more keys with</p>
     <Command text="npm run corpgrid -- keys create NAME" />
   </div>
 </main>

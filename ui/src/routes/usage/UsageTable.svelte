@@ -71,7 +71,7 @@
   <p class="quiet">An administrator limits a key with <code>npm run corpgrid -- keys limit KEY</code>, by its name or id.</p>
 {:else if view.current.phase === 'live'}
   <Empty title="No model was used in {monthName(month)}" apiKey={key} commands={['npm run corpgrid -- keys create my-app']}>
-    Each application gets a key of its own. Here stands what it asked of which model, a few seconds after the answer.
+    Give each application its own key. Its usage per model appears here a few seconds after each request.
   </Empty>
 {/if}
 
