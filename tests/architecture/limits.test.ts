@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
 import { GGUF_LIMITS } from '#contract/gguf/gguf-frame.ts';
 import { MAX_TEXT_LENGTH, MOST_SCHEMA, MOST_STOPS } from '#contract/inference/generation.ts';
 import { MAX_KERNEL_BYTES } from '#contract/jobs/gpu-kernel.ts';
@@ -21,6 +22,7 @@ import { MAX_SCHEMA_DEPTH } from '#gateway/inference/grammar/json-schema.ts';
 import { MAX_PARSE_PATHS } from '#gateway/inference/grammar/parse-paths.ts';
 import { MAX_PATTERN_DEPTH, MAX_PATTERN_LENGTH } from '#gateway/inference/grammar/pattern.ts';
 import { MAX_STREAM_READERS } from '#gateway/inference/stream-routes.ts';
+import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 
 const LIMITS = {
   'JSON request body': MAX_JSON_BYTES,
@@ -38,6 +40,9 @@ const LIMITS = {
   'shard table': MAX_TABLE_BYTES,
   'row of a shard table': MAX_ROW_BYTES,
   'columns of a shard table': MAX_COLUMNS,
+  "files in a bundle, or in a shard's outputs": MAX_FILE_SET_ENTRIES,
+  "start of an attempt's stdout or stderr that is kept": LOG_HEAD_BYTES,
+  "end of an attempt's stdout or stderr that is kept": LOG_TAIL_BYTES,
   'model file': MODEL_LIMIT,
   'GGUF header': GGUF_LIMITS.headerBytes,
   'upload to `/v1/files`': FILE_LIMIT,
