@@ -46,7 +46,12 @@ const TOOLS: readonly Tool[] = [
     command: 'redis-server',
     args: ['--version'],
     without: 'presence on a real Redis (tests/contract, tests/integration, tests/faults)',
-    files: ['tests/contract/presence-redis.test.ts', 'tests/contract/node-presence.test.ts', GIVEN_SERVERS, outside('redis-failover')],
+    files: [
+      'tests/contract/presence-redis.test.ts',
+      'tests/contract/node-presence.test.ts',
+      GIVEN_SERVERS,
+      'tests/integration/outside/redis-failover.test.ts',
+    ],
   },
   {
     name: 'radosgw',
