@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import type { Limits } from '#contract/jobs/job-spec.ts';
+import { type Limits, maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
 import { MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
 import { describeFile, extractFileSet, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { encodeListing, type FileEntry, FileSetError, MAX_FILE_SET_ENTRIES, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
@@ -27,11 +27,6 @@ const MAX_STATE_BYTES = 1024;
 const State = z.strictObject({ module: z.string(), inputDigest: z.string(), step: z.number().int().min(1) });
 
 type Order = Pick<DriverCheckpoints, 'folder' | 'module' | 'inputDigest' | 'from'>;
-
-/** The largest checkpoint that the coordinator accepts. */
-export function maxCheckpointBytes({ memoryMiB, outputMiB }: Limits): number {
-  return Math.min(OBJECT_LIMIT, (2 * memoryMiB + outputMiB + 1) * MIB);
-}
 
 export interface CheckpointStore {
   /** The program's checkpoint directory. */
@@ -56,7 +51,7 @@ export async function openCheckpointStore(order: Order, limits: Limits): Promise
   const { folder, module, inputDigest, from } = order;
   const live = liveFolder(order);
   const directory = path.join(live, FILES);
-  const maxBytes = maxCheckpointBytes(limits);
+  const maxBytes = Math.min(OBJECT_LIMIT, maxCheckpointBytes(limits));
   await mkdir(directory, { recursive: true });
   let last = from === undefined ? { step: 0, contents: digestOf([]) } : await restore(order, from, maxBytes);
 
