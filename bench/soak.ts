@@ -49,12 +49,12 @@ export const soak: Benchmark = {
       await sleep(SAMPLE_MS);
     }
 
-    let hasFailed = false;
+    const failed = new AbortController();
     async function repeat(step: () => Promise<void>): Promise<void> {
       try {
-        while (elapsed() < seconds && !hasFailed) await step();
+        while (elapsed() < seconds && !failed.signal.aborted) await step();
       } catch (error) {
-        hasFailed = true;
+        failed.abort();
         throw error;
       }
     }

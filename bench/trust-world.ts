@@ -107,6 +107,7 @@ const unasked = (): never => {
 };
 /** What the owner of the quorum is never asked for here. */
 const JOB_ONLY = { leased: ignore, vote: ignore, votes: ignore, offer: ignore, attempt: ignore, checkpoint: ignore };
+const IGNORED = { jobEnded: ignore, reopened: ignore, shardFailed: ignore, warn: ignore, progress: ignore };
 
 function answerOf(text: string): Answer {
   const bytes = new TextEncoder().encode(text);
@@ -163,12 +164,8 @@ const ownerActor = defineActor({
       ...JOB_ONLY,
       /** Ends it: nothing else is ever reported here. */
       report: () => context.stop(),
-      jobEnded: ignore,
-      reopened: ignore,
+      ...IGNORED,
       decided: ({ provisional }) => provisional.forEach(({ index, output }) => hearing.accepted.set(index, output)),
-      shardFailed: () => {},
-      warn: () => {},
-      progress: () => {},
       abort: ({ reason }) => void (hearing.failure ??= reason),
       control: unasked,
       summary: unasked,

@@ -59,7 +59,11 @@ export async function startSoakCluster(stack: AsyncDisposableStack): Promise<Soa
   const query = <Row extends object>(sql: string): Promise<readonly Row[]> =>
     withRetries('a query', async () => {
       const client = await connectSql(database.url, 10_000);
-      return client.query<Row>(sql).finally(() => client.close());
+      try {
+        return await client.query<Row>(sql);
+      } finally {
+        await client.close();
+      }
     });
 
   async function postmaster(): Promise<number> {

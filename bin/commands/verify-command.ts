@@ -15,7 +15,7 @@ import { JsonTooLarge, MAX_WHOLE_JSON_BYTES, readJsonArray } from '#sdk/client/r
 import { receiptsIn } from '#sdk/client/results/results-folder.ts';
 
 /** The receipts of a file: one, or a list of them as `results` writes it. */
-async function* readReceipts(file: string): AsyncGenerator<unknown> {
+async function* readReceipts(file: string): AsyncGenerator {
   const refusal = { path: 'receipt', fix: 'give a file that `corpgrid results` wrote' };
   let count = 0;
   try {

@@ -50,7 +50,7 @@ function matches<Item>(tokens: readonly Token<Item>[], items: readonly Item[], s
     if (!next.includes(true)) return false;
     reached = next;
   }
-  return reached.at(-1) === true;
+  return reached[items.length] === true;
 }
 
 const CHARACTER = /\\(.)|\[([!^]?)(\]?[^\]]*)\]|./gsu;

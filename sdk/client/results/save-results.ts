@@ -169,7 +169,7 @@ async function planMoves(folder: string, earlier: EarlierResults, shards: readon
   return moves;
 }
 
-function* elementsOf(job: string, shards: readonly Staged[]): Generator<unknown> {
+function* elementsOf(job: string, shards: readonly Staged[]): Generator {
   for (const { entry, stdout, files } of shards) {
     const saved = files?.map(({ path: name, savedAs, size, sha256, executable }) => ({ path: name, savedAs, size, sha256, executable }));
     yield { ...entry, stdout: stdout?.name, files: saved, job };
