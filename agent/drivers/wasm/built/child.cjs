@@ -371,7 +371,7 @@ function inspect(bytes, memoryMiB) {
 			memoryMiB
 		}) ?? original);
 	}
-	if (!exported.start) throw new ModuleRefused("it exports no function `_start`, with which a job begins");
+	if (!exported.start) throw new ModuleRefused("it exports no function `_start`, the entry point of a job");
 	if (!exported.memory) throw new ModuleRefused("it exports no memory named `memory`");
 	return concatenate(parts);
 }
@@ -438,7 +438,7 @@ function readImports(section, seen) {
 		const name = section.name();
 		const kind = section.byte();
 		const wanted = module === "wasi_snapshot_preview1" ? WASI_TYPES.get(name) : void 0;
-		if (kind !== 0) throw new ModuleRefused(`it imports ${module}.${name}, which is no function; only functions of ${WASI_MODULE} are offered`);
+		if (kind !== 0) throw new ModuleRefused(`it imports ${module}.${name}, which is not a function; only functions of ${WASI_MODULE} are offered`);
 		const type = section.u32();
 		seen.functions.push(type);
 		if (wanted === void 0) {
@@ -480,7 +480,7 @@ function boundMemory(section, seen, maxPages) {
 	if (count !== 1) throw new ModuleRefused(`it has ${count} memories; exactly one is needed`);
 	seen.memories = count;
 	const { min, max } = readLimits(section, "memory");
-	if (min > maxPages) throw new ModuleRefused(`it wants ${Math.ceil(min / PAGES_PER_MIB)} MiB of memory to begin with; limits.memoryMiB is ${maxPages / PAGES_PER_MIB}`);
+	if (min > maxPages) throw new ModuleRefused(`it requires ${Math.ceil(min / PAGES_PER_MIB)} MiB of initial memory; limits.memoryMiB is ${maxPages / PAGES_PER_MIB}`);
 	return sectionOf(SECTION.memory, [
 		1,
 		1,
@@ -496,7 +496,7 @@ function readExports(section, seen, exported) {
 		if (name === "memory" && kind === 2 && seen.memories === 1) exported.memory = true;
 		if (name === "_start" && kind === 0) {
 			const actual = typeOf(section, seen, seen.functions[index]);
-			if (actual !== typeText([], [])) throw new ModuleRefused(`its _start is ${actual}; it must take and answer nothing`);
+			if (actual !== typeText([], [])) throw new ModuleRefused(`its _start is ${actual}; it must have no parameters and no results`);
 			exported.start = true;
 		}
 		const wanted = kind === 0 ? STEP_TYPES.get(name) : void 0;
@@ -647,7 +647,7 @@ function readCheckpoint(file, owner, limits) {
 	const outputAt = HEAD + stored * STORED_PAGE;
 	if (outputAt > end) throw new CheckpointRefused("it ends in the middle of its pages");
 	const numbers = readNumbers(file, stored, pages);
-	if (BigInt(end - outputAt) !== head.readBigUInt64LE(124)) throw new CheckpointRefused("its output has another length than it says");
+	if (BigInt(end - outputAt) !== head.readBigUInt64LE(124)) throw new CheckpointRefused("its output length differs from the stated length");
 	if (end - outputAt > limits.outputMiB * MIB) throw new CheckpointRefused("its output is larger than limits.outputMiB");
 	return {
 		steps: safe(head.readBigUInt64LE(76)),
@@ -701,7 +701,7 @@ function readAt(file, at, into) {
 	if (source.read(into) < into.length) throw new Error("the file became shorter");
 }
 function safe(value) {
-	if (value > BigInt(Number.MAX_SAFE_INTEGER)) throw new CheckpointRefused("it counts further than anybody can");
+	if (value > BigInt(Number.MAX_SAFE_INTEGER)) throw new CheckpointRefused("a counter in it is out of range");
 	return Number(value);
 }
 var ZEROS = Buffer.alloc(PAGE);
