@@ -7,6 +7,7 @@ import type { Decided, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { notedOf, withDecided } from './decided.ts';
+import { revokedDevices } from './inheritance.ts';
 import { isMergeStale, leafHashesOf, leavesOf, type Evidence, type Sealed } from './manifest.ts';
 import { inheritedIndexes } from './proving-votes.ts';
 import { readEvidence } from './read-evidence.ts';
@@ -55,6 +56,7 @@ async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 
   const { store, objects, job, epoch, quorum, lastWord, onReopened } = scope;
   const tree = new GrowingTree(sha256);
   const leaves = plain ? await quorum.leaves(undefined, { timeoutMs: REVIEW_MS }) : null;
+  const revoked = job.spec.retryOf === undefined ? null : await revokedDevices(store);
   const reopened: number[] = [];
   let staleMerge = false;
   let first = true;
@@ -65,6 +67,12 @@ async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 
     }
     for await (const evidence of readEvidence({ store, objects }, job, part)) {
       const { shards } = evidence;
+      // This job has no ballot for an inherited shard, so it cannot take the result back. A further retry does not inherit it.
+      const discredited = revoked && evidence.votes.find((vote) => vote.job !== job.id && revoked.has(vote.device));
+      if (discredited) {
+        const reason = `its inherited result is from ${discredited.device}, which was revoked since: \`corpgrid retry ${job.id} --failed\` runs it again`;
+        return { type: 'lost', index: discredited.index, reason };
+      }
       const answer = await quorum.review({ ...ownResults(evidence), lastWord, again: !first }, { timeoutMs: REVIEW_MS });
       first = false;
       onReopened(answer.reopened);

@@ -94,6 +94,22 @@ scenario('a command continues past failed shards, and retries inherit results wh
   await expect(grid.jobService.remove(JOB, null)).rejects.toMatchObject({ code: 'CONFLICT', fix: `delete job ${RETRY} first` });
 });
 
+scenario('a retry does not seal an inherited result whose device was revoked while it ran', async (grid, stage) => {
+  const answer: Answer = (command, device) => (command.shard === 0 ? says('wrong') : command.job === JOB ? fails(command, device) : null);
+  const bad = await grid.addDevice('bad', answer, CURRENT);
+  await grid.run({ run: 'work', shards: { count: 2 } });
+  await grid.jobService.retry(JOB, RETRY, BY, true);
+  await grid.store.setDeviceState(bad.id, null, 'revoked', stage.host.clock.wall());
+  (await grid.asked(grid.refs.devices.find(bad.id, { timeoutMs: 1_000 })))?.revoke();
+  await grid.addDevice('good', () => says('right'), CURRENT);
+  await stage.host.advance(20_000);
+  const reason = expect.stringMatching(/^shard 0: .*revoked/) as string;
+  expect(await grid.asked(grid.jobService.summary(RETRY, null))).toMatchObject({ state: 'failed', reasons: [{ reason }] });
+  await grid.jobService.retry(RETRY, THIRD, BY, true);
+  await stage.host.advance(20_000);
+  expect((await grid.receiptsOf(THIRD)).map(({ leaf }) => leaf.inheritedFrom)).toEqual([undefined, RETRY]);
+});
+
 scenario('a module can opt in, and its merge shard runs once a retry has completed the others', async (grid, stage) => {
   let isBroken = true;
   const answer: Answer = (command, device) => (isBroken && command.shard === 1 ? fails(command, device) : says(`${command.input.length}`));
