@@ -49,7 +49,7 @@ export function falsehoodOf({ statement }: SignedAnswer, seen: SeenAnswer): stri
     outcome: [statement.outcome, seen.outcome],
   };
   const wrong = Object.entries(said).find(([, [signed, was]]) => signed !== was);
-  return wrong === undefined ? null : `the signed ${wrong[0]} differs from what it sent`;
+  return wrong === undefined ? null : `it signed another ${wrong[0]} than it sent`;
 }
 
 export function isSignedBy({ statement, signature }: SignedAnswer, publicKey: string): boolean {

@@ -161,7 +161,11 @@ it('a database that a newer list has migrated is refused by an older one, and le
   const { url } = await database();
   await migrate(await orm(url));
   const older = await orm(url, migrations.slice(0, 1));
-  const refusal = { code: 'CONFLICT', message: expect.stringMatching(/newer CorpGrid: second/), fix: expect.stringContaining('export') };
+  const refusal = {
+    code: 'CONFLICT',
+    message: expect.stringMatching(/newer CorpGrid: migration second/),
+    fix: expect.stringContaining('export'),
+  };
   await expect(migrate(older)).rejects.toMatchObject(refusal);
   expect(await migrate(await orm(url))).toEqual([]);
 });

@@ -195,7 +195,7 @@ describe('receipts of answers, with every answer computed again', () => {
 
   it.each([
     ['forged', { signature: 'ab'.repeat(64) }, 'the signature on its completion is not its own'],
-    ['about another text', { text: 'another text' }, 'the signed text differs from what it sent'],
+    ['about another text', { text: 'another text' }, 'it signed another text than it sent'],
   ])('shuts a device out at once whose signature is %s', async (name, changes, why) => {
     const agent = await startLiar(name, (asked) => lies(() => liar?.device ?? '', changes)(asked));
     liar = agent;

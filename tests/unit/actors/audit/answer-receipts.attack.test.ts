@@ -50,7 +50,7 @@ describe('what a device signed about an answer', () => {
     ['an answer that began elsewhere', { tokensFrom: 1 }],
     ['a text that began elsewhere', { textFrom: 1 }],
   ])('is found out when it is about %s', (_what, changes) => {
-    expect(falsehoodOf(signedBy(device), seenAnswer(changes))).toMatch(/^the signed .* differs from what it sent/);
+    expect(falsehoodOf(signedBy(device), seenAnswer(changes))).toMatch(/^it signed another /);
   });
 
   it('names model and adapter, and is found out when the adapter is left out or counts otherwise', () => {

@@ -147,7 +147,7 @@ describe('imports and exports', () => {
 
 describe('bombs', () => {
   it('refuses an initial memory above the limit', () => {
-    expect(reasonFor(buildModule({ memory: [1, 0, ...leb(PAGES + 1)] }))).toMatch(/wants 17 MiB .* limits\.memoryMiB is 16/);
+    expect(reasonFor(buildModule({ memory: [1, 0, ...leb(PAGES + 1)] }))).toMatch(/requires 17 MiB .* limits\.memoryMiB is 16/);
   });
 
   it('refuses large tables and many tables', () => {
