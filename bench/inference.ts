@@ -44,7 +44,7 @@ export const inference: Benchmark = {
       } catch (error) {
         absent['llama-server'] = error instanceof Error ? error.message : String(error);
       }
-      const measured = await measure(contenders, { rounds: quick ? 2 : 5, repeats: quick ? 1 : 4, answer: quick ? 24 : 96, note });
+      const measured = await measure(contenders, { rounds: quick ? 1 : 5, repeats: quick ? 1 : 4, answer: quick ? 12 : 96, note });
       return { ...findingsOf(measured), absent };
     } finally {
       for (const contender of contenders.values()) await contender.end();

@@ -32,6 +32,7 @@ export const leases: Benchmark = {
     const count = quick ? 300 : 1_000;
     const grid = await startGrid();
     let fleet: Fleet | null = null;
+    const figures: Record<string, number> = { devices: count, shards: count };
     try {
       note(`starting ${count} devices`);
       const { token } = (await grid.client.post('/api/tokens', { name: 'bench', uses: count })) as { token: string };
@@ -39,7 +40,6 @@ export const leases: Benchmark = {
       const job = await submit(grid, count);
       const everywhere = fleet;
       await until(() => everywhere.running.size === count, 'every shard runs');
-      const figures: Record<string, number> = { devices: count, shards: count };
 
       note(`cutting ${count} lines that come back at once`);
       for (let round = 0; round < ROUNDS && fleet.inTime.length < count; round++) {
@@ -81,12 +81,18 @@ export const leases: Benchmark = {
       figures['finishedSeconds'] = rounded((now() - ready) / 1_000);
       figures['notRunAgainPercent'] = rounded(100 * (1 - (fleet.runs - runs) / count));
       return findingsOf(figures);
+    } catch (error) {
+      if (!(error instanceof NotInTime)) throw error;
+      // The figures that were not reached count as missed.
+      return { ...findingsOf(figures), absent: { 'remaining steps': error.message } };
     } finally {
       await fleet?.stop();
       await grid.end();
     }
   },
 };
+
+class NotInTime extends Error {}
 
 function findingsOf(figures: Record<string, number>): Findings {
   return {
@@ -257,7 +263,7 @@ async function sealed(grid: Grid, id: string): Promise<void> {
 async function until(isSo: () => boolean, what: string): Promise<void> {
   const deadline = now() + LIMIT_MS;
   while (!isSo()) {
-    if (now() > deadline) throw new Error(`waited ${LIMIT_MS} ms in vain until ${what}`);
+    if (now() > deadline) throw new NotInTime(`waited ${LIMIT_MS} ms in vain until ${what}`);
     await sleep(10);
   }
 }
