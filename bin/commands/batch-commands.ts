@@ -15,7 +15,7 @@ import { saveFile } from '#sdk/client/save-file.ts';
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from './settings.ts';
 
-/** What the OpenAI door says of a batch, as far as it is shown here. */
+/** The fields of an OpenAI batch object that the CLI shows. */
 interface Batch {
   readonly id: string;
   readonly endpoint: string;
@@ -135,7 +135,7 @@ async function checkKept(requests: string, folder: string): Promise<void> {
   }
 }
 
-/** What there is to say and to fetch of a batch that is over. */
+/** Reports a finished batch and downloads its results. */
 async function finish(client: GridClient, batch: Batch, options: GridOptions & { readonly out?: string }): Promise<void> {
   if (options.out !== undefined) await saveAnswers(client, batch, options.out);
   sayBatch(batch, options);

@@ -29,7 +29,7 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
 
   async function runOnce(): Promise<void> {
     const token = await coordinator.enrolmentToken('the local agent');
-    // Stopped meanwhile, as by a Ctrl-C while the coordinator was starting: nobody would end the agent any more.
+    // A stop can arrive while the coordinator is starting (Ctrl-C); an agent started after it would never be stopped.
     if (stopping.signal.aborted) return;
     const args = [
       'agent',

@@ -64,7 +64,7 @@ export function logCommand(program: Command): void {
         else if (kept !== null) say(`contains all ${kept.head.size} entries of the saved head`);
       }
       if (problem !== null) process.exitCode = EXIT.failed;
-      // All of it or nothing: a file that was cut short would look like a log that was cut.
+      // The write is atomic: a truncated file would look like a truncated log.
       else if (options.kept !== undefined) await saveFile(options.kept, `${JSON.stringify(log, null, 2)}\n`, '--kept');
     });
 }

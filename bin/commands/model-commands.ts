@@ -135,7 +135,7 @@ async function pullRemote(client: GridClient, source: string, { name, sha256, co
   return untilThere(client, (await client.post('/api/models/pull', body)) as PullReport, 'downloading');
 }
 
-/** Says how far it is until it is over. */
+/** Reports progress until the pull has finished. */
 async function untilThere(client: GridClient, { id }: PullReport, doing: string): Promise<string> {
   const poll = async (): Promise<PullReport> => (await client.get(`/api/models/pulls/${encodeURIComponent(id)}`)) as PullReport;
   const report = await showFollowing(

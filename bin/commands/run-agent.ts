@@ -73,7 +73,7 @@ const REFUSED: Readonly<Record<string, string>> = {
   superseded: 'another agent runs with the same key',
 };
 
-/** Runs an agent until it is told to stop, or until the grid refuses it for good. */
+/** Runs an agent until it is stopped, or until the grid refuses it permanently. */
 export async function runAgent(options: AgentOptions): Promise<void> {
   const log = logFor('agent', parseLevel(options.log));
   const given = options.url ?? process.env['CORPGRID_URL'] ?? '';
@@ -122,7 +122,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   say(`agent ${agent.name} (${agent.device}) runs; Ctrl-C stops it`);
   const signal = await stopping.stopped;
   await agent.stop();
-  // An open standard input keeps a process alive, and whoever tied us to it waits for our end before it closes it.
+  // An open standard input keeps the process alive, and the parent waits for this process to exit before closing it.
   if (options.tied === true) process.stdin.destroy();
   if (signal === 'failed')
     throw new GridError('INTERNAL', 'the agent stopped after repeated failures', {

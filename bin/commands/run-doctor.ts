@@ -29,7 +29,7 @@ export interface DoctorOptions {
   readonly json?: boolean;
 }
 
-/** Every look, in the order in which a start needs what it looks at. Exit code 1 when one failed. */
+/** Runs every check in the order in which a start depends on them. The exit code is 1 if a check failed. */
 export async function runDoctor(options: DoctorOptions): Promise<void> {
   const [data, state] = [path.resolve(options.data), path.resolve(options.state)];
   const port = parseWhole(options.port, '--port', 1, 65_535);

@@ -7,7 +7,7 @@ import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
 export const ROOT = path.dirname(path.dirname(path.dirname(fileURLToPath(import.meta.url))));
-/** Where coordinator and agent keep what they have, unless somebody says where: in the clone, or each folder would get a grid of its own. */
+/** The default data folders are in the clone; otherwise each working directory would get its own grid. */
 export const DATA_FOLDER = path.join(ROOT, 'data');
 export const STATE_FOLDER = path.join(ROOT, 'agent-state');
 export const DEFAULT_PORT = 7070;

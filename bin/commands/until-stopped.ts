@@ -1,6 +1,6 @@
 import type { EventEmitter } from 'node:events';
 
-/** Ctrl-C reaches us several times: from the terminal, from npm and from with-node.js. Nobody loses patience within this time. */
+/** One Ctrl-C arrives several times: from the terminal, npm and with-node.js. Signals within this time count as one. */
 const SAME_WISH_MS = 1_000;
 
 export interface Stopping {
@@ -10,8 +10,8 @@ export interface Stopping {
 }
 
 /**
- * Resolves at the first SIGINT, SIGTERM or SIGHUP, or when `stop` or `fail` is called. Whoever signals again a second later has
- * lost patience: that ends the process at once.
+ * Resolves at the first SIGINT, SIGTERM or SIGHUP, or when `stop` or `fail` is called. A further signal a second or more later ends the
+ * process immediately.
  */
 export function untilStopped(
   from: Pick<EventEmitter, 'on'> & { exit(code: number): void } = process,

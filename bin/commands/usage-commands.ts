@@ -58,7 +58,7 @@ export function usageCommand(program: Command): void {
       if (to !== undefined) query.set('to', String(parseDay(to, '--to')));
       if (tenant !== undefined) query.set('tenant', tenant);
       const all = (await clientOf(options).get(`/api/usage?${query.toString()}`)) as UsageReport[];
-      // Only administrators may look a name up among the keys, and one that was revoked still has what it used.
+      // Only administrators may resolve a key by name, and a revoked key still has usage records.
       const sums = all.filter(({ apiKey, keyName }) => of === undefined || apiKey === of || keyName === of);
       if (options.json) return sayJson(sums);
       if (sums.length === 0) return say(`no model usage in that period${of === undefined ? '' : ` by a key ${JSON.stringify(of)}`}`);

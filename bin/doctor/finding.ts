@@ -1,6 +1,6 @@
 import { Refusal } from '#runtime/actor/errors.ts';
 
-/** What one look at this installation found. */
+/** The result of one check of this installation. */
 export interface Finding {
   readonly check: string;
   readonly state: 'ok' | 'warn' | 'fail';
@@ -15,7 +15,7 @@ export const ok = (detail: string): Verdict => ({ state: 'ok', detail });
 export const warn = (detail: string, fix: string): Verdict => ({ state: 'warn', detail, fix });
 export const fail = (detail: string, fix: string): Verdict => ({ state: 'fail', detail, fix });
 
-/** A look that says itself what is wrong: what it throws is its finding. No look keeps the others from theirs. */
+/** Runs a check and turns an error that it throws into its finding, so that the other checks still run. */
 export async function look(check: string, work: () => Promise<Verdict> | Verdict): Promise<Finding> {
   try {
     return { check, ...(await work()) };

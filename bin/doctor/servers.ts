@@ -28,7 +28,7 @@ async function connect(environment: Environment, dataFolder: string): Promise<Sq
 
 const ELSEWHERE = 'set DATABASE_URL, REDIS_URL and S3_… to the coordinator’s values, and run this command again';
 
-/** A coordinator has begun here, and made no database of its own. */
+/** A coordinator has started in this folder without creating an embedded database. */
 function isElsewhere(dataFolder: string): boolean {
   return existsSync(path.join(dataFolder, 'keys', 'grid.key')) && !hasCluster(dataFolder);
 }

@@ -17,7 +17,7 @@ const OUTPUT = 'ui/dist';
 /** The output, and what stands beside it while it is built and exchanged. */
 const BUILT = /^ui\/dist(\.\d+(\.old)?)?\//;
 const RECORD = '.inputs';
-/** What the pages are made of: their own room, the contract, the pure parts of identity, the versions of everything else. */
+/** The inputs of the UI build: ui/, the contract, the pure parts of identity, and the dependency versions. */
 const SOURCES = ['ui', 'contract', 'runtime/identity', 'tsconfig.json', 'package-lock.json'];
 
 function read(file: string): string | null {
@@ -52,7 +52,7 @@ export function uiInputs(root: string = ROOT): Inputs {
   return inputs;
 }
 
-/** Why `ui/dist` must be built anew; null when it is fresh. */
+/** Why `ui/dist` must be rebuilt; null when it is up to date. */
 export function uiStaleness(root: string = ROOT): string | null {
   const output = path.join(root, OUTPUT);
   return staleness({

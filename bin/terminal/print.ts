@@ -10,7 +10,7 @@ export const EXIT = { done: 0, failed: 1, usage: 2, unreachable: 3, interrupted:
 const UNREACHABLE = new Set(['UNREACHABLE', 'DATABASE', 'ASK_TIMEOUT']);
 const FAILED = new Set(['INTERNAL', 'MODEL_FAILED', 'BUSY', 'CONFLICT']);
 
-/** What the system says of a file or folder that somebody named: no defect of ours, and its text says which it is. */
+/** A system error about a path that the user gave. It is not an internal error, and its message names the path. */
 function isAboutFile(error: unknown): error is Error {
   return error instanceof Error && 'syscall' in error && 'path' in error;
 }
@@ -41,7 +41,7 @@ export function printError(error: unknown): void {
   if (error.fix !== undefined) process.stderr.write(shown(`  fix: ${error.fix}\n`));
 }
 
-/** Names and reasons come from machines and people that nobody has to trust: none of them may steer the terminal of whoever reads them. */
+/** Names and reasons come from untrusted machines and users, so they must not be able to control the reader's terminal. */
 export function shown(text: string): string {
   return text.replaceAll(/[^\P{Cc}\n\t]/gu, '\ufffd');
 }
