@@ -38,7 +38,7 @@ import { openJobSocket } from './sockets/job-socket.ts';
 
 const OBJECTS = '/objects/*';
 
-/** The pages load nothing from elsewhere, and no page of somebody else may frame them. Svelte sets styles inline. */
+/** The pages load nothing from other origins, and no other site may frame them. Svelte sets styles inline. */
 const UI_POLICY =
   "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' blob: data:; connect-src 'self' ws: wss:; object-src 'none'; frame-ancestors 'none'";
 
@@ -139,7 +139,7 @@ function isSmall({ headers }: FastifyRequest): boolean {
   return headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) <= MAX_UNAUTHENTICATED_BYTES;
 }
 
-/** What people can mend of a door that does not open; the rest is a defect. */
+/** Listen errors that the operator can fix; any other is an internal error. */
 function listenRefusal(error: unknown, host: string, port: number): unknown {
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
   if (code === 'EADDRINUSE') {

@@ -1,6 +1,6 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
-/** Of a body that nobody wants any more. */
+/** Applies to a request body that is being discarded. */
 const MOST_BYTES = 256 * 1024 * 1024;
 
 /**

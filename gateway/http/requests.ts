@@ -13,7 +13,7 @@ import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
 import type { GatewayArgs } from '../context.ts';
 
-/** What all doors share: who asks, is what they sent right, and how a failure is told. */
+/** Shared by all endpoints: authentication, request validation and error responses. */
 
 const ASK = { timeoutMs: 5_000 };
 
@@ -103,7 +103,10 @@ export function serverRefusal(error: unknown): { readonly status: number; readon
   return typeof status === 'number' && status >= 400 && status < 500 ? { status, message } : null;
 }
 
-/** Calls when this response is over, however. `close` is told once: who comes after it would wait for ever, as its client may leave at any time. */
+/**
+ * Calls back when this response has ended for any reason. `close` is emitted only once and the client may leave at any time, so a listener
+ * added later would wait for ever.
+ */
 export function whenClosed(raw: ServerResponse, then: () => void): void {
   if (raw.destroyed) queueMicrotask(then);
   else raw.once('close', then);

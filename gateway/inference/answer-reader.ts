@@ -2,7 +2,7 @@ import { ThoughtSplitter } from '#contract/inference/thought-text.ts';
 
 import { type AnswerPart, ToolCallReader } from './tool-calls.ts';
 
-/** Space at the end of a thought that waits for more of it. What is longer is shown. */
+/** The maximum trailing whitespace of the reasoning that is held back until more follows. Longer runs are sent. */
 const MOST_SPACE = 64;
 
 /** What an answer may hold besides its text. */
@@ -12,15 +12,15 @@ export interface AnswerKinds {
 }
 
 /**
- * Reads an answer's text, which arrives in pieces of any size: thoughts first, without the space around them, then the answer and its calls. The parts
- * joined are the same for every way to cut it.
+ * Parses completion text that arrives in pieces of any size: first the reasoning, trimmed, then the content and its tool calls. The joined
+ * parts do not depend on how the text was split.
  */
 export class AnswerReader {
   readonly #thoughts: ThoughtSplitter | null;
   readonly #calls: ToolCallReader | null;
-  /** Of a thought: it is shown only when more of that follows. */
+  /** Part of the reasoning that is sent only if more reasoning follows. */
   #space = '';
-  /** The next word is the first of a thought, or of the answer behind one. */
+  /** The next word is the first of the reasoning, or of the content after it. */
   #first = false;
 
   constructor({ thoughts, calls }: AnswerKinds) {

@@ -49,7 +49,7 @@ export class EventStream {
     });
   }
 
-  /** Resolves when the response is over, however. */
+  /** Resolves when the response has ended for any reason. */
   get over(): Promise<void> {
     return this.#over.promise;
   }
@@ -74,7 +74,7 @@ export class EventStream {
     this.#start();
     this.#send(events, choice);
     const { raw } = this.#options.reply;
-    // Somebody who reads nothing may come back for it, if it is kept.
+    // A client that stopped reading may resume the stream later, if it is kept.
     if (raw.writableLength > MOST_UNREAD_BYTES) raw.destroy();
   }
 

@@ -30,7 +30,7 @@ export const MOST_CHOICES = 128;
 
 type Listener = { event(text: string): void; ended(): void };
 
-/** Events that somebody has seen: of each choice and of the reply as a whole; of all together where there is one choice. */
+/** The events that a client has received: per choice and for the reply as a whole, or one total if there is one choice. */
 export type Position = readonly number[];
 
 interface KeptEvent {
@@ -227,7 +227,7 @@ export class KeptStreams {
     return this.find(id, keyId);
   }
 
-  /** Null for strangers too, and when it is kept no more. */
+  /** Null if the caller does not own the stream, or it is no longer kept. */
   find(id: string, keyId: string): KeptStream | null {
     const stream = this.#streams.get(id)?.stream;
     return stream !== undefined && stream.keyId === keyId && !stream.dropped ? stream : null;

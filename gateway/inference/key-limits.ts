@@ -79,7 +79,7 @@ export class KeyMeter {
     return { allowed: refusal === null, limit: null, retryAfterMs: 0, ...refusal, headers: this.#headers() };
   }
 
-  /** The request is over: what was estimated becomes what was used. */
+  /** The request has ended: the actual usage replaces the estimate. */
   settle(estimated: number, used: number): void {
     this.#tokens.left += estimated - used;
     this.monthUsed += used;

@@ -36,11 +36,11 @@ export interface Reply {
   readonly over: Promise<ReplyEnd>;
 }
 
-/** A reply whose choices are generated side by side, whoever begins them. The first failure ends them all. */
+/** A reply whose choices are generated concurrently, regardless of what starts them. The first failure ends them all. */
 export interface OpenReply extends Reply {
   /** Where a choice goes. */
   sinkOf(index: number): GenerationSink;
-  /** The choice that has begun last, so that it can be ended. */
+  /** The choice that started last, so that it can be cancelled. */
   begun(ref: GenerationRef): void;
 }
 
@@ -100,7 +100,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
     closed();
   }
 
-  /** Nobody wants it any more, as another has failed. */
+  /** It is no longer needed, because another choice has failed. */
   function stop(ref: GenerationRef): void {
     if (isRefused) ref.refused();
     else ref.cancel();

@@ -26,7 +26,7 @@ interface Revived {
   readonly reply: OpenReply;
   readonly kept: KeptStream;
   readonly choices: Map<number, EventRenderer>;
-  /** Nobody has to wait for the others any more. */
+  /** There is no need to wait for the others any more. */
   readonly complete: () => void;
 }
 

@@ -3,13 +3,13 @@ import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { EventStream } from './event-stream.ts';
 import type { ReplySink } from './reply.ts';
 
-/** Those of so many tokens, of all choices together, go out though nobody reads: from there on they count as what the client has left unread. */
+/** Events for this many tokens, over all choices, are sent even if the client is not reading; after that they count as unread. */
 const MOST_LOGPROBS = 1_000;
 
 /**
- * A sink for clients that may read more slowly than the engine writes. What is said while nothing is read waits as plain text and goes out as one
- * event when there is room again. So the engine is never held up, its slot serves others as soon as the answer is there, and an answer
- * that waits takes about its own length in memory: its events, one for each token, would be fifty times as long.
+ * A sink for clients that read more slowly than the engine writes. Text produced while the client is not reading is buffered as plain text
+ * and sent as one event when the connection drains. The engine is therefore never blocked and frees its slot as soon as the completion
+ * ends. A buffered completion takes about its own length in memory; one event per token would take fifty times as much.
  */
 export function coalescing(stream: Pick<EventStream, 'crowded' | 'onRoom'>, sink: ReplySink): ReplySink {
   const waiting = new Map<number, { text: string; readonly logprobs: TokenLogprob[] }>();

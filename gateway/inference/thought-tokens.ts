@@ -1,8 +1,8 @@
 import { ThoughtSplitter } from '#contract/inference/thought-text.ts';
 
 /**
- * Counts the tokens of an answer that were thoughts. Text comes in pieces of several tokens: one that has the end of the thoughts and the beginning of the
- * answer is shared out by its characters, and so is the whole where an engine tells no tokens.
+ * Counts the reasoning tokens of a completion. Text arrives in pieces of several tokens. A piece that spans the end of the reasoning is
+ * divided in proportion to its characters, as is the whole text if the engine does not report tokens.
  */
 export class ThoughtTokens {
   readonly #splitter = new ThoughtSplitter();

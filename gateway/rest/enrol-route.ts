@@ -14,7 +14,7 @@ import { parse } from '../http/requests.ts';
 
 const ID_ALPHABET = '0123456789abcdefghijklmnopqrstuvwxyz';
 
-/** A token and a proof that the machine holds its key: the only door that takes no API key. */
+/** Takes a token and a proof that the machine holds its key, instead of an API key. */
 export function enrolRoute(app: FastifyInstance, { services, host, randomBytes }: GatewayArgs): void {
   app.post('/api/enrol', async (request): Promise<EnrolReply> => {
     const { token, publicKey, name, proof } = parse(EnrolRequest, request.body);
@@ -35,7 +35,7 @@ export function enrolRoute(app: FastifyInstance, { services, host, randomBytes }
     return { device: device.id, gridKey: services.key.publicKey };
   });
 
-  /** Both keys sign: the door takes no API key here either. */
+  /** Both keys sign the request; this endpoint takes no API key either. */
   app.post('/api/rotate', async (request) => {
     const rotation = parse(RotateRequest, request.body);
     const { device, from, to, leave, enter } = rotation;

@@ -10,7 +10,7 @@ import { createReadiness } from './readiness.ts';
 export function healthRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const readiness = createReadiness(args);
 
-  /** The process lives. Whoever restarts it because the database is away helps nobody. */
+  /** Liveness only: restarting the process does not help when the database is unavailable. */
   app.get('/healthz', () => ({ status: 'ok', version: args.version }));
 
   app.get('/readyz', async (_request, reply) => {

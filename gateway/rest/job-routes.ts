@@ -166,7 +166,7 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, rando
   });
 
   async function sendOutput(reply: FastifyReply, { ref, bytes }: { ref: ObjectRef; bytes: Uint8Array | null }): Promise<FastifyReply> {
-    // An output is somebody's program's bytes: no browser may run it as a page of ours.
+    // An output is untrusted data from a user's program: a browser must not run it as a page of this origin.
     void reply
       .type('application/octet-stream')
       .header('content-disposition', 'attachment')

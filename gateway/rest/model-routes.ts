@@ -15,7 +15,7 @@ const ASK = { timeoutMs: 10_000 };
 /** A file that was uploaded is read once before it is known by name. */
 const CHECK = { timeoutMs: 600_000 };
 
-/** The models that the grid serves or could serve. Everybody may look, administrators change. */
+/** The models that the grid serves or could serve. Any key may list them; only administrators may change them. */
 export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownloads, deviceService }: GatewayArgs): void {
   app.get('/api/models', async (request) => {
     await authenticate(tenants, bearerOf(request));

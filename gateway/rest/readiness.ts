@@ -12,13 +12,13 @@ export interface Readiness {
   readonly missing: readonly MissingPart[];
 }
 
-/** Longer than any of them takes to answer when it is well. Whoever asks here mostly gives up after a few seconds. */
+/** Longer than any healthy dependency takes to respond. Most probes time out after a few seconds. */
 const WITHIN_MS = 800;
 const NO_OBJECT = '0'.repeat(64);
 
 /**
- * Looks whether everything answers that the coordinator works with. Strangers may ask, so each part is asked one question at a time, however many
- * wait for the answer.
+ * Checks that every dependency of the coordinator responds. Unauthenticated clients may call this, so each dependency gets one probe at a
+ * time, however many callers wait.
  */
 export function createReadiness({
   services,

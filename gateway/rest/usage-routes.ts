@@ -25,7 +25,7 @@ const Limits = z.strictObject({
 
 /** What models were used for, and by whom; and how much of them a key may use. */
 export function usageRoutes(app: FastifyInstance, { tenants, services, usageLog }: GatewayArgs): void {
-  /** Limits of a key that is misspelt would hold nobody back. */
+  /** Limits set on a misspelt key would have no effect. */
   async function keyNamed(params: unknown): Promise<string> {
     const { id } = parse(ById, params);
     if ((await tenants.listKeys(undefined, ASK)).some((key) => key.id === id)) return id;

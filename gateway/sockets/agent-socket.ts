@@ -22,7 +22,7 @@ const PEER_PATH = '/peer';
 const SOCKET_IO_PATH = '/socket.io/';
 const MAX_PAYLOAD = largestFrame();
 
-/** The agents' door: a WebSocket whose first words are a mutual challenge, then the link. */
+/** The agent endpoint: a WebSocket that starts with a mutual challenge and then carries the link. */
 export function openAgentSocket(server: Server, { services, host, devices, acceptPeer }: GatewayArgs): { close(): Promise<void> } {
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_PAYLOAD, perMessageDeflate: false });
   const link = createLinkServer<FromAgent, ToAgent>({
@@ -58,7 +58,7 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
     // As it came, which is how socket.io looks at it too. Anybody may send an address that is none, and `new URL` throws at it.
     const [pathname] = (request.url ?? '').split('?', 1);
     if (pathname?.startsWith(SOCKET_IO_PATH) === true) return;
-    // An upgrade that nobody takes would hold its socket, and the server's end, for ever.
+    // An unhandled upgrade would keep its socket open and block the server's shutdown for ever.
     if (pathname === PEER_PATH && acceptPeer !== undefined) {
       return sockets.handleUpgrade(request, socket, head, (ws) => acceptPeer(wsSocket(ws)));
     }

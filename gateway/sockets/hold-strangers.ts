@@ -5,7 +5,7 @@ import type { Server, Socket } from 'socket.io';
 /** One end of socket.io's engine: a WebSocket, or requests one after the other. */
 type Session = Socket['conn'];
 
-/** Enough for the greeting of the protocol and a key, and for nothing that is worth sending. */
+/** Enough for the protocol handshake and an API key, and little else. */
 const STRANGERS_BYTES = 16 * 1024;
 
 /**

@@ -85,7 +85,7 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
     );
     on('watch', async (payload) => {
       const { job } = parse(Watch, payload);
-      // Once to see whether this principal may, and again from inside the room so that no change falls in between.
+      // Once to authorise the principal, and again after joining the socket.io room so that no change is missed in between.
       await jobs.snapshot(job, scope);
       await socket.join(`job:${job}`);
       return jobs.snapshot(job, scope);
@@ -104,7 +104,7 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
     });
   });
 
-  /** A socket may stay open for weeks. Whose key is revoked asks and hears nothing more. */
+  /** A socket may stay open for weeks. Once its key is revoked, it can neither send requests nor receive events. */
   function lookAgain(): void {
     for (const socket of io.of('/').sockets.values()) {
       authenticate(tenants, (socket.data as Visitor).key).catch((error: unknown) => {
@@ -120,7 +120,7 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
     audience: {
       job(delta) {
         const room = `job:${delta.summary.id}`;
-        // A message is put into words before anybody asks who hears it.
+        // A message is serialised before its recipients are determined.
         if (io.of('/').adapter.rooms.has(room)) io.to(room).emit('job', delta);
       },
       jobChanged: (summary) => void io.to(['tenants', `tenant:${summary.tenant}`]).emit('jobs:changed', summary),

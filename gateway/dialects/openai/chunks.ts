@@ -18,7 +18,7 @@ export interface Usage {
   readonly completion_tokens: number;
   readonly total_tokens: number;
   readonly prompt_tokens_details: { readonly cached_tokens: number };
-  /** Of an answer with thoughts. */
+  /** For a completion with reasoning. */
   readonly completion_tokens_details?: { readonly reasoning_tokens: number };
 }
 

@@ -4,10 +4,7 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import { asRefusal } from '#runtime/database/connection-errors.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
 
-/**
- * Errors as OpenAI's clients know them: they choose their error class by the status and show `message`; programs look at
- * `code` and `param`.
- */
+/** Errors in OpenAI's format. Clients choose the error class by status and show `message`; programs check `code` and `param`. */
 export interface OpenAiErrorBody {
   readonly error: {
     readonly message: string;
@@ -43,7 +40,7 @@ const CODES: Readonly<Record<string, string>> = {
   INTERNAL: 'internal_error',
 };
 
-/** Refusals that are somebody's defect and not a passing state. */
+/** Refusals that indicate a defect, not a transient state. */
 const DEFECTS = new Set(['INTERNAL', 'INSECURE_KEY', 'ACTOR_CRASHED']);
 
 function typeOf(status: number): OpenAiErrorBody['error']['type'] {

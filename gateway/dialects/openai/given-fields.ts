@@ -2,12 +2,12 @@ import { z } from 'zod';
 
 import { withoutNulls } from './schema-errors.ts';
 
-/** Sets of fields that get a schema of their own. Clients use a few, and somebody could make up any number. */
+/** The maximum number of field sets that get their own schema. Real clients use a few, but a client could send any number. */
 const MOST_SETS = 64;
 
 /**
- * Parses as the schema does, with the same issues in the same order, and looks only at the fields that are given. A door knows dozens of
- * fields and a request brings five: a schema takes longer over all those that are absent than over these.
+ * Parses like the schema, with the same issues in the same order, but checks only the fields that are present. An endpoint has dozens of
+ * fields and a request sets about five, so the full schema spends most of its time on absent ones.
  */
 export function givenFields<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$strict>>(
   schema: S,

@@ -7,8 +7,8 @@ import { BadChatRequest } from './errors.ts';
 import { paramOf } from './schema-errors.ts';
 
 /**
- * The last look at what the doors made of a client's words. An agent ends its session, and with it everything that is generated there, over
- * a message that fits neither the contract nor the link; and the request would go on to the next device and do the same there.
+ * The final validation of a request after the endpoint has translated it. A message that violates the contract or the link limits makes an
+ * agent end its session and all its generations, and the request would then do the same on the next device.
  */
 
 /** The link carries 8 MiB. The rest is for what goes along later: the answer so far, of one that moves, and the note about it. */

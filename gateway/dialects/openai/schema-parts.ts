@@ -10,7 +10,7 @@ import { ServiceTier } from './service-tier.ts';
 /** JSON clients write null for "not given". */
 export const optional = <T extends z.ZodType>(schema: T) => schema.nullish();
 
-/** Text of so many characters. Half a character has no bytes of its own: nobody could sign it, or find it again as it was. */
+/** Text of bounded length. An unpaired surrogate has no UTF-8 encoding, so it could not be signed or stored unchanged. */
 export const textWithin = (least: number, most: number) =>
   z
     .string()

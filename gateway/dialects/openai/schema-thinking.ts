@@ -4,7 +4,7 @@ import type { Thinking } from '#contract/inference/generation.ts';
 
 import { optional, Text } from './schema-parts.ts';
 
-/** How clients say that a model shall think, or not, and how they give its thoughts back. */
+/** The fields with which clients enable or disable reasoning and send earlier reasoning back. */
 
 export const Effort = z.enum(['none', 'minimal', 'low', 'medium', 'high', 'xhigh', 'max']);
 

@@ -260,8 +260,8 @@ function checkTogether(body: Body): void {
 const FEW_CHARACTERS = 100_000;
 
 /**
- * Whether each field of it stands for itself in what an agent gets: nothing was translated or compiled, and nothing put together but a few short
- * texts. Then the last look finds nothing, as the contract's bounds are those of `Body` or wider.
+ * Whether every field reaches the agent unchanged: nothing was translated or compiled, and only a few short texts were joined. The final
+ * validation then cannot fail, because the contract's bounds are at least as wide as those of `Body`.
  */
 function isPlain({ messages, tools, response_format: format, logit_bias: bias }: Body): boolean {
   if (tools != null || format != null || bias != null) return false;

@@ -1,9 +1,9 @@
-/** More than this is something that somebody made to be slow. */
+/** Only an input that was designed to be slow needs more than this. */
 export class TooComplex extends Error {}
 
 /**
- * What may still be done for one request: nobody else is served meanwhile, and a few hundred bytes can stand for more than there is memory. Whatever
- * takes longer the more a client sends is spent here, before it is done.
+ * The work budget of one request. The event loop serves no other request meanwhile, and a few hundred bytes can expand beyond the available
+ * memory. Every step whose cost grows with the input is charged here before it runs.
  */
 export class Effort {
   #left: number;

@@ -5,7 +5,7 @@ import type { ValueShape } from './value-shape.ts';
 export const NAMES_IN_STEP = 10;
 export const CHARACTERS_IN_STEP = 500;
 
-/** The rest of the grammar would be written for nobody. */
+/** The rest of the grammar would never be used. */
 export class TooLong extends Error {}
 
 /** A grammar that is being written: rules by name, in GBNF, the notation of llama.cpp (grammars/README.md there). */

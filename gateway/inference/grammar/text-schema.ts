@@ -25,7 +25,7 @@ const TOO_MUCH = 'together with all patterns before it, it is too complex to be 
 export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string, why: string) => void): string | undefined {
   const { patterns, format, least, most } = limits;
   const ofFormat = formatPattern(format);
-  // A format is a remark, says the standard: beside a pattern, one that nobody knows takes nothing away.
+  // The standard treats a format as an annotation, so an unknown format beside a pattern is ignored.
   if (patterns.length === 0 && ofFormat === undefined) {
     if (format !== undefined) cannot('format', `the format ${JSON.stringify(format)?.slice(0, 100)} cannot be enforced here`);
     return undefined;

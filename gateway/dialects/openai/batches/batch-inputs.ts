@@ -18,7 +18,7 @@ export class BatchInputs {
     this.#host = host;
   }
 
-  /** Resolves when there is room for its input, when the batch has stopped, or after so many milliseconds. */
+  /** Resolves when there is capacity for the batch's input, when the batch has stopped, or after the timeout. */
   async enter(batch: RunningBatch, bytes: number, withinMs: number): Promise<void> {
     let timer: { cancel(): void } | undefined;
     await batch.until((enter) => {

@@ -56,7 +56,7 @@ export function batchText(batch: BatchObject): string {
   return JSON.stringify(batch, (_key, value: unknown) => (typeof value === 'string' ? storableText(value) : value));
 }
 
-/** As it is in the store; somebody's wish to end it may not have reached its coordinator yet. */
+/** The stored state; a cancel request may not have reached the batch's coordinator yet. */
 export function parseBatch({ body, open, cancelAt }: BatchRow): BatchObject {
   const batch = BatchObject.parse(JSON.parse(body));
   return open && cancelAt !== null ? { ...batch, status: 'cancelling', cancelling_at: Math.floor(cancelAt / 1_000) } : batch;
@@ -76,7 +76,7 @@ export const MAX_BATCH_LINES = 50_000;
 const MOST_FILE_LINES = 2 * MAX_BATCH_LINES;
 /** As many characters as a request may have bytes that comes by itself. */
 export const MAX_BATCH_LINE_BYTES = 8 * 1024 * 1024;
-/** Characters that are read in one go: so long nobody else is served. */
+/** Characters read in one step, during which the event loop serves no other request. */
 const READ_AT_ONCE = 1024 * 1024;
 const MOST_ERRORS = 100;
 

@@ -3,11 +3,11 @@ import { z } from 'zod';
 /** Tries of a line that count: then the refusal is its answer. */
 const TRIES = 4;
 const LONGEST_LIMIT_MS = 60_000;
-/** So long a line waits at first for a grid that has nobody for it, doubling up to the longest. */
+/** The initial delay before a line is retried when no replica can serve it. It doubles up to the maximum. */
 const ABSENT_MS = 1_000;
 const LONGEST_ABSENT_MS = 15_000;
 
-/** Refusals that say nothing of the line: no machine has the model or room for it, or the grid's own parts are away. */
+/** Refusals that the line did not cause: no device has the model or capacity for it, or a dependency is unavailable. */
 const ABSENT: ReadonlySet<string | null | undefined> = new Set(['unreachable', 'rate_limit_exceeded', 'database']);
 const Refused = z.object({ error: z.object({ code: z.string().nullable() }) });
 

@@ -68,7 +68,7 @@ export class Batches {
     return Object.hasOwn(this.#endpoints, endpoint);
   }
 
-  /** Takes new batches and those that nobody has any more, and says that it still has its own; then again and again. */
+  /** Periodically claims new and orphaned batches, and renews the claim on this coordinator's own. */
   hold(): Promise<void> {
     // One after the other: each goes by what the store said last.
     this.#holding = this.#holding.then(() => this.#holdOnce());
@@ -133,7 +133,7 @@ export class Batches {
     this.#next?.cancel();
     for (const running of this.#running.values()) running.leave();
     const now = host.clock.wall();
-    // Without a database nobody could take them now.
+    // No other coordinator can claim them while the database is unavailable.
     void this.#holding.then(() => services.store.holdBatches(this.#holder, now, now)).catch(() => {});
   }
 
@@ -299,7 +299,7 @@ export class Batches {
     await this.#save(row, running.batch);
     const now = nowInSeconds(this.#context);
     const files = await this.#saveFiles(row);
-    // One that never had room was never read.
+    // A batch that never got capacity was never read.
     const { total } = running.batch.request_counts;
     const complete = total > 0 && (await store.answeredLines(row.id)).length === total;
     const end = running.cancelled

@@ -7,9 +7,9 @@ const STILL_MS = 120_000;
 
 export interface OpenLinesOptions {
   readonly host: Pick<Host, 'scheduler'>;
-  /** Reads the input again, once there is room for it. Answers no lines when the batch has ended meanwhile. */
+  /** Reads the input again once there is capacity for it. Returns no lines if the batch has ended meanwhile. */
   readonly read: () => Promise<readonly BatchLine[]>;
-  /** Others may have its room. */
+  /** Releases its capacity for other batches. */
   readonly letGo: () => void;
 }
 

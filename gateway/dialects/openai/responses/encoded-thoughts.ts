@@ -1,6 +1,6 @@
 /**
- * Thoughts as `encrypted_content`. Clients that keep a conversation themselves ask for it, and many hand back that and nothing else of a thought. There
- * is nothing to hide, as the thoughts stand beside it; the mark tells ours from what another server has locked.
+ * Encodes reasoning as `encrypted_content`. Clients that store a conversation themselves request it, and many send back only that field. It
+ * is not secret, because the reasoning is returned beside it; the marker distinguishes it from content that another server encrypted.
  */
 
 const MARK = 'corpgrid-1.';

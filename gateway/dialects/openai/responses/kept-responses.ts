@@ -35,8 +35,8 @@ export interface Referable {
 }
 
 /**
- * Answers of the Responses API that clients refer to instead of sending them again. They are kept in this coordinator's memory alone and for a while: nobody is to find
- * them on a disk. When they take too much of it, the oldest go first.
+ * Responses that clients refer to by id instead of sending them again. They are kept for a limited time, only in this coordinator's memory
+ * and never on disk. When they exceed the memory limit, the oldest are evicted first.
  */
 export class KeptResponses {
   readonly #host: Pick<Host, 'clock' | 'scheduler'>;
@@ -48,7 +48,7 @@ export class KeptResponses {
   /** All that answers hold, with how many answers and turns hold each by itself. */
   readonly #turns = new Map<KeptTurn, { readonly bytes: number; holders: number }>();
   #bytes = 0;
-  /** Whoever asks finds nothing that is too old. What nobody asks for goes by this, one time later at most. */
+  /** A lookup never returns an expired entry. This timer removes entries that are never looked up, at most one period late. */
   #next: Cancellable | null = null;
 
   /** @param keepMs 0: none is kept */
@@ -71,7 +71,7 @@ export class KeptResponses {
     this.#sweep();
   }
 
-  /** Null for strangers too. */
+  /** Also null for a caller that does not own it. */
   find(id: string, keyId: string): KeptResponse | null {
     this.#sweep();
     const response = this.#kept.get(id)?.response;
@@ -164,7 +164,7 @@ export class KeptResponses {
 }
 
 const sizeOf = (value: object): number => JSON.stringify(value).length;
-/** Items without a name share one, by which nobody can ask. */
+/** Items without an id share one that cannot be requested. */
 const placeOf = (keyId: string, { id }: Pick<ConversationItem, 'id'>): string => `${keyId} ${id ?? ''}`;
 
 function notFound(keepMs: number, code: string, param: string, message: string): BadChatRequest {

@@ -14,9 +14,9 @@ export interface ResponseForm {
   /** What the response repeats of its request. */
   readonly echo: Readonly<Record<string, unknown>>;
   readonly namespaces: Namespaces;
-  /** Thoughts come once more as `encrypted_content`. */
+  /** Reasoning is also returned as `encrypted_content`. */
   readonly encodesThoughts: boolean;
-  /** A thought is its own summary: many clients show nothing else of it. */
+  /** The reasoning is repeated as its summary, because many clients show only the summary. */
   readonly summarises: boolean;
 }
 
@@ -34,7 +34,7 @@ interface ResponseObject {
   readonly [field: string]: unknown;
 }
 
-/** What the model thought, or what it says. */
+/** The model's reasoning or its message. */
 type Words = { readonly type: 'reasoning' | 'message'; readonly id: string; text: string };
 type Call = { readonly type: 'function_call'; readonly id: string; readonly callId: string; readonly called: string; arguments: string };
 type ItemStatus = 'in_progress' | 'completed' | 'incomplete';
@@ -117,7 +117,7 @@ export class ResponseWriter {
     };
   }
 
-  /** The whole answer, once it is over. */
+  /** The complete response, once it has finished. */
   get whole(): (usage: ReplyUsage) => ResponseObject {
     return (usage) => this.object(this.#incomplete ? 'incomplete' : 'completed', usage);
   }
@@ -201,7 +201,7 @@ export class ResponseWriter {
     return { type, id, summary, content, encrypted_content: encoded, status };
   }
 
-  /** About the last item, which is a thought. */
+  /** Refers to the last item, which is a reasoning item. */
   #summaryEvent(what: 'part.added' | 'text.delta' | 'text.done' | 'part.done', fields: object): string {
     const at = this.#items.length - 1;
     if (!this.#head.summarises) return '';

@@ -26,8 +26,8 @@ import type { ResponseForm } from './response-objects.ts';
 import { qualified } from './tool-namespaces.ts';
 
 /**
- * `POST /v1/responses`: the same conversation in OpenAI's newer words. It is read into a chat request, so that both doors mean the same.
- * It may refer to answers that are kept (kept-responses.ts); `conversation` and `background` are refused by name.
+ * `POST /v1/responses`. The request is translated into a chat request, so that both endpoints behave the same. It may refer to stored
+ * responses (kept-responses.ts); `conversation` and `background` are refused by name.
  */
 
 const ItemReference = z.strictObject({ type: z.literal('item_reference'), id: textWithin(1, 200) });
@@ -92,7 +92,7 @@ export const Body = z.strictObject({
   // Of tools that a server has itself.
   max_tool_calls: optional(z.int().min(0)),
   stream_options: StreamFields.stream_options,
-  // Nobody here could make a concise one.
+  // The grid cannot produce a concise summary.
   reasoning: optional(z.strictObject({ effort: optional(Effort), summary: optional(z.enum(['auto', 'detailed'])) })),
   truncation: optional(z.literal('disabled')),
   store: optional(z.boolean()),
@@ -147,7 +147,7 @@ function functionsOf({ tools }: Body): PlacedFunction[] {
   });
 }
 
-/** Calls that follow one another are one turn of the assistant, and so is what it thought before it spoke or called. */
+/** Consecutive calls form one assistant turn, together with the reasoning that precedes its message or calls. */
 function messagesOf(items: readonly ConversationItem[], instructions: string | null | undefined): object[] {
   const messages: Turn[] = [];
   let thoughts: string | undefined;
@@ -210,7 +210,7 @@ const NAMES: readonly (readonly [RegExp, string])[] = [
 const NOT_KEPT = "This grid does not store conversations: set 'previous_response_id', or send the whole conversation.";
 const NOT_RUN = 'This grid does not run hosted tools such as web search: disable them in the client.';
 
-/** Some of what clients send by themselves their users have never heard of, as Codex's search of the web. */
+/** Clients add some tools without their users knowing, such as Codex's web search. */
 function adviceOn({ path = '' }: BadChatRequest, body: unknown): string | null {
   if (path === 'conversation') return NOT_KEPT;
   const [, list, at] = /^(input|tools)\[(\d+)\]\.type$/.exec(path) ?? [];
@@ -274,7 +274,7 @@ function echoOf(body: Body, isKept: boolean): Record<string, unknown> {
     parallel_tool_calls: body.parallel_tool_calls ?? true,
     previous_response_id: body.previous_response_id ?? null,
     reasoning: { effort: body.reasoning?.effort ?? null, summary: body.reasoning?.summary ?? null },
-    // Whatever was wished: nobody shall believe that it can be had again when it cannot.
+    // Regardless of the request, the response must not claim to be stored when it is not.
     store: isKept,
     temperature: body.temperature ?? 1,
     text: { format: body.text?.format ?? { type: 'text' } },
