@@ -9,7 +9,7 @@ import { verify } from '#runtime/identity/verify.ts';
 export interface SeenAnswer {
   /** Name of the attempt that ended it. */
   readonly attempt: string;
-  /** When that attempt began, in milliseconds since 1970. 0: nobody knows any more. */
+  /** When that attempt started, in milliseconds since 1970; 0 if unknown. */
   readonly began: number;
   readonly device: string;
   /** As `modelIdentityOf` makes it. */
@@ -25,7 +25,7 @@ export interface SeenAnswer {
   readonly tokensFrom: number;
   readonly textFrom: number;
   readonly promptTokens: number;
-  /** Tokens that prompt and answer may have together; undefined: nobody knows. */
+  /** The context size for prompt and completion together; undefined if unknown. */
   readonly contextSize: number | undefined;
   readonly outcome: 'stop' | 'length';
 }

@@ -44,7 +44,7 @@ const MOST_ROWS = 1_000;
 /** Audits under way, and those that wait. More are let go: the coin would have to be thrown for fewer. */
 const AT_ONCE = 2;
 const MOST_WAITING = 256;
-/** So long an answer rests each time that nobody could compute it again. */
+/** The delay before another audit when no device could recompute the completion. */
 const RESTS_MS = [2_000, 15_000, 60_000];
 /** Devices that are asked about one answer. */
 const MOST_OPINIONS = 3;
@@ -59,7 +59,7 @@ interface Agreement {
 /** An answer that others are to compute again. */
 interface Due {
   readonly answer: FinishedAnswer;
-  /** So often nobody could. */
+  /** How many times no device could recompute it. */
   readonly inVain: number;
 }
 
@@ -190,7 +190,7 @@ export const answersActor = defineActor({
       services.log.warn({ error, answer: answer.id }, 'audit not made');
     }
 
-    /** Null when nobody could compute it again. */
+    /** Null when no device could recompute it. */
     async function audit(answer: FinishedAnswer): Promise<Agreement | null> {
       const { id, seen, quorum } = answer;
       const opinions: Opinion[] = [];
@@ -228,7 +228,7 @@ export const answersActor = defineActor({
     /** Rather of a device that computes alike, which is judged more closely. Null when no other device can. */
     async function ask(answer: FinishedAnswer, notOn: readonly string[]): Promise<Opinion | null> {
       const { receipt, seen, pool } = answer;
-      // Its GPUs may have been registered since it was first heard of.
+      // Its GPUs may have been registered since the device was first seen.
       const gpus = (await deviceOf(seen.device, true))?.capabilities?.gpus ?? [];
       const engine = engineOf(receipt.statement.engine, gpus);
       const { replicas } = await pool.report(undefined, ASK);
@@ -261,10 +261,10 @@ export const answersActor = defineActor({
         tenant,
         notOn,
         readyOnly,
-        // Nobody waits for it: it takes no slot from anybody.
+        // No client waits for an audit, so it never preempts another generation.
         ...(quorum === undefined && { priority: -1 }),
         sink: {
-          // An opinion is that of one device: after a move it begins anew.
+          // An opinion comes from one device, so the audit restarts after a move.
           started() {
             gaps = [];
             prompt = undefined;

@@ -89,7 +89,7 @@ export function opinionOn(
   const apart = gaps[places] ?? 0;
   if (apart > tolerance.likelihoods)
     return { right: false, why: `the likelihoods behind its last token are ${apart.toPrecision(3)} logits from what the model says` };
-  // Nobody knows what computed the others.
+  // It is unknown what computed the others.
   const before = problemOf(gaps, places, [0, from], UNLIKE);
   const why = `every place is within ${tolerance.farthest} logits of what the model says`;
   return before === null ? { right: true, why } : { right: true, why, doubt: `${before}, and the device that wrote that was lost` };
@@ -115,8 +115,8 @@ export interface Judgement {
 }
 
 /**
- * What is believed after these opinions; null when one more is needed. A trusted device's word is the truth; of others, nobody is struck
- * on the word of one.
+ * The verdict after these opinions; null when one more is needed. A trusted device's opinion is final; a single untrusted opinion never
+ * gives a device a strike.
  */
 export function judge(device: string, opinions: readonly Opinion[]): Judgement | null {
   const [first] = opinions;
@@ -137,12 +137,12 @@ export function judge(device: string, opinions: readonly Opinion[]): Judgement |
   return { verdict: deciding.right ? 'right' : 'wrong', why, lessons };
 }
 
-/** When nobody else can be asked. */
+/** The verdict when no other device can be asked. */
 export function disputed(opinions: readonly Opinion[]): Judgement {
   return { verdict: 'disputed', why: whyNotMore(opinions), lessons: [] };
 }
 
-/** Why no more devices agree, when nobody else can be asked. */
+/** Why no more devices agree, when no other device can be asked. */
 export function whyNotMore(opinions: readonly Opinion[]): string {
   const against = opinions.find(({ right }) => !right);
   const nobody = 'nobody else could compute it again';

@@ -14,14 +14,14 @@ export class Condition {
   /** Monotonic, ms. */
   readonly #now: () => number;
   #excusedUntil = Number.NEGATIVE_INFINITY;
-  /** Its line is cut: nobody knows whether its agent still lives. */
+  /** Its connection is lost, so it is unknown whether its agent is still running. */
   unheard = false;
 
   constructor(vitals: Vitals, draining: Draining, now: () => number) {
     this.#draining = draining;
     this.#now = now;
     this.#vitals = vitals;
-    // Of one that is warm nobody knows whether its agent holds its work until it has cooled down.
+    // For a warm device, it is unknown whether the agent is suspending its work until it has cooled down.
     this.#tooHot = isTooHot(vitals, true);
   }
 
@@ -38,12 +38,12 @@ export class Condition {
     return this.#tooHot || isWantedBack(this.#vitals);
   }
 
-  /** Only a machine that is drained, wanted back or out of disk space may release work without a failure being counted. */
+  /** Only a machine that is drained, reclaimed by its user or out of disk space may release work without a failure being counted. */
   get mayGiveBack(): boolean {
     return this.#draining.on || this.wantedBack || isDiskFull(this.#vitals) || this.#now() < this.#excusedUntil;
   }
 
-  /** Whoever drains or pauses it wants its memory back too. One that is too hot computes nothing new, also where nobody else can. */
+  /** Draining or pausing a device also frees its memory. A device that is too hot starts nothing new, even if no other device can. */
   get takesNothing(): boolean {
     return this.#draining.on || this.paused || this.#tooHot;
   }
@@ -60,7 +60,7 @@ export class Condition {
     return this.wantedBack ? 'makeWay' : 'back';
   }
 
-  /** It was drained or wanted back, and is not any more. */
+  /** It was drained or reclaimed by its user, and is available again. */
   lentAgain(): void {
     this.#excusedUntil = this.#now() + OVERTAKEN_MS;
   }

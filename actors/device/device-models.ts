@@ -25,7 +25,7 @@ export interface DeviceModelsArgs {
   readonly vitals: Vitals;
   /** False: the device is not reachable. */
   readonly command: (message: ToAgent) => boolean;
-  /** It has a model that nobody has asked this session for. */
+  /** It has a model loaded that was not requested in this session. */
   readonly found: (model: string) => void;
   /** What jobs cannot have has changed. */
   readonly taken: (share: MemoryShare) => void;
@@ -43,7 +43,7 @@ export class DeviceModels {
   readonly #served = new Map<string, Served>();
   readonly #memories: readonly MemoryPool[];
   readonly #memory: ModelMemory;
-  /** Without models and GPUs there is nothing to account for: placement reads the machine's own memory from the beat. */
+  /** Without models and GPUs there is nothing to account for: placement reads the machine's own memory from the heartbeat. */
   readonly #keepsAccounts: boolean;
   /** Beats carry them only when they have changed. */
   #vitals: Vitals;
@@ -63,7 +63,7 @@ export class DeviceModels {
         load: (model, gpus) => this.#order(model, gpus),
         askToGo: (model) => {
           const pool = this.#served.get(model)?.pool;
-          // Loaded for an earlier session, and nobody has asked for it since; or nobody is left who could.
+          // Loaded for an earlier session and not requested since, or no requester is left.
           if (pool === undefined || pool.makeRoom(device) === 'closed') this.unload(model);
         },
         refuse: (model, reason) => this.notLoaded(model, reason),
@@ -113,7 +113,7 @@ export class DeviceModels {
     this.#served.get(model)?.pool.state({ device: this.#device, state: 'failed', memoryBytes: 0, reason });
   }
 
-  /** Its pool was asked to make room: it is busy. */
+  /** Its pool was asked to free memory, but the model is busy. */
   keeps(model: string): void {
     this.#memory.keeps(model);
   }

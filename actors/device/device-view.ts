@@ -35,7 +35,7 @@ function gpuSummary(
   };
 }
 
-/** A live session is told of with every beat, and its key stays the same. */
+/** A live session is reported with every heartbeat, and its key stays the same. */
 const fingerprints = new WeakMap<DeviceRow, string>();
 
 function fingerprintOf(row: DeviceRow): string {

@@ -51,7 +51,7 @@ export interface DeviceArgs {
   readonly revive: Revive;
 }
 
-/** The job that a slot was leased for may be starting anew; after this long its slot serves others. */
+/** The job that a slot was leased for may be restarting; after this time the slot is released to other jobs. */
 const COMMAND_WITHIN_MS = 10_000;
 
 /** What agents say that judge a stop by the epoch of its sender. Others go by the epoch of the lease. */
@@ -60,7 +60,7 @@ const STOP_EPOCHS = 'stop-epochs';
 /** What agents say that keep acknowledged votes, and send them again when they are asked. */
 const RECALL = 'recall';
 
-/** One session; the states stand in device.state.ts. Ends itself when the session is over. */
+/** One device session; its states are described in device.state.ts. The actor stops when the session ends. */
 export const deviceActor = defineActor({
   protocol: DeviceProtocol,
   mailbox: { capacity: 65_536 },
@@ -79,7 +79,7 @@ export const deviceActor = defineActor({
     const generations = new OpenGenerations({
       onUse(model, by) {
         models.use(model, by);
-        // A pause between two answers is no rest yet: the next beat tells.
+        // A gap between two completions does not mean that the device is idle: the next heartbeat decides.
         if (by > 0) link.rest(false);
         if (by < 0 && draining.on) changed();
       },
@@ -178,7 +178,7 @@ export const deviceActor = defineActor({
       };
     }
 
-    /** After a change. Pools that have something here hear it before what runs here asks them for another place. */
+    /** Called after a change. Pools with a replica here are notified before the generations running here ask them for another replica. */
     function tellWhoseItIs(): void {
       for (const pool of models.pools) {
         pool.avoid({ device, on: condition.wantedBack });
@@ -196,7 +196,7 @@ export const deviceActor = defineActor({
       if (fences.length > 0) args.placement().freed({ device, sessionEpoch, fences, outcome });
     }
 
-    /** Who has work is missed within 3 s of his silence; the others when there is work for them. */
+    /** A device with work is detected as lost within 3 s of silence; the others when work is assigned to them. */
     function rest(): void {
       link.rest(attempts.size + generations.size === 0);
     }
@@ -267,7 +267,7 @@ export const deviceActor = defineActor({
     function fromAgent(message: FromAgent): void {
       switch (message.type) {
         case 'beat':
-          // People see these two figures; beats that change neither are told to nobody.
+          // Users see these two figures; a heartbeat that changes neither is not published.
           if (load !== message.load || (message.vitals && String(condition.vitals.gpuUsedBytes) !== String(message.vitals.gpuUsedBytes)))
             changed();
           load = message.load;
@@ -316,7 +316,7 @@ export const deviceActor = defineActor({
       }
     }
 
-    /** An answer that a coordinator before this one had begun here. */
+    /** A completion that an earlier coordinator started on this device. */
     function takeUp(message: Extract<FromAgent, { type: 'reattached' }>): void {
       const { generation, model } = message;
       const owner = args.revive({ message, device, ref: context.self });

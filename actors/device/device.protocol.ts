@@ -21,8 +21,8 @@ export interface LoadOrder {
 }
 
 /**
- * One session of one device. Born when its agent's link opens, ended when the link's session is closed for good, so
- * whoever watches it learns that the device is gone. Commands go down to the agent, votes come up.
+ * One session of one device. The actor starts when the agent's link opens and stops when the link's session is closed permanently, so its
+ * watchers learn that the device is gone. It sends commands to the agent and receives votes.
  */
 export const DeviceProtocol = protocol('device', {
   /** From placement: these leases took granted slots. Their commands follow from the job. */
@@ -39,7 +39,7 @@ export const DeviceProtocol = protocol('device', {
   voteSettled: tell<{ fence: Fence; outcome: 'accepted' | 'refused'; reason?: string }>(),
   /** Votes that are durable. */
   votesAccepted: tell<Fence[]>(),
-  /** From itself, behind what already waits: commands of one turn go out together, and the feed hears once. */
+  /** Sent to itself, behind the queued messages, so that the commands of one turn are sent together and the feed is notified once. */
   turnEnded: tell(),
   upload: tell<{ fence: Fence; put?: SignedRequest }>(),
   uploadCheckpoint: tell<{ fence: Fence; sha256: string; put?: SignedRequest }>(),
@@ -49,11 +49,11 @@ export const DeviceProtocol = protocol('device', {
   suspended: tell(),
   resumed: tell(),
   closed: tell<string>(),
-  /** From presence: no beat within the lease. */
+  /** From presence: no heartbeat within the lease. */
   leaseExpired: tell(),
-  /** Answered by the state of the model, `failed` when no room can be made. */
+  /** Answered with the state of the model: `failed` when no memory can be freed for it. */
   loadModel: tell<LoadOrder>(),
-  /** From the pool of a model that was asked to make room: it is busy. */
+  /** From the pool of a model that was asked to free memory: the model is busy. */
   keepModel: tell<string>(),
   /** Nothing happens when its name belongs to another pool by now. Left out: there is none. */
   unloadModel: tell<{ model: string; pool?: ModelPoolRef | undefined }>(),
@@ -72,7 +72,7 @@ export const DeviceProtocol = protocol('device', {
   }>(),
   compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string; owner: GenerationRef }>(),
   cancelGeneration: tell<string>(),
-  /** From itself: whoever asked for this generation has ended, and had nothing more to say. */
+  /** Sent to itself: the actor that requested this generation has stopped and has no messages left. */
   orphaned: tell<string>(),
   reportHeld: tell<string>(),
   /** From the new life of a job: leases of this device for which it found no vote on record. */

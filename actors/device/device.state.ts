@@ -12,6 +12,6 @@
  */
 export const SUSPECT_MS = 150;
 
-/** Lease of a session: agents beat every second while they hold attempts, every 15 s otherwise. */
+/** Lease of a session: agents send a heartbeat every second while they hold attempts, and every 15 s otherwise. */
 export const BUSY_LEASE_MS = 5_000;
 export const IDLE_LEASE_MS = 45_000;

@@ -11,7 +11,7 @@ export interface DevicesRouterArgs {
 
 const ASK = { timeoutMs: 3_000 };
 
-/** The devices of all coordinators, for whoever does not care where a device is connected. */
+/** The devices of all coordinators, for callers that do not care where a device is connected. */
 export const devicesRouterActor = defineActor({
   protocol: DevicesProtocol,
   mailbox: { capacity: 65_536 },

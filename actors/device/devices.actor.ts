@@ -20,7 +20,7 @@ import { StrayLeases, takeBack } from './stray-leases.ts';
 const BEAT_FLUSH_MS = 5_000;
 /** And this often the record is held against what they hold. */
 const LEASES_MS = 5_000;
-/** Of the leases of absent devices: after a long outage there may be more than the ledger has room for. The next looks take the rest. */
+/** Limits the leases of absent devices per scan: after a long outage they may exceed the ledger's capacity. Later scans take the rest. */
 const TAKEN_BACK_AT_ONCE = 500;
 
 export interface DevicesArgs {

@@ -11,7 +11,7 @@ import type { PresenceEntry } from '#runtime/presence/presence.ts';
 /** The devices of this coordinator: opens a DeviceActor for each agent session. */
 export const DevicesProtocol = protocol('devices', {
   opened: tell<{ session: HeldSession; hello: AgentHello }>(),
-  /** A live session beat; collected and written in one statement every few seconds. */
+  /** A heartbeat of a live session. Heartbeats are written in one statement every few seconds. */
   beat: tell<{ device: string; sessionEpoch: number }>(),
   /** A session was told to drain, or to take work again (null). */
   drainOrdered: tell<{ device: string; sessionEpoch: number; graceSeconds: number | null }>(),
@@ -40,6 +40,6 @@ export interface DeviceService {
   drain(device: string, on: boolean, graceSeconds?: number): Promise<DeviceSummary>;
   revoke(device: string): Promise<DeviceSummary>;
   trust(device: string): Promise<DeviceTrust>;
-  /** Ends a quarantine; the device starts anew with the app. */
+  /** Ends a quarantine; the device starts again with the app. */
   pardon(device: string, app: string): Promise<DeviceTrust>;
 }

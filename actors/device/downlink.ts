@@ -3,14 +3,14 @@ import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 
-/** Commands that may wait for room in the window, and how long one of them may find no room. */
+/** How many commands may wait for space in the window, and how long one may wait. */
 const MOST_WAITING = 16_384;
 const STALLED_MS = 10_000;
 
 export interface DownlinkOptions {
   readonly link: LinkSession<FromAgent, ToAgent>;
   readonly after: (ms: number, run: () => void) => unknown;
-  /** The socket is lost: nobody can read. */
+  /** The socket is lost, so the agent cannot read. */
   readonly isSuspended: () => boolean;
 }
 

@@ -3,7 +3,7 @@ import { MAX_GRACE_SECONDS, type ToAgent } from '#contract/agent/agent-link.ts';
 /** The feature of an agent that empties itself within a grace and says when nothing is left. */
 const DRAIN = 'drain';
 
-/** What a drained machine has done with its work, in seconds, when nobody says otherwise. */
+/** The default grace period of a drained machine, in seconds. */
 export const GRACE_SECONDS = 120;
 
 /** Where one session stands with its drain. */

@@ -2,8 +2,8 @@
 const READING_AGE_MS = 6_000;
 
 /**
- * What programs that are none of ours have of one memory: the machine's reading of all use, less what is ours. Of what became ours a moment
- * ago nobody knows whether the reading shows it, so the figure moves only as far as it has to in either case. Times are monotonic, in ms.
+ * How much of one memory pool other programs use: the machine's total reading minus the grid's share. It is unknown whether the reading
+ * already includes a recent allocation by the grid, so the figure moves only as far as both cases require. Times are monotonic, in ms.
  */
 export class ForeignUse {
   #bytes = 0;

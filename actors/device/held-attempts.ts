@@ -17,11 +17,11 @@ export interface HeldAttempt {
 /** As many as an agent keeps of acknowledged votes. */
 const MOST_RECALLED = 10_000;
 
-/** The attempts of one session, each with the newest word of it that its job has to answer: a job that starts anew is told again. */
+/** The attempts of one session, each with the latest message that its job must answer. A job that restarts receives it again. */
 export class HeldAttempts {
   readonly #held = new Map<string, HeldAttempt>();
   readonly #unanswered = new Map<string, Word>();
-  /** Votes that may come once more: those of an earlier session, of which nobody knows whether they arrived. */
+  /** Votes that may be sent again: those of an earlier session, whose delivery is unknown. */
   readonly #resent: Set<string>;
   /** The last ones that were recalled. They may come again and again: several ask for them, and the agent answers each. */
   readonly #recalled = new Set<string>();
@@ -82,7 +82,7 @@ export class HeldAttempts {
     }
   }
 
-  /** The agent repeats what it heard nothing of: the first may have been lost on its way to the coordinator of its job. */
+  /** The agent repeats unacknowledged messages: the first copy may have been lost on its way to the job's coordinator. */
   isRepeated(fence: Fence, signature: string): boolean {
     const key = fenceText(fence);
     const known = this.#unanswered.get(key);

@@ -1,7 +1,7 @@
 import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 
-/** What a session's actor hears of its link. */
+/** The link events that a session's actor receives. */
 export interface SessionListener {
   /** Fulfilled when the message is consumed: until then it fills the agent's window. */
   message(message: FromAgent): Promise<void>;

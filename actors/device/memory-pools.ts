@@ -27,7 +27,7 @@ export interface ModelNeed {
 /** Bytes that each pool gives, in the order of the pools. */
 export type Debit = readonly number[];
 
-/** Few enough that a model whose layers nobody counted is not thought easier to split than it is. */
+/** Low enough that a model with an unknown layer count is not assumed to be easier to split than it is. */
 const USUAL_LAYERS = 24;
 
 export function poolsOf({ gpus, memoryBytes }: Pick<Capabilities, 'gpus' | 'memoryBytes'>): MemoryPool[] {
@@ -100,7 +100,7 @@ export function splitByLayers({ bytes, layers = USUAL_LAYERS }: ModelNeed, free:
   return counts.map((count) => Math.ceil((bytes * count) / parts));
 }
 
-/** Free bytes of each pool as the machine itself counts them, whoever has the others; null where the agent cannot say. */
+/** Free bytes of each pool as the machine reports them, counting all users; null where the agent cannot measure them. */
 export function freeInPools(
   pools: readonly MemoryPool[],
   { memoryFreeBytes, vitals }: Pick<Extract<FromAgent, { type: 'beat' }>, 'memoryFreeBytes' | 'vitals'>,

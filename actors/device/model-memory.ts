@@ -20,9 +20,9 @@ import { type Debit, groupsOf, type MemoryPool, type ModelNeed, placeModel } fro
  */
 
 export interface ModelMemoryEvents {
-  /** There is room: the load may begin, on these of the machine's GPUs; none: on its processor. */
+  /** There is enough memory: the load may start on these GPUs, or on the CPU if the list is empty. */
   load(model: string, gpus: readonly number[]): void;
-  /** Makes room, unless it is busy: answered by `keeps`, or in time by the state `unloaded`. */
+  /** Frees memory unless the model is busy: answered by `keeps`, or later by the state `unloaded`. */
   askToGo(model: string): void;
   refuse(model: string, reason: string): void;
   /** What models and programs of others take of each pool has changed: jobs cannot have that. */
@@ -67,7 +67,7 @@ export class ModelMemory {
     this.#events = events;
   }
 
-  /** Bytes of one GPU that are debited to models, those included whose load has only begun. */
+  /** Bytes of one GPU that are charged to models, including models that are still loading. */
   onGpu(gpu: number): number {
     return this.#debited(this.#pools.findIndex((pool) => pool.gpu === gpu));
   }
@@ -136,7 +136,7 @@ export class ModelMemory {
     if (state === 'ready') {
       if (held === undefined && this.#held.size >= MOST_HELD) return true;
       const debit = this.#corrected(held?.debit, bytes, gpus);
-      // One that nobody asked for was loaded for an earlier session.
+      // A model that was not requested was loaded for an earlier session.
       if (held === undefined) {
         const found: Held = { debit, state: 'ready', busy: 0, used: 0, stays: false, isLoaded: true };
         this.#held.set(model, found);
@@ -171,7 +171,7 @@ export class ModelMemory {
     else this.#account();
   }
 
-  /** Free bytes of each pool as the machine itself counts them, whoever has the others. */
+  /** Free bytes of each pool as the machine reports them, counting all users. */
   reading(free: readonly (number | null)[]): void {
     let isRoomier = false;
     for (let at = 0; at < this.#pools.length; at++) if (this.#read(at, free[at] ?? null)) isRoomier = true;
@@ -192,7 +192,7 @@ export class ModelMemory {
   /** After every change of a figure. */
   #account(): void {
     this.#foreign.forEach((foreign, at) => foreign.ours(this.#debited(at, 'loaded') + (this.#jobs[at] ?? 0), this.#now()));
-    // Without a model in it, the machine's own memory is left to placement's reading: it changes with every beat of every machine.
+    // Without a model in it, main memory is left to placement's reading: it changes with every heartbeat of every machine.
     const taken = this.#pools.map(({ gpu }, at) => (gpu === null && this.#debited(at) === 0 ? 0 : this.#besideJobs(at)));
     if (taken.every((bytes, at) => bytes === (this.#told[at] ?? 0))) return;
     this.#told = taken;
@@ -294,7 +294,7 @@ export class ModelMemory {
     };
     if (!fitsWithout(idle)) return false;
     idle.sort(([, a], [, b]) => b.used - a.used);
-    // From the one used last: whoever is not needed may stay.
+    // Most recently used first: a model whose memory is not needed stays loaded.
     let going = idle;
     for (const entry of idle) {
       const fewer = going.filter((other) => other !== entry);

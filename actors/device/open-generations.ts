@@ -26,7 +26,7 @@ const KEPT_MS = 300_000;
 
 interface Open {
   readonly owner: GenerationRef;
-  /** An actor that lives as long as his coordinator. */
+  /** An actor that lives as long as its coordinator. */
   readonly home: ModelPoolRef | undefined;
   readonly model: string;
   /** Its agent keeps a log of it, for the coordinator after the one that asked for it. */
@@ -91,7 +91,7 @@ export class OpenGenerations {
   }
 
   /**
-   * Its owner died, as with his coordinator: else he would have cancelled it. This coordinator takes up what it can.
+   * Its owner died, for example with its coordinator; otherwise the owner would have cancelled it. This coordinator resumes what it can.
    */
   orphaned(generation: string, command: (message: ToAgent) => boolean): void {
     if (this.#kept.delete(generation)) return void command({ type: 'reattach', generation });

@@ -35,7 +35,7 @@ const FEW_STOPS = 4;
 /** What agents say that read the names of control tokens in a prompt. */
 const CONTROL_TOKENS = 'control-tokens';
 
-/** What agents say that tell a model's thoughts from its answer. */
+/** The feature reported by agents that separate a model's reasoning from its content. */
 const THOUGHTS = 'thoughts';
 
 /** What agents say that add every bias and penalty to its logit as it is, whatever the token. */
@@ -71,7 +71,7 @@ export function tenantInItsWords(tenant: string | undefined, features: ReadonlyS
 
 type Ended = Extract<FromAgent, { type: 'generationEnded' }>;
 
-/** An end as its tenant may hear it: the tokens that an older agent had cached may be those of another one's prompt. */
+/** An end event as its tenant may see it: the tokens that an older agent had cached may come from another tenant's prompt. */
 export function endForItsTenant(end: Ended, features: ReadonlySet<string>): Ended {
   return end.cachedTokens === undefined || features.has(TENANT_CACHES) ? end : { ...end, cachedTokens: 0 };
 }
@@ -86,10 +86,10 @@ export function refusalOf(command: RunCommand, features: ReadonlySet<string>): s
   return isTooLarge(command) ? 'its arguments and inputs exceed the size limit of a message to a device' : null;
 }
 
-/** What agents say that stop their work when the machine is wanted back. */
+/** The feature reported by agents that stop their work when the user reclaims the machine. */
 const GIVES_WAY = 'gives-way';
 
-/** A command as an agent can read it: one that makes no checkpoints gets no order for them, and begins every shard anew. */
+/** Adapts a command to the agent: one without checkpoint support gets no checkpoint order and starts every shard from the beginning. */
 export function commandInItsWords(command: RunCommand, features: ReadonlySet<string>): RunCommand {
   const { checkpoint, through, process, ...plain } = command;
   return {

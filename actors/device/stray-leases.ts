@@ -14,7 +14,7 @@ import { partitionOf } from '#store/partition.ts';
 export class StrayLeases {
   #before: ReadonlySet<string> = new Set();
 
-  /** Those that were on record at the last look too: whoever holds them has had the time to know it. */
+  /** Leases that were also recorded at the previous scan: their holder has had time to learn of them. */
   settled(leased: readonly LeasedAttempt[]): LeasedAttempt[] {
     const before = this.#before;
     this.#before = new Set(leased.map(({ fence }) => fenceText(fence)));
@@ -22,7 +22,7 @@ export class StrayLeases {
   }
 }
 
-/** May fail, as when the partition is being moved: the next look comes soon. */
+/** This may fail, for example while the partition is moving; the next scan retries. */
 export async function takeBack(services: Services, { fence, job }: LeasedAttempt, at: number): Promise<void> {
   const partition = partitionOf(job);
   const epoch = services.epochs.get(partition);

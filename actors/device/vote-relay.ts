@@ -16,7 +16,7 @@ export interface VoteRelayOptions {
 /** Brings the votes and offers of one session to their jobs. */
 export interface VoteRelay {
   heard(word: Word): void;
-  /** The job has begun a new life: it is told again what it has not answered. */
+  /** The job has restarted: its unanswered messages are sent again. */
   repeat(job: string): void;
 }
 

@@ -4,16 +4,16 @@ import { defineActor } from '#runtime/actor/actor.ts';
 
 import { FeedProtocol, type FeedRef } from './feed.protocol.ts';
 
-/** Other coordinators hear of each device at most this often: under load it changes with every command and every vote. */
+/** Other coordinators are notified about each device at most this often: under load it changes with every command and vote. */
 const DEVICE_MS = 250;
 
-/** Who watches a job may have come in by any coordinator's door: all of them hear of it. */
+/** A job's watchers may be connected to any coordinator, so all coordinators are notified. */
 export const feedRelayActor = defineActor({
   protocol: FeedProtocol,
   mailbox: { capacity: 16_384 },
   start(context, { cluster, local }: { cluster: GridCluster; local: FeedRef }) {
     const others = (): Iterable<FeedRef> => cluster.others('feed', FeedProtocol).values();
-    /** As they were last, while the others wait to hear of them. */
+    /** Their latest state, held until the other coordinators are notified. */
     const devices = new Map<string, DeviceSummary>();
 
     function tellDevices(): void {

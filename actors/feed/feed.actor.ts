@@ -6,7 +6,7 @@ import { FeedProtocol } from './feed.protocol.ts';
 /** Each device's tile changes at most this often on a screen. */
 const DEVICE_MS = 500;
 
-/** Where the feed goes; the door decides who may see which. */
+/** Where the feed is sent; the gateway decides who may see which part. */
 export interface Audience {
   job(delta: JobDelta): void;
   jobChanged(summary: JobSummary): void;

@@ -2,7 +2,7 @@ import type { DeviceSummary, JobDelta } from '#contract/api/live.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
-/** What people watch: collects changes and hands them to the doors a few times per second, never once per vote. */
+/** The live feed: collects changes and passes them to the gateway a few times per second, never once per vote. */
 export const FeedProtocol = protocol('feed', {
   job: tell<JobDelta>(),
   /** Jobs that were deleted. */

@@ -4,7 +4,7 @@ import { THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
 import type { GenerationNote } from './generation-note.ts';
 import { isBeyond, mostTokens, type Work } from './generation.state.ts';
 
-/** The token log of an answer: what was said of it, in order and without a gap, whoever said it. */
+/** The token log of a completion: its output so far, in order and without gaps, from whichever device produced it. */
 export class AnswerSoFar {
   readonly tokens: number[] = [];
   /** The pieces in which it was shown, when it may outlive its coordinator. */
@@ -21,12 +21,12 @@ export class AnswerSoFar {
     this.#outlives = outlives;
   }
 
-  /** Its engine tells no tokens: nobody could go on behind what it said. */
+  /** Its engine does not report tokens, so no other device could continue its output. */
   get isBare(): boolean {
     return this.#pieces > 0;
   }
 
-  /** It begins with thoughts. */
+  /** It begins with reasoning. */
   get isThoughtful(): boolean {
     return this.#beginning === THOUGHT_OPEN;
   }

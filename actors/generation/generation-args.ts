@@ -19,7 +19,7 @@ export interface GenerationArgs {
   readonly modelFile: string;
   readonly pool: ModelPoolRef;
   readonly work: Work;
-  /** Of the model, in tokens: nobody reads a longer prompt. */
+  /** The model's context size in tokens: no replica accepts a longer prompt. */
   readonly contextSize?: number;
   readonly usage: { readonly tenant: string; readonly apiKey: string };
   /** Whose prompt it is, where another one pays for it. */
@@ -42,6 +42,6 @@ export interface GenerationArgs {
   readonly shown?: string;
   /** Id of the coordinator that it lives on: others leave the answer to that one while it answers. */
   readonly coordinator?: string;
-  /** It was begun by an earlier coordinator, and a device still has it. */
+  /** An earlier coordinator started it, and a device still has it. */
   readonly revived?: { readonly device: string; readonly ref: DeviceRef; readonly pool: ModelPoolRef; readonly note: GenerationNote };
 }

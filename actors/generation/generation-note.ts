@@ -8,9 +8,9 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';
 
 /**
- * What a coordinator gives an agent to keep with an answer, so that the one after it can go on with the answer: whose it is, what was
- * said before this agent had it, and how it is shown. It comes back from a machine that nobody has to trust, so it is signed by the grid's
- * key and bound to the attempt and to the request.
+ * The note that a coordinator leaves with an agent so that its successor can continue the completion: its owner, the output produced before
+ * this agent had it, and how it is presented. It comes back from an untrusted machine, so it is signed with the grid key and bound to the
+ * attempt and the request.
  */
 const Likelihood = {
   token: z.number(),
@@ -25,7 +25,7 @@ const NoteBody = z.strictObject({
   model: z.string(),
   /** SHA-256 of the file that began it: the name may stand for another one by now. Older coordinators did not say it. */
   file: Sha256.optional(),
-  /** Who goes on with it while he lives. Older ones did not say it. */
+  /** The coordinator that continues it while that coordinator is alive. Older versions did not set this. */
   coordinator: z.string().optional(),
   tenant: z.string(),
   apiKey: z.string(),
@@ -40,7 +40,7 @@ const NoteBody = z.strictObject({
   ),
   /** Of the request, without the answer so far. */
   request: Sha256,
-  /** The door's own words: how the answer is shown. */
+  /** Defined by the endpoint: how the completion is presented. */
   shown: z.string(),
 });
 export type GenerationNote = z.infer<typeof NoteBody>;

@@ -8,7 +8,10 @@ export interface GenerationResult extends Used {
   readonly device: string;
 }
 
-/** Where a completion's text goes: the door that the client's connection ends at. Called in order; exactly one of `ended`, `failed` and `refused` comes last. */
+/**
+ * Where a completion's text is sent: the endpoint that holds the client's connection. Called in order; exactly one of `ended`, `failed` and
+ * `refused` comes last.
+ */
 export interface GenerationSink {
   /** A replica has it. Before the first text, and again after each move. */
   started(device: string): void;

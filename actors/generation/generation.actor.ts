@@ -129,7 +129,7 @@ export const generationActor = defineActor({
       return limits.firstTokenMs + (about + log.length) * limits.readTokenMs;
     }
 
-    /** Nobody has failed at it: who can wait may find a replica later. */
+    /** No device has failed at it, so a caller that can wait may find a replica later. */
     function awaitReplica(otherwise: string): void {
       deadline.within(limits.loadMs, () => fail(otherwise, 'UNREACHABLE'));
     }
@@ -237,7 +237,7 @@ export const generationActor = defineActor({
       lost({ code: 'DEVICE_LOST', reason: 'the device was lost', promptTokens: 0 }, false);
     }
 
-    /** The attempt is over and another may do better. */
+    /** The attempt has ended, and another may succeed. */
     function lost(failure: Failure, cancel: boolean): void {
       if (over) return;
       last = failure;
@@ -264,7 +264,7 @@ export const generationActor = defineActor({
       lost({ code: 'ENGINE', reason: 'the replica sent more output than the request allows', promptTokens: 0 }, true);
     }
 
-    /** Not a failure of the device, and no move: nothing was begun there. */
+    /** Neither a device failure nor a move: nothing was started there. */
     function unfit(failure: Failure, tooOld: boolean): void {
       const older = tooOld && log.length === 0 ? asOlderAgentsDo(work) : null;
       if (older !== null) work = older;
@@ -318,7 +318,7 @@ export const generationActor = defineActor({
       finish(() => sink.failed(new GridError(code, `model ${model}: ${reason}`, { fix: 'try again' })), 'failed', told());
     }
 
-    /** Nobody else has room for it now. */
+    /** No other replica has capacity for it now. */
     function nowhere(error: GridError): void {
       // The attempt that was to be left is all there is: it goes on where it is.
       if (attempt !== null) return void (attempt.leaving = false);
@@ -404,7 +404,7 @@ export const generationActor = defineActor({
         attempt.values = from + count;
         watchSilence(readingMs());
         if (from > values) return lost({ code: 'ENGINE', reason: `value ${values} expected, got ${from}`, promptTokens: 0 }, true);
-        // A task that moved begins anew; what is known already is not told twice, save for an audit's.
+        // A task that moved restarts; results that are already known are not sent twice, except for an audit.
         const skip = values - from;
         if (skip >= count) return;
         sink.values?.({
@@ -429,9 +429,9 @@ export const generationActor = defineActor({
             return fail(`${enginesLost} engines failed while they ran this request; the last: ${reason}`);
         }
         if (outcome === 'failed' && retryable) return lost(failure, false);
-        // Cancelled by somebody, and not by us: the agent lets go of its work.
+        // Cancelled by something other than this actor: the agent is releasing its work.
         if (outcome === 'cancelled') return lost({ ...failure, code: 'UNLOADED', reason: 'the device released it' }, false);
-        // Whatever it says that it read: nobody got anything for it.
+        // Regardless of the prompt tokens that it reports, the client received nothing for them.
         if (outcome === 'failed') return finish(() => sink.refused(failure), 'refused', 0);
         const { device, said } = attempt;
         const used = chargeable({ ...end, cachedTokens }, work, { tokens: log.length, said });
@@ -440,7 +440,7 @@ export const generationActor = defineActor({
         const result = { finish: outcome, device, ...used };
         if (quorum === 1) return finish(() => sink.ended(result), outcome, used.completionTokens);
         if (receipt === undefined) return fail('its engine does not report what it computed, so no quorum can confirm the completion');
-        // Nobody has to go on with it, and its slot may be what the others wait for.
+        // No device needs to continue it, and the others may be waiting for its slot.
         abandon();
         drop(false);
         deadline.within(limits.judgeMs, () => fail('the other devices of the quorum did not answer in time'));

@@ -52,23 +52,23 @@ export function requestAt(request: GenerationRequest, tokens: readonly number[],
 }
 
 /**
- * The same work as older agents do it: they draw otherwise, and tell no thoughts apart. An answer keeps to one kind: whoever audits it draws again all that
- * was drawn, and whoever goes on with it counts the characters of its text. Null: it asks for nothing that they do not know.
+ * The same work for older agents, which sample differently and do not separate reasoning. A completion stays with one kind of agent: an
+ * audit repeats all of its sampling, and a continuation counts the characters of its text. Null if it needs nothing that older agents lack.
  */
 export function asOlderAgentsDo(work: Work): Work | null {
   if (!('request' in work)) return null;
   const { thinking, messages, ...request } = work.request;
   const { unsortedDraws, ...sampling } = request.sampling;
   if (unsortedDraws !== true && thinking !== 'auto') return null;
-  // Whoever said how much to think shall not get something else.
+  // A request that sets a reasoning effort must not get a different one.
   if (thinking !== 'auto') return { request: { ...work.request, sampling } };
   const plain = messages?.map(({ thoughts: _thoughts, ...message }) => message);
   return { request: { ...request, ...(plain && { messages: plain }), sampling } };
 }
 
 /**
- * Of an answer that has begun, and not with thoughts. Where it has to have a form, some engines think first and others never do: one that does would take the
- * tokens so far for thoughts.
+ * For a completion that has started without reasoning. With a required output format, some engines reason first and others never do; one
+ * that does would treat the tokens so far as reasoning.
  */
 export function withoutThoughts(work: Work): Work {
   if (!('request' in work) || work.request.grammar === undefined || work.request.thinking === undefined) return work;
@@ -134,7 +134,7 @@ export function mostValues(work: Work): number {
   }
 }
 
-/** Of a chat template's own: a system prompt where nobody gave one, and how to call tools. */
+/** What a chat template adds itself: a default system prompt, and instructions for calling tools. */
 const MOST_TEMPLATE_TOKENS = 4_096;
 
 /**

@@ -9,5 +9,5 @@ export interface FoundGeneration {
   readonly ref: DeviceRef;
 }
 
-/** Takes up an answer that an agent still has, of a coordinator that is no more. Null: nobody wants it, or it is not what it says it is. */
+/** Resumes a completion that an agent still has from a coordinator that is gone. Null if it is no longer wanted, or is not authentic. */
 export type Revive = (found: FoundGeneration) => GenerationRef | null;

@@ -20,7 +20,7 @@ export const revivedGenerationActor = defineActor({
   mailbox: { capacity: 65_536 },
   async start(context, args: RevivedArgs) {
     const { models, localModels, model, revived, sink } = args;
-    /** Whoever reads the stream hears of it, and the device computes for nobody. */
+    /** The stream's reader is notified, and the device's output has no consumer. */
     function giveUp(error: GridError): never {
       revived.ref.cancelGeneration(revived.note.attempt);
       sink.failed(error);

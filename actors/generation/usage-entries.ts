@@ -36,7 +36,7 @@ export class UsageEntries {
     this.#open.delete(alike);
   }
 
-  /** The oldest, `most` at most. They change no more: whoever is not sure that they were written writes the same ones again. */
+  /** The oldest entries, up to `most`. They no longer change, so a caller that is unsure whether they were written can write them again. */
   first(most: number): readonly UsageRow[] {
     this.#closed.push(...this.#open.values());
     this.#open.clear();

@@ -3,7 +3,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { JobProtocol } from './job.protocol.ts';
 
-/** For the actor of a job that is not there, until it has ended: what it is told is nobody's business any more. */
+/** The behaviour of a missing job's actor until it stops: the messages that it receives no longer matter. */
 export function goneJob(id: string): Handlers<typeof JobProtocol> {
   return deaf(() => new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' }));
 }

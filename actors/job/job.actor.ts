@@ -35,9 +35,9 @@ import { createShardCommands } from './shard-commands.ts';
 const GRACE_MS = 10_000;
 /** After so many reviews of a job's evidence, what is still in doubt goes to a trusted device at once. */
 const REVIEWS = 8;
-/** The live feed hears of a job at most this often. */
+/** The live feed is notified about a job at most this often. */
 const FEED_MS = 100;
-/** A job that waits for others looks at them this often, though nobody says that they ended: they may be another coordinator's. */
+/** A job that needs other jobs polls them this often, even without a notification: they may belong to another coordinator. */
 const NEEDS_MS = 5_000;
 /** Shards of which the results are read at once. */
 const WINDOW = 20_000;
@@ -60,8 +60,8 @@ export interface JobArgs {
 }
 
 /**
- * One job. Claims its row, wakes the QuorumActor, lets the ShardActor look after leased shards, and moves the job on when
- * its shards are settled. A crash of any child is a crash of the job: it starts again from the store, which is the truth.
+ * One job. Claims its row, starts the QuorumActor, delegates leased shards to the ShardActor, and advances the job when its shards are
+ * accepted. A crash of any child crashes the job, which restarts from the store, the source of truth.
  */
 export const jobActor = defineActor({
   protocol: JobProtocol,
@@ -72,7 +72,7 @@ export const jobActor = defineActor({
     // What an earlier life of this actor submitted is still being written when the database was away: read after it.
     await services.ledger.answered();
     const active = await services.patiently(() => services.store.activateJob(args.job, epoch)).catch(takenElsewhere);
-    // Who ended now would say that the job is over, and who crashed would take all others along: it is released in a moment.
+    // Stopping now would signal that the job has ended, and crashing would restart all other jobs. It is released shortly.
     if (active === 'taken') return takenJob(args.job);
     if (active === null) {
       // Deleted when it was over, or lost with the database's last commits: nothing is left to do, and a new life would find no more.
@@ -162,7 +162,7 @@ export const jobActor = defineActor({
       begunAgain = false;
       context.pipe(beginWhenMet(), (result) => {
         beginning = false;
-        // The database may be away, or the object store. The next look comes soon.
+        // The database or the object store may be unavailable. The next poll retries.
         if (!result.ok) services.log.warn({ job: job.id, error: result.error }, 'the jobs that this one needs were not read');
         if (isFinal(job.state)) return finish();
         if (job.state === 'running') {
@@ -266,7 +266,7 @@ export const jobActor = defineActor({
     async function move(from: readonly JobRow['state'][], to: JobRow['state'], reason: string | null = null): Promise<boolean> {
       const at = context.clock.wall();
       if (!(await services.store.moveJob(job.id, epoch, from, to, reason, at))) {
-        // A try before may have been committed and its answer lost: nobody else moves a job of this epoch.
+        // An earlier try may have committed and lost its response: no other writer changes a job in this epoch.
         const row = job.state === to ? null : await services.store.findJob(job.id);
         if (row?.state !== to) return false;
       }
@@ -290,7 +290,7 @@ export const jobActor = defineActor({
       });
     }
 
-    /** Null when a result was taken back: the job goes on, and is reviewed again when all its shards are accepted anew. */
+    /** Null when a result was withdrawn: the job continues, and is reviewed again once all its shards are accepted. */
     async function reviewed(): Promise<{ sealed: Sealed; staleMerge: boolean } | null> {
       const result = await reviewPass({
         store: services.store,
@@ -376,7 +376,7 @@ export const jobActor = defineActor({
         quorum.leased(placed.map((p) => p.lease));
         progress.working(context.clock.now(), table.finished);
         for (const one of placed) {
-          // Leased before this life began and delivered in it: nobody has to come back with it.
+          // Leased before this incarnation started and delivered during it, so no device has to reconnect with it.
           inherited.claimed(one.lease.fence);
           // The recall at the beginning of this life may have been lost. This one goes the way of the command, and before it.
           const before = inherited.before(one.lease);

@@ -30,7 +30,7 @@ const LOOK_MS = 5_000;
  */
 export const jobsActor = defineActor({
   protocol: JobsProtocol,
-  // A job that never comes up tries up to 17 times a minute. A few of them are no reason to begin all others anew.
+  // A job that never starts retries up to 17 times a minute. A few such jobs must not restart all the others.
   supervise: { strategy: 'one-for-one', intensity: 100, periodMs: 60_000, backoff: { minMs: 100, maxMs: 5_000, jitter: 0.2 } },
   mailbox: { capacity: 65_536 },
   async start(context, args: JobsArgs) {
@@ -47,7 +47,7 @@ export const jobsActor = defineActor({
     context.onStop(() => reports.flush());
     /** Grows and shrinks as partitions move. */
     const owned = new Map(args.owned ?? services.epochs);
-    /** Their jobs go on elsewhere: nobody shall hear that they ended. */
+    /** Their jobs continue elsewhere, so they must not be reported as ended. */
     const moving = new Set<string>();
     await wakeAll([...owned.keys()]);
     context.every(LOOK_MS, () => {
@@ -66,7 +66,7 @@ export const jobsActor = defineActor({
 
     function wakeForgotten(open: Promise<readonly OpenJob[]>): void {
       context.pipe(open, (result) => {
-        // The next look comes soon.
+        // The next poll retries.
         if (!result.ok) return services.log.warn({ error: result.error }, 'open jobs not read');
         for (const job of result.value) if (owned.has(job.partition)) wakeListed(job);
       });
@@ -103,8 +103,8 @@ export const jobsActor = defineActor({
     }
 
     /**
-     * What no actor took of a device. Most such jobs are over: then it is refused. One may be open again, after a fail-over that took back its end:
-     * as its actor wakes, devices say again what nobody has answered. They do so too where an actor had no room.
+     * Device messages that no actor accepted. Usually the job has ended, and the message is refused. A failover may have rolled back the
+     * job's end; when its actor starts, devices repeat their unanswered messages. They also do so when an actor's mailbox was full.
      */
     function late(id: string, refuse: (job: JobRow | null) => Promise<void>): void {
       async function isOpen(): Promise<boolean> {
@@ -128,7 +128,7 @@ export const jobsActor = defineActor({
       return votes.some((v) => v.refusal === null && v.device === device && v.signature === message.signature);
     }
 
-    /** Kept on record as refused; whoever sent it is told. */
+    /** Recorded as refused; the sender is notified. */
     async function refuseVote(vote: IncomingVote, job: JobRow | null): Promise<void> {
       const { message } = vote;
       if (vote.again && (await isOnRecord(vote))) return void vote.from.voteSettled({ fence: message.fence, outcome: 'accepted' });
@@ -151,7 +151,7 @@ export const jobsActor = defineActor({
       vote.from.voteSettled({ fence: message.fence, outcome: 'refused', reason });
     }
 
-    /** The job is over: nobody will ask where they stand in their batch. */
+    /** The job has ended, so their position in their batch is no longer needed. */
     function singly({ message, ...rest }: IncomingVotes): IncomingVote[] {
       const { job, signature } = message;
       return message.votes.map((vote) => ({ ...rest, message: { type: 'vote', job, signature, ...vote } }));
@@ -211,7 +211,7 @@ export const jobsActor = defineActor({
           live.delete(id);
           wake(id);
         }
-        // A fail-over may have taken back the end of a job: it is open again, and nobody lives for it.
+        // A failover may have rolled back the end of a job: it is open again and has no actor.
         wakeForgotten(services.patiently(() => services.store.openJobs([...owned.keys()])));
       },
       async gained(epochs) {

@@ -115,7 +115,7 @@ export interface JobService {
   retry(job: string, id: string, by: Submitter, failedOnly?: boolean): Promise<JobSummary>;
   /** `tenant` null: any tenant's. NOT_FOUND when there is none that may be seen. */
   control(job: string, action: 'pause' | 'resume' | 'cancel', tenant: string | null): Promise<JobSummary>;
-  /** Deletes a job that is over, with all that belongs to it. CONFLICT while it is open, and while an open job needs it. */
+  /** Deletes a finished job with all its data. CONFLICT while it is open, or while an open job needs it. */
   remove(job: string, tenant: string | null): Promise<void>;
   summary(job: string, tenant: string | null): Promise<JobSummary>;
   /** The summary and the state of every shard: who only wants to know how far the job is asks for the summary. */

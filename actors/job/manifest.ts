@@ -123,7 +123,10 @@ export interface Sealed {
   readonly plain: boolean;
 }
 
-/** Small outputs of a leaf whose votes differ in their bytes, for whoever wants to compare them again; undefined: there is nothing to compare. */
+/**
+ * The small outputs of a leaf whose votes differ in their bytes, so that a verifier can compare them again; undefined if there is nothing
+ * to compare.
+ */
 export function comparedOutputs(leaf: ReceiptLeaf, votes: readonly VoteRow[]): Record<string, string> | undefined {
   const names = new Set(leaf.votes.flatMap(({ output }) => output?.sha256 ?? []));
   if (names.size === 0) return undefined;

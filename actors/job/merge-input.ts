@@ -44,7 +44,7 @@ export class MergeInput {
   }
 
   /**
-   * What a vote on the merge shard signs as its input; undefined while nobody can know it. Made once: any vote may name this shard, and it
+   * What a vote on the merge shard signs as its input; undefined until it is known. Computed once: any vote may name this shard, and it
    * covers the results of all others.
    */
   get digest(): string | undefined {

@@ -40,7 +40,7 @@ export async function* readEvidence({ store, objects }: EvidenceSource, job: Job
   for (let from = first; from < end; from += WINDOW) {
     const { shards, votes } = await next;
     next = from + WINDOW < end ? readFrom(from + WINDOW) : next;
-    // Whoever reads on meets the error; whoever has stopped does not want it.
+    // A caller that keeps reading gets the error; one that has stopped does not need it.
     next.catch(() => {});
     // They are the merge's input; no other shard needs them.
     for (const { index, output } of job.spec.merge ? shards : [])

@@ -33,7 +33,7 @@ export type ReviewResult =
   | { readonly type: 'stands'; readonly sealed: Sealed; readonly staleMerge: boolean }
   /** Shards were taken back and want another vote. */
   | { readonly type: 'reopened'; readonly reopened: readonly number[] }
-  /** A shard does not stand, and nobody is left to vote on it. */
+  /** A shard's result is not confirmed, and no device is left to vote on it. */
   | { readonly type: 'lost'; readonly index: number; readonly reason: string };
 
 /**

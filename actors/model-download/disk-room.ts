@@ -12,7 +12,7 @@ export interface Growing {
   readonly size: number | null;
 }
 
-/** Bytes that are missing on the disk for what these downloads will still write; 0 when all of it has room. */
+/** The disk space that is lacking for what these downloads will still write, in bytes; 0 when everything fits. */
 export function missingRoom(freeBytes: number, downloads: readonly Growing[]): number {
   const needed = downloads.reduce((sum, { received, size }) => sum + (size === null ? 0 : COPIES * size - received), 0);
   return Math.max(0, needed + RESERVE_BYTES - freeBytes);

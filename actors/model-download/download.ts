@@ -14,9 +14,11 @@ export interface Download {
   readonly url: string;
   /** The file that grows; it is there again when a later call takes the download up. */
   readonly part: string;
-  /** What the file must be, when somebody said so. */
+  /** The expected properties of the file, if the caller gave any. */
   readonly sha256: string | undefined;
-  /** Bytes that are missing on the disk for the rest; 0: it has room. Asked again while the file grows, as others fill the disk too. */
+  /**
+   * The disk space that is lacking for the rest, in bytes; 0 if it fits. Checked again as the file grows, because others use the disk too.
+   */
   readonly missingRoom: (received: number, size: number) => Promise<number>;
   readonly signal: AbortSignal;
   readonly after: (ms: number, run: () => void) => Cancellable;
@@ -30,7 +32,7 @@ type Remote = z.infer<typeof Remote>;
 
 const TRIES = 6;
 const BACKOFF = { minMs: 500, maxMs: 30_000, jitter: 0.5 };
-/** A server on which nothing moves for this long is asked anew. */
+/** A download that makes no progress for this long is retried. */
 const STALL_MS = 30_000;
 const REDIRECTS = 5;
 const LOOK_AGAIN_BYTES = 8 * 1024 ** 2;
@@ -98,7 +100,7 @@ async function persist<T>({ part, signal, after, random }: Download, work: () =>
       signal.throwIfAborted();
       if (error instanceof Hopeless) throw error;
       const received = await bytesIn(part);
-      // Not whenever bytes came: a server that begins anew each time would send the same ones for ever.
+      // Receiving bytes is not progress: a server that restarts from the beginning each time would send the same bytes for ever.
       if (received > furthest) failures = 1;
       furthest = Math.max(furthest, received);
       if (failures === TRIES) {
@@ -174,7 +176,7 @@ async function isSame(part: string, remote: Remote): Promise<boolean> {
   );
   if (!known.success) return false;
   const { url, etag, size } = known.data;
-  // Without an etag nobody can tell whether the rest belongs to what we have; the hash at the end would only say that late.
+  // Without an etag it is unknown whether the rest belongs to the same file; the final hash would reveal that only at the end.
   return etag !== '' && etag === remote.etag && size === remote.size && url === remote.url;
 }
 

@@ -35,9 +35,9 @@ export interface ModelDownloadArgs {
   readonly models: () => ModelsRef;
 }
 
-/** Where a model came from that nobody fetched. */
+/** The source recorded for a model that was not downloaded. */
 const UPLOADED = 'an uploaded file';
-/** The last pulls that are over stay to be read. */
+/** The most recent finished pulls remain readable. */
 const KEPT = 50;
 /** What a pull received that then failed waits so long for the next one. */
 const REST_KEPT_MS = 24 * 3_600_000;
@@ -71,7 +71,9 @@ export const modelDownloadActor = defineActor({
       return path.join(folder, `${encodeURIComponent(name)}.part`);
     }
 
-    /** What the pulls before it will still write is not free for this one. A copy into the store counts as a whole until its pull is over. */
+    /**
+     * Space that earlier pulls will still write is not free for this one. A copy into the store counts in full until its pull has finished.
+     */
     async function missingFor(id: string, received: number, size: number): Promise<number> {
       const before = [...pulls.values()].slice(0, [...pulls.keys()].indexOf(id));
       return missingRoom(await freeBytes(), [...before.filter(isRunning), { received, size }]);
@@ -157,7 +159,7 @@ export const modelDownloadActor = defineActor({
       return row;
     }
 
-    /** At once, for people who need the room; what somebody wants, or has wanted since, is left to the sweep. */
+    /** Deletes immediately to free the space; objects that are in use, or have been used since, are left to the sweep. */
     async function letGo(among: readonly string[], at: number): Promise<void> {
       await refuseWhileAway(() => store.sweepObjects({ before: at + 1, among }, (gone) => deleteAll(objects, gone)));
     }
@@ -218,7 +220,7 @@ export const modelDownloadActor = defineActor({
       return { ...file, chunks: hashes.sha256, header, adapter: null };
     }
 
-    /** The base's own files, for good: whoever removes the base takes only its name away. */
+    /** Refers to the base's files permanently: removing the base removes only its name. */
     async function adapted(base: StoredModelRow, file: ObjectRef, scale: number): Promise<ModelParts> {
       const { sha256, size, chunks, header } = base;
       for (const ref of [base, { sha256: chunks, size: chunkCount(size) * HASH_BYTES }])

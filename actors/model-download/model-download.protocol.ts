@@ -17,7 +17,7 @@ export const ModelDownloadProtocol = protocol('hub', {
   add: ask<AddModel & Uploader, StoredModelRow>(),
   /** The same for one that was uploaded in parts. They are put together like a download, which `pulls` lists. */
   join: ask<JoinModel & Uploader, PullReport>(),
-  /** Also what a pull left that failed. False when there is nothing of that name. Devices that have the file keep it until they need the room. */
+  /** Also removes what a failed pull left. False when nothing has that name. Devices keep their copy until they need the space. */
   remove: ask<string, boolean>(),
 });
 export type ModelDownloadRef = Ref<typeof ModelDownloadProtocol>;

@@ -5,7 +5,7 @@ export interface ModelSource {
   /** As it was asked for. */
   readonly text: string;
   readonly url: string;
-  /** The file's name without its ending: the model's name when nobody gives another. */
+  /** The file name without its extension: the default name of the model. */
   readonly name: string;
 }
 

@@ -34,7 +34,7 @@ export interface AutoscaleTimes {
   readonly shrinkAfterMs: number;
 }
 
-/** Loading takes seconds: two are enough to tell a queue from a coincidence. Unloading can wait, it only costs memory that nobody asks for. */
+/** Loading takes seconds, and two seconds distinguish a queue from a burst. Unloading can wait: it only holds memory that is not needed. */
 export const TIMES: AutoscaleTimes = { waitMs: 3_000, growAfterMs: 2_000, shrinkAfterMs: 300_000 };
 
 const CALM_SHARE = 0.5;

@@ -36,14 +36,14 @@ export class FairQueue<T> {
     this.#waiting.set(key, [{ item, priority }]);
   }
 
-  /** One of a key is served without having waited, as nobody does. */
+  /** A request of this key is served immediately, because none is waiting. */
   pass(key: string): void {
     this.#lift(key);
     this.#last = key;
   }
 
   /**
-   * Makes room for another one of this key: takes the newest out of the key that has most waiting. Undefined: none has more than this one
+   * Frees a place for this key by removing the newest request of the key with the most waiting. Undefined if no key has more than this one
    * would have.
    */
   dropFor(key: string): T | undefined {

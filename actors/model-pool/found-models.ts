@@ -1,9 +1,9 @@
 import type { FoundModel } from './model-pool.protocol.ts';
 
-/** So long a model that was found is believed to be there: a busy door asks nobody for each of its requests. */
+/** How long a model lookup is cached, so that a busy endpoint does not repeat it for each request. */
 const FRESH_MS = 250;
 
-/** Models that were found a moment ago on any coordinator, by name. The router of all models writes it, the doors read it too. */
+/** Models recently found on any coordinator, by name. The models router writes this cache, and the endpoints read it too. */
 export class FoundModels {
   readonly #lately = new Map<string, { readonly at: number; readonly found: FoundModel }>();
 

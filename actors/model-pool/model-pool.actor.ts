@@ -15,7 +15,7 @@ import { type Entry, IDLE_IN_QUIET_MS, isComing, Replicas } from './replicas.ts'
 /** Acquirers that wait at most in each queue. Of more the key that has most of them is told to come back. */
 const MAX_WAITING = 4_096;
 
-/** What is known of a model before its pool has heard anything. */
+/** What is known about a model before its pool has received any message. */
 export interface KnownModel {
   /** The file that the grid keeps; null: it keeps none. */
   readonly stored: StoredModelRow | null;
@@ -26,7 +26,7 @@ export interface KnownModel {
 export interface ModelPoolArgs {
   readonly services: Services;
   readonly model: ModelRow;
-  /** Asked whenever the pool begins: one that crashed has heard it all before. */
+  /** Requested whenever the pool starts, because a pool that crashed has already consumed the earlier messages. */
   readonly known: () => KnownModel;
   /** Connected devices that can serve models, by id; the actor of all models keeps it. */
   readonly serving: ReadonlyMap<string, ServingDevice>;
@@ -83,7 +83,7 @@ export const modelPoolActor = defineActor({
     context.every(JUDGE_MS, askBeside);
     context.every(REVIEW_MS, review);
     review();
-    // Who waits has to ask anew, here or elsewhere.
+    // Waiting generations must ask again, here or elsewhere.
     context.onStop(() => {
       for (const { owner } of queues.flatMap((queue) => queue.items)) owner.gone(context.self);
     });
@@ -184,7 +184,7 @@ export const modelPoolActor = defineActor({
       return quarantined.length + avoided.length === 0 ? exclude : [...exclude, ...quarantined, ...avoided];
     }
 
-    /** Serves the first key that can be served. False when nobody can be now. */
+    /** Serves the first key that can be served. False when none can be served now. */
     function serveOne(): boolean {
       let wantsSlot: Acquirer | undefined;
       const hasFree = bestFor([], replicas.all, replicas.quarantined) !== undefined;
@@ -198,12 +198,12 @@ export const modelPoolActor = defineActor({
           return true;
         }
         const ready = replicas.open.some(({ device }) => !exclude.includes(device));
-        // An audit takes nobody's slot, also no batch's.
+        // An audit never preempts a slot, not even a batch's.
         if (ready) wantsSlot ??= canWait(next) && next.readyOnly === true ? undefined : next;
         else if (next.readyOnly === true || replicas.loadFor(exclude) === 'nowhere') {
           const { elsewhere = [], lastWaits = false } = next;
           const coolsDown = next.readyOnly !== true && replicas.coolsDown(exclude);
-          // Nobody else is left to ask.
+          // No other replica is left to ask.
           if (coolsDown && elsewhere.length === 0) continue;
           queue.take(key, next);
           if (coolsDown && !lastWaits) handOn({ ...next, lastWaits: true }, [...elsewhere, context.self]);
@@ -323,7 +323,7 @@ export const modelPoolActor = defineActor({
         serve();
       },
       acquire(acquirer) {
-        // Where nobody waits, nobody is passed over.
+        // When no request is waiting, none can be overtaken.
         const free = waiting() > 0 ? undefined : bestFor(acquirer.prompt ?? [], replicas.all, excludedFor(acquirer));
         const queue = canWait(acquirer) ? later : first;
         const { elsewhere = [], asked = [] } = acquirer;
@@ -389,7 +389,7 @@ export const modelPoolActor = defineActor({
         const wasReady = replicas.all.some(({ state }) => state === 'ready');
         replicas.unloadOn(device);
         if (wasReady || device !== undefined) return;
-        // Who waited for it to be loaded would have that begun again at once.
+        // Requests that waited for the load would start it again immediately.
         for (const { owner } of queues.flatMap((queue) => queue.drain())) owner.noReplica(replicas.whyNot());
       },
       report: () => replicas.report(waiting()),

@@ -22,7 +22,7 @@ export interface ServingDevice {
   readonly capacity: number;
   /** It takes nothing new. */
   readonly draining: boolean;
-  /** Its battery, its heat or its owner ask for quiet: it is given a model when nobody else can have it. */
+  /** The device prefers no load (battery, heat or its owner): it gets a model only when no other device can. */
   readonly avoided: boolean;
   /** It takes nothing new because it is too hot, which passes within minutes. */
   readonly coolsDown?: boolean;
@@ -90,7 +90,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
   back: tell<{ device: string; ref: DeviceRef; capacity: number }>(),
   /** The device takes nothing new (or does again); what runs there goes elsewhere. `coolsDown`: as in `ServingDevice`. */
   draining: tell<{ device: string; on: boolean; coolsDown?: boolean | undefined }>(),
-  /** Its battery, its heat or its owner ask for quiet: it serves when nobody else can. */
+  /** The device prefers no load (battery, heat or its owner): it serves only when no other device can. */
   avoid: tell<{ device: string; on: boolean }>(),
   state: tell<{
     device: string;
@@ -109,7 +109,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
   adopt: tell<{ device: string; ref: DeviceRef; owner: GenerationRef; key: string; priority: number | undefined }>(),
   /** Does not want one any more. */
   abandon: tell<GenerationRef>(),
-  /** From itself: the generation is over, and has said all that it had to say. */
+  /** Sent to itself: the generation has ended and has sent all its messages. */
   gone: tell<GenerationRef>(),
   /** From one that was to be preempted: it cannot go on elsewhere. */
   stays: tell<GenerationRef>(),
@@ -151,11 +151,11 @@ export const ModelsProtocol = protocol('models', {
   offered: tell<{ device: string; ref: DeviceRef; models: OfferedModel[] }>(),
   /** It can serve models that it does not offer, when the grid has their files. Said again when the device is drained, or wants quiet. */
   serving: tell<ServingDevice>(),
-  /** It has that model in its memory, as somebody asked for it before this coordinator was there. */
+  /** The device has the model loaded from a request that predates this coordinator. */
   found: tell<{ device: string; ref: DeviceRef; model: string }>(),
   stored: tell<StoredModelRow>(),
   removed: tell<string>(),
-  /** Somebody may have stored or removed models and not been heard here. */
+  /** Models may have been stored or removed without this coordinator being notified. */
   reload: tell(),
   find: ask<string, FoundModel | null>(),
   /** All names that `find` knows, in order. */

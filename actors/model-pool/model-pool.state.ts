@@ -25,7 +25,7 @@ export interface Replica {
   /** Generations at once. */
   capacity: number;
   draining: boolean;
-  /** It serves when nobody else can. */
+  /** It serves only when no other replica can. */
   avoided: boolean;
   /** There are more replicas than are needed: it goes as soon as nothing runs on it. */
   retiring: boolean;
@@ -69,8 +69,8 @@ export function mayLoad(r: Replica, now: number): boolean {
 }
 
 /**
- * The replica to load next when none is ready: one that nobody tried, or whose failure is long ago; rather on a device that does not want
- * quiet, then where GPUs hold the model.
+ * The replica to load next when none is ready: one that is untried or failed long ago. Prefers a device that accepts load, then one whose
+ * GPUs can hold the model.
  */
 export function loadable<R extends Replica>(
   replicas: Iterable<R>,
@@ -82,7 +82,7 @@ export function loadable<R extends Replica>(
   return may.sort((a, b) => last(a) - last(b) || (a.device < b.device ? -1 : 1))[0];
 }
 
-/** Of those that may be given somebody, the replica that goes first when there are too many: one that is only asked when nobody else can, then the one with least to do. */
+/** The assignable replica to unload first when there are too many: a last-resort replica, then the least busy one. */
 export function retired<R extends Replica>(replicas: Iterable<R>): R | undefined {
   const ready = [...replicas].filter((r) => !r.retiring);
   if (ready.length < 2) return undefined;
@@ -124,7 +124,7 @@ export interface Active {
   readonly owner: GenerationRef;
   readonly key: string;
   readonly device: string;
-  /** It gives way to everybody who cannot wait. */
+  /** Any request that cannot wait preempts it. */
   readonly canWait: boolean;
   /** It was asked to give the slot up. */
   leaving: boolean;
@@ -140,8 +140,9 @@ export function runningByKey(active: Iterable<Active>, canWait: boolean): Map<st
 }
 
 /**
- * Whose slot a waiting key may have. Whoever cannot wait gets that of the newest generation that can. Among equals it is the newest one of the key that runs most, if that key would still run as many as the waiting one
- * afterwards; or, for a key that runs nothing at all, of a key that had more tokens and has more waiting. One at a time.
+ * Chooses the slot that a waiting key may preempt. A request that cannot wait takes the slot of the newest generation that can. Among
+ * equals it takes the newest generation of the key that runs most, if that key would still run as many as the waiting one afterwards; or,
+ * for a key that runs nothing, of a key that has used more tokens and has more waiting. One at a time.
  */
 export function victimOf({
   key,

@@ -16,14 +16,14 @@ export interface ModelsRouterArgs {
 }
 
 const ASK = { timeoutMs: 3_000 };
-/** The address of a file that nobody has any more is forgotten when that is found twice: a coordinator may only be late to answer. */
+/** The address of a file that no device has is dropped only when that is found twice: a coordinator may just be late to respond. */
 const REVIEW_MS = 300_000;
 /** So often it is seen who else is there. */
 const PEERS_MS = 5_000;
 
 interface Address {
   readonly router: ModelPoolRef;
-  /** Nobody had the file when somebody last looked. */
+  /** No device had the file at the last check. */
   missed: boolean;
 }
 
@@ -104,7 +104,7 @@ export const modelsRouterActor = defineActor({
       return [...byName.values()].flatMap((found) => joined(found) ?? []);
     }
 
-    /** Whoever was not heard for a while may have said what is stored, or not heard it. */
+    /** While a coordinator was unreachable, its notifications about stored models, or those sent to it, may have been lost. */
     function lookWhoIsThere(): void {
       const now = [...cluster.others('models', ModelsProtocol).keys()].sort().join(' ');
       if (now !== peers) local.reload();

@@ -17,7 +17,7 @@ import {
 } from './model-pool.protocol.ts';
 
 const ASK = { timeoutMs: 5_000 };
-/** Tokens of context when nobody says otherwise; a model that was trained on fewer gets fewer. */
+/** The default context size in tokens; a model that was trained on fewer gets fewer. */
 const USUAL_CONTEXT = 4_096;
 /** A model without a file and without a replica is forgotten when it is found so twice: its last device may only be away for a moment. */
 const REVIEW_MS = 300_000;
@@ -35,13 +35,13 @@ interface Entry {
   createdAt: number;
   /** The file that the grid keeps; null: it keeps none. */
   stored: StoredModelRow | null;
-  /** Nobody had it when somebody last looked. */
+  /** No device had it at the last check. */
   missed: boolean;
 }
 
 /**
- * A name stands for one file: for the one that the grid keeps, else for the one that a connected device offered first. Another file that is
- * offered under the same name gets the start of its hash appended, and has the name as soon as nobody has the first one any more.
+ * A name refers to one file: the one that the grid stores, or else the one that a connected device offered first. Another file offered
+ * under the same name gets a hash prefix appended, and takes the name once no device has the first file.
  */
 export const modelsActor = defineActor({
   protocol: ModelsProtocol,
@@ -61,7 +61,7 @@ export const modelsActor = defineActor({
     function entryOf(wanted: ModelRow, stored: StoredModelRow | null = null): Entry {
       const { name, sha256 } = wanted;
       const first = pools.get(name);
-      // Devices load it anew for another context.
+      // Devices reload it when the context size changes.
       const isChanged = (stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize;
       if (first?.model.sha256 === sha256 && !isChanged) return first;
       const second = secondName(name, sha256);
@@ -70,7 +70,7 @@ export const modelsActor = defineActor({
       pools.delete(second);
       const entry = open(wanted, stored);
       for (const one of former) one?.ref.close({ successor: entry.ref });
-      // Whoever had either name finds its place anew.
+      // Models that had either name are assigned their names again.
       for (const offer of offers.values()) tellOffer({ ...offer, models: offer.models.filter((offered) => offered.name === name) });
       return entry;
     }
@@ -124,7 +124,7 @@ export const modelsActor = defineActor({
       if (!isHeld(entry)) close(name);
     }
 
-    /** What another coordinator says does not arrive while the two do not hear each other. The store knows. */
+    /** Messages from another coordinator are lost while the two are disconnected, so the store is the source of truth. */
     function reload(): void {
       const before = news;
       context.pipe(services.store.listStoredModels(), (result) => {
@@ -138,7 +138,7 @@ export const modelsActor = defineActor({
       });
     }
 
-    /** Forgets a model that nobody has, if that was so before. */
+    /** Removes a model that no device has, if that was also the case at the previous check. */
     function review(entry: Entry): void {
       if (isHeld(entry)) return void (entry.missed = false);
       context.pipe(entry.ref.report(undefined, ASK), (result) => {
@@ -196,7 +196,7 @@ export const modelsActor = defineActor({
       found({ device, ref, model }) {
         const pool = pools.get(model)?.ref;
         if (pool === undefined) return void ref.unloadModel({ model });
-        // That costs nothing there, and the pool gives its memory back once nobody uses it.
+        // That costs nothing there, and the pool frees its memory once the model is unused.
         context.pipe(pool.load({ device }, ASK), (result) => {
           if (!result.ok) ref.unloadModel({ model, pool });
         });

@@ -29,7 +29,7 @@ export function mostAble(pools: readonly ReportedPool[], exclude: readonly strin
   return pools.toSorted((a, b) => (waits.get(a) ?? 0) - (waits.get(b) ?? 0));
 }
 
-/** Whether it says that it has a slot that nobody waits for. */
+/** Whether it reports a free slot that no request is waiting for. */
 export function hasRoom(pool: ReportedPool, exclude: readonly string[]): boolean {
   return pool.report?.room !== undefined && waitOf(pool, exclude) < FULL;
 }
@@ -49,7 +49,7 @@ const LOADING = 1e6;
 const COULD_LOAD = 2e6;
 const NOTHING = 3e6;
 
-/** Slots of a replica whose number nobody said, or that takes any number. */
+/** The assumed slots of a replica that reports no number, or accepts any number. */
 const USUAL_SLOTS = 16;
 
 function waitOf({ report, sent }: ReportedPool, exclude: readonly string[]): number {

@@ -107,7 +107,7 @@ export const poolRouterActor = defineActor({
       judged() {
         for (const { pool } of known?.pools ?? []) pool.judged();
       },
-      // Nobody has the model any more.
+      // No device has the model any more.
       close: () => context.stop(),
       // Devices talk to the pool of their own coordinator, generations to the one that gave them a replica.
       offered: unasked,

@@ -14,7 +14,7 @@ import { WarmPrompts } from './warm-prompts.ts';
 
 /** A replica that may be tried again within this time is worth waiting for. */
 const WORTH_WAITING_MS = 5_000;
-/** A replica whose host died is loaded again after so long, doubling with each death; one that lived for long starts anew. */
+/** The delay before a replica whose host crashed is reloaded. It doubles with each crash, and resets after a long run. */
 const CRASH_RETRY_MS = 250;
 const LONG_LIFE_MS = 600_000;
 
@@ -22,7 +22,7 @@ const LONG_LIFE_MS = 600_000;
 const IDLE_MS = 30 * 60_000;
 export const IDLE_IN_QUIET_MS = 60_000;
 
-/** Sequences of a replica whose number nobody said. */
+/** The assumed sequences of a replica that reports no number. */
 const USUAL_WARM = 16;
 
 export type Entry = Replica & {
@@ -84,7 +84,7 @@ export class Replicas {
     return this.#all.get(device);
   }
 
-  /** Those that may be given somebody. */
+  /** The replicas that may be assigned requests. */
   get open(): Entry[] {
     return this.all.filter(({ device, state, draining }) => state === 'ready' && !draining && !this.quarantined.includes(device));
   }
@@ -162,7 +162,7 @@ export class Replicas {
     if (entry.state === 'offered' || entry.state === 'failed') this.load(entry);
   }
 
-  /** For somebody who waits: on a device that is not excluded, unless one of those is loading already and will have it soon. */
+  /** For a waiting request: on a device that is not excluded, unless one of those is already loading and will be ready soon. */
   loadFor(exclude: readonly string[]): 'loading' | 'later' | 'nowhere' {
     const { context, changed } = this.#args;
     const others = this.all.filter((r) => !exclude.includes(r.device));
@@ -180,7 +180,7 @@ export class Replicas {
   coolsDown(exclude: readonly string[]): boolean {
     return [...this.#args.serving.values()].some((one) => {
       const known = this.#all.get(one.device);
-      // It hears of a change before everybody else.
+      // It is notified of a change before all others.
       const { coolsDown } = known ?? one;
       if (coolsDown !== true || exclude.includes(one.device)) return false;
       if (known !== undefined) return known.state !== 'failed';
@@ -232,18 +232,18 @@ export class Replicas {
     if (state !== 'unloaded' && state !== 'failed') entry.hasFile = state !== 'downloading';
     if (state === 'failed') this.#failed(entry, reason);
     else entry.state = state === 'unloaded' ? 'offered' : state;
-    // Whatever it knew, it starts anew.
+    // Its previous state is discarded.
     if (entry.state !== 'ready') entry.warm.forget();
     if (state !== 'ready') return;
     this.#hasRun = true;
     entry.retiring = false;
     entry.reason = '';
     entry.usedAt = this.#args.context.clock.now();
-    // Those that served only because nobody else could.
+    // The replicas that served only because no other could.
     for (const other of this.#all.values()) if (other !== entry) this.releaseDrained(other);
   }
 
-  /** Gives its memory back. It is asked for no longer from here on, and loaded again when somebody wants it. */
+  /** Frees the replica's memory. It gets no further requests, and is loaded again on demand. */
   release(entry: Entry): void {
     entry.state = 'offered';
     entry.warm.forget();
@@ -282,19 +282,19 @@ export class Replicas {
     } else if (!entry.draining && this.#quieted.delete(entry.device) && entry.state === 'offered') this.load(entry);
   }
 
-  /** A model that nobody has used for long gives its memory back. */
+  /** Unloads a model that has been unused for a long time. */
   releaseIdle(): void {
     const now = this.#args.context.clock.now();
     for (const entry of this.#all.values()) {
       const idleMs = entry.avoided ? IDLE_IN_QUIET_MS : IDLE_MS;
       if (entry.state !== 'ready' || entry.active > 0 || now - entry.usedAt < idleMs) continue;
-      // Nobody misses it when its machine wants no quiet any more.
+      // It is not needed again when its machine accepts load again.
       this.#quieted.delete(entry.device);
       this.release(entry);
     }
   }
 
-  /** MODEL_FAILED when it was tried and never ran, else UNREACHABLE: who can wait may find somebody later. */
+  /** MODEL_FAILED when a load was tried and never succeeded; otherwise UNREACHABLE, so that a caller that can wait retries later. */
   whyNot(): GridError {
     const reasons = this.#failures();
     const { name } = this.#args.model;
@@ -396,7 +396,7 @@ export class Replicas {
     entry.reason = reason;
     const again = isWanted(entry) && entry.retryMs < RETRY_MS;
     entry.state = 'failed';
-    // One that dies again and again is loaded only when somebody asks for it.
+    // A replica that crashes repeatedly is loaded only on demand.
     if (!again) return;
     context.after(entry.retryMs, () => {
       if (this.#all.get(entry.device) === entry && entry.state === 'failed' && !entry.draining) this.load(entry);
@@ -436,7 +436,7 @@ function awaitedOf(replicas: readonly Entry[], now: number): Entry[] {
   return coming.length > 1 ? coming : coming.filter(({ arrival }) => !arrival.isLate(now));
 }
 
-/** Nobody has decided that there should be one less. */
+/** The pool has not decided to scale down. */
 function isWanted({ state, draining, retiring }: Entry): boolean {
   return state === 'ready' && !draining && !retiring;
 }

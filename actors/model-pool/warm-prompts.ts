@@ -11,7 +11,7 @@ export function sharedBlocks(a: PromptChain, b: PromptChain): number {
 interface Place {
   readonly index: number;
   readonly shared: number;
-  /** Blocks that nobody could go on with any more. */
+  /** Blocks that no prompt could continue from any more. */
   readonly lost: number;
 }
 

@@ -3,7 +3,7 @@ import type { FleetNode } from './fleet-node.ts';
 import { roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
 import { score, type Taste } from './score.ts';
 
-/** Of the machines that have room and are not barred, the one with the best score; undefined: there is none. */
+/** The machine with the best score among those that have capacity and are not barred; undefined if there is none. */
 export function bestMachine(
   nodes: readonly FleetNode[],
   demand: Demand,
@@ -30,8 +30,8 @@ export function anyMachine(nodes: readonly FleetNode[], demand: Demand, bars: Sh
 }
 
 /**
- * Of equal machines the one that was heard last: a line that is silently dead is known for it only seconds later, and what is leased to it
- * meanwhile is lost once more.
+ * Among equal machines, prefers the latest heartbeat: a dead connection is detected only seconds later, and work leased to it meanwhile is
+ * lost again.
  */
 function isSurer(a: FleetNode, b: FleetNode): boolean {
   return a.heardAt === b.heardAt ? a.device < b.device : a.heardAt > b.heardAt;

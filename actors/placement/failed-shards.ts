@@ -10,7 +10,7 @@ export class FailedShards {
   readonly #jobs = new Map<string, Map<number, FailedShard>>();
   #size = 0;
 
-  /** Shards that somebody failed and nobody has done since. */
+  /** Shards that failed on a device and have not been completed since. */
   get size(): number {
     return this.#size;
   }
@@ -30,7 +30,7 @@ export class FailedShards {
     shard.pauses.set(device, { until: at + pauseMs, nextMs: pauseMs * 2 });
   }
 
-  /** Who does not get the shard in this placement. `othersMay`: somebody else than these may run it, busy or not. */
+  /** The devices that do not get the shard in this placement. `othersMay`: another device may run it, busy or not. */
   bar(job: string, index: number, at: number, othersMay: (than: ReadonlySet<string>) => boolean): ReadonlySet<string> {
     const shard = this.#jobs.get(job)?.get(index);
     if (shard === undefined) return NOBODY;

@@ -2,9 +2,8 @@ import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
 
 /**
- * Dominant-resource fairness between tenants (Ghodsi et al., NSDI 2011): whoever has the smallest dominant share, divided by
- * the tenant's weight, is served next. The dominant share is the largest part of any one resource of the fleet that the
- * tenant's attempts were promised.
+ * Dominant-resource fairness between tenants (Ghodsi et al., NSDI 2011): the tenant with the smallest dominant share, divided by its
+ * weight, is served next. The dominant share is the largest fraction of any one fleet resource that is reserved for the tenant's attempts.
  */
 export interface Usage {
   slots: number;
@@ -63,7 +62,7 @@ export interface Claimant {
   limit: number;
 }
 
-/** Gives out so many slots by progressive filling: each to whoever has the least share, with what he was given before it. */
+/** Assigns the slots by progressive filling: each goes to the tenant with the smallest share, counting the slots assigned before it. */
 export function divide<T extends Claimant>(slots: number, claimants: readonly T[], shareOf: (claimant: T) => number): void {
   const [first, second] = claimants;
   if (first === undefined) return;

@@ -50,7 +50,7 @@ export interface FleetNode {
   draining: boolean;
   /** The socket is lost; the session may come back. */
   suspended: boolean;
-  /** Its last beat, by a clock that never jumps. */
+  /** Its last heartbeat, by a monotonic clock. */
   heardAt: number;
   vitals: Vitals;
   /** Its agent holds all work until it has cooled down. */
@@ -97,7 +97,7 @@ export function fleetNode({ device, capabilities: c, vitals, draining = false }:
     suspended: false,
     heardAt: 0,
     vitals,
-    // Of one that is warm nobody knows whether it has been too hot.
+    // For a warm machine, it is unknown whether it has been too hot.
     tooHot: true,
     foreignMemoryMiB: 0,
     takenMemoryMiB: 0,
@@ -123,7 +123,7 @@ export function readVitals(node: FleetNode, vitals: Vitals): void {
 /** `load` is the load average of the whole machine. */
 export function readLoad(node: FleetNode, { load, memoryFreeBytes }: { load: number; memoryFreeBytes: number }): void {
   node.load = load / node.cores;
-  // Nobody who beats has none left: an agent that could not read it says 0.
+  // A machine that sends heartbeats always has some left, so 0 means that the agent could not read it.
   if (memoryFreeBytes === 0) return;
   node.foreignMemoryMiB = Math.max(0, node.memoryMiB - Math.floor(memoryFreeBytes / MIB) - node.claimedMemoryMiB);
 }

@@ -52,13 +52,13 @@ export function standingBlock(node: FleetNode, demand: Demand, standing: Standin
   return null;
 }
 
-/** Why there is no room on a machine that may run the job; null when there is. */
+/** Why a machine that may run the job has no free capacity for it; null when it has. */
 export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null {
   if (node.freeSlots < 1) return 'slots';
   if (freeCores(node) < demand.cores) return 'cores';
   if (freeMemoryMiB(node) < demand.memoryMiB) return 'memory';
   const { diskFreeBytes } = node.vitals;
-  // A disk that nobody can read is no reason against a job that asks for none.
+  // An unreadable disk does not exclude a job that requests no disk space.
   if (demand.diskMiB > 0 && (diskFreeBytes === null || diskFreeBytes / MIB - node.claimedDiskMiB < demand.diskMiB)) return 'disk';
   if (demand.gpus > 0) {
     let fitting = 0;
@@ -68,7 +68,7 @@ export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null 
   return null;
 }
 
-/** The machine would have room if none of ours ran there: what others use of it, models included, and a full disk remain. */
+/** The machine would have capacity if no attempts ran there; use by other programs and models, and a full disk, still count. */
 export function hasRoomAlone(node: FleetNode, demand: Demand): boolean {
   const gpus = node.gpus.map((gpu) => ({ ...gpu, claimedMiB: 0 }));
   return roomBlock({ ...node, gpus, freeSlots: node.slots, claimedCores: 0, claimedMemoryMiB: 0, claimedDiskMiB: 0 }, demand) === null;

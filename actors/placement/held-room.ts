@@ -80,7 +80,7 @@ export class HeldRoom {
     return held;
   }
 
-  /** It is over, and what it still had is given back. Undefined: it is not held. */
+  /** Ends the attempt and releases what it still held. Undefined if it is not held. */
   end(fence: Fence): Held | undefined {
     const key = fenceText(fence);
     const held = this.#leases.get(key);
@@ -91,7 +91,7 @@ export class HeldRoom {
     return held;
   }
 
-  /** Its session is over: tenants are not charged for its attempts any more. */
+  /** Its session has ended: tenants are no longer charged for its attempts. */
   forgetDevice(device: string): void {
     for (const key of this.#fencesOf.get(device) ?? []) this.#forget(key);
     this.#fencesOf.delete(device);

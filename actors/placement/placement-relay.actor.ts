@@ -11,7 +11,7 @@ export interface PlacementRelayArgs {
 
 const ASK = { timeoutMs: 3_000 };
 
-/** What blocks a job on the devices of all coordinators; null where nobody has it open. */
+/** What blocks a job on the devices of all coordinators; null if no coordinator has it open. */
 function together(answers: readonly (Blocks | null)[]): Blocks | null {
   const all = answers.filter((blocks) => blocks !== null);
   if (all.length === 0) return null;
@@ -26,9 +26,8 @@ function together(answers: readonly (Blocks | null)[]): Blocks | null {
 }
 
 /**
- * Each coordinator places shards on the devices that are connected to it, of the jobs of all coordinators: so what a job says
- * to placement goes to all of them. Who is new, or did not hear it, reads it from the record. What a device says stays where the
- * device is.
+ * Each coordinator places shards of all jobs on the devices connected to it, so a job's placement messages go to all coordinators. A
+ * coordinator that is new, or missed them, reads them from the store. Device messages stay on the device's coordinator.
  */
 export const placementRelayActor = defineActor({
   protocol: PlacementProtocol,

@@ -17,13 +17,15 @@ import { PlacementBook } from './placement.state.ts';
 
 /** Shards claimed in one transaction at most. */
 const BATCH = 1_000;
-/** With room for so many a claim waits for no company. */
+/** With capacity for this many shards, a claim does not wait to be batched. */
 const WORTH_A_CLAIM = 500;
-/** After a claim others wait so long for company, unless there is room for very many. */
+/** After a claim, further claims wait this long to be batched, unless there is capacity for very many. */
 const GATHER_MS = 10;
-/** While there is more work than room they wait as long as the claim took, up to this: what a machine gets at once costs one message each way. */
+/**
+ * While work exceeds capacity, they wait as long as the claim took, up to this limit: a batch for one machine costs one message each way.
+ */
 const GATHER_CROWDED_MS = 50;
-/** Nothing may hang on a lost wake-up: look at everything this often even when nobody called. */
+/** The interval of a full scan, so that a lost wake-up cannot block anything. */
 const SWEEP_MS = 1_000;
 /** Nor on the lost word that a job runs, or runs no more: the record says it. */
 const JOBS_MS = 5_000;
@@ -156,7 +158,7 @@ export const placementActor = defineActor({
         tellPromised(charged);
         deliver(result.value);
         departed.clear();
-        // Room or shards that came meanwhile may be what the jobs just set aside were waiting for.
+        // Capacity or shards that arrived meanwhile may be what the jobs just set aside were waiting for.
         if (again) book.sweep();
         else if (roomier) book.unstick();
         // Jobs that yielded nothing are set aside, so this ends.
@@ -258,7 +260,7 @@ export const placementActor = defineActor({
         sessions.set(device, { sessionEpoch, ref });
         book.addNode(fleetNode({ device, capabilities, vitals, draining }), held);
         tellPromised([device]);
-        // It brings room and no shards: a fleet that comes back would ask for the same nothing a hundred times.
+        // It adds capacity but no shards: a reconnecting fleet would otherwise repeat the same empty query a hundred times.
         if (claiming) roomier = true;
         else claim();
       },
@@ -313,7 +315,7 @@ export const placementActor = defineActor({
           sweepSoon();
           claim();
         };
-        // One that cannot be read now is opened with the next look at what runs.
+        // A job that cannot be read now is opened at the next scan of running jobs.
         if (asksRecord(job)) readDevices(begin);
         else begin();
       },

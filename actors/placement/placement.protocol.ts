@@ -32,11 +32,11 @@ export interface Blocks {
 }
 
 /**
- * Matches pending shards to free slots. Devices say ahead what they have, so placement asks nobody while a transaction is
- * open; what its leases take it counts itself.
+ * Matches pending shards to free slots. Devices report their capacity in advance, so placement sends no query to an actor while a
+ * transaction is open; it accounts for its own leases itself.
  */
 export const PlacementProtocol = protocol('placement', {
-  /** A session begins; a higher session epoch replaces the one before. `held` came back with it and takes room. */
+  /** A session starts; a higher session epoch replaces the previous one. `held` are the attempts that it still has, which use capacity. */
   session: tell<
     SessionOf & {
       ref: DeviceRef;
@@ -51,7 +51,7 @@ export const PlacementProtocol = protocol('placement', {
   vacated: tell<SessionOf & { fences: readonly Fence[] }>(),
   /** Attempts have left their device; how they ended counts for the device's next work of their app. */
   freed: tell<SessionOf & { fences: readonly Fence[]; outcome: AttemptOutcome }>(),
-  /** A beat. */
+  /** A heartbeat. */
   condition: tell<SessionOf & { vitals: Vitals | null; load: number; memoryFreeBytes: number }>(),
   /** From the device's ledger: what models, from the grant of their load on, and programs of others have of its memories. */
   taken: tell<SessionOf & { share: MemoryShare }>(),
@@ -75,8 +75,8 @@ export const PlacementProtocol = protocol('placement', {
   /** What the connected devices have, and what is taken of it. */
   ledgers: ask<void, readonly DeviceLedger[]>(),
   /**
-   * Null: the job is not open here. `shard`: the index of the one that is asked about; null: any that nobody was given. `barred` are devices
-   * that may not run it, and why; `machineClass` is the only one that may; null: any.
+   * Null if the job is not open here. `shard`: the index of the shard to explain, or null for any unassigned shard. `barred` are the
+   * devices that may not run it, with reasons; `machineClass` is the only class that may, or null for any.
    */
   blocks: ask<
     { job: string; shard: number | null; barred: ReadonlyMap<string, DeviceReason>; machineClass: string | null },

@@ -43,14 +43,14 @@ export class PlacementBook {
   readonly #reservation = new Reservation();
   #total: Usage = noUsage();
   #provisional: Provisional[] = [];
-  /** A node on which the job found room last. */
+  /** The node on which the job last found capacity. */
   readonly #roomy = new Map<string, FleetNode>();
-  /** Jobs that the last placement found no room for. */
+  /** Jobs that the last placement found no capacity for. */
   readonly #unplaced = new Set<string>();
   #coresPerGpu = 8;
-  /** While more is wanted than there is room for: the machines that are being filled, by `fillingOf`. */
+  /** While demand exceeds capacity: the machines that are being filled, by `fillingOf`. */
   #filling: Map<string, FleetNode> | null = null;
-  /** The room that was there when the draws were made. By the time of the placement there may be more: work was asked for this much only. */
+  /** The free capacity when the draws were made. There may be more at placement time, but work was requested only for this much. */
   #drawnFor = Number.POSITIVE_INFINITY;
 
   /** A session of the device begins. What an earlier one held is forgotten; `held` came back with this one. */
@@ -102,7 +102,7 @@ export class PlacementBook {
     if (tenant !== undefined) this.tenants.freed(tenant);
   }
 
-  /** Jobs that nothing fitted may find room now. */
+  /** Jobs that fitted nowhere may fit now. */
   unstick(): void {
     this.#aside.unstick();
   }
@@ -118,15 +118,12 @@ export class PlacementBook {
     this.tenants.sweep();
   }
 
-  /** There is room, but there were more jobs that fit nowhere than one round looks at: the next goes on behind them. */
+  /** There is capacity, but more jobs fit nowhere than one round examines: the next round continues after them. */
   hasMoreToSee(): boolean {
     return this.#drawnFor > 0 && !this.#aside.isThrough;
   }
 
-  /**
-   * The attempt of this fence is over: its slot and what it was promised are free. Answers the job that it was of, as far as it is
-   * known. `at`: wall clock, ms.
-   */
+  /** The attempt of this fence has ended: its slot and reserved resources are free. Returns its job, if known. `at`: wall clock, ms. */
   release(fence: Fence, { outcome, at }: { outcome: AttemptOutcome; at: number } = YIELDED_NOTHING): OpenJob | null {
     const held = this.#held.end(fence);
     if (held === undefined) return null;
@@ -153,7 +150,7 @@ export class PlacementBook {
     }
   }
 
-  /** The last placement was asked for at least as much as there was room for: work waits for slots, not slots for work. */
+  /** Demand reached capacity in the last placement: work waits for slots, not slots for work. */
   isCrowded(): boolean {
     return this.#filling !== null;
   }
@@ -172,7 +169,7 @@ export class PlacementBook {
     return open;
   }
 
-  /** Tenant by tenant, the jobs to look at in their order, and how many shards of them all. Empty: nothing can be placed. */
+  /** Per tenant, the jobs to examine in order, and their total number of shards. Empty if nothing can be placed. */
   draws(limit: number, at: number): Draw[] {
     const isOf = (job: OpenJob, node: FleetNode): boolean =>
       this.nodes.get(node.device) === node && this.tenants.isWorthAsking(job) && this.standings.block(node, job, at) === null;
@@ -217,17 +214,17 @@ export class PlacementBook {
     const asked =
       waited.length === 0 ? null : least(waited, (job) => this.tenants.shareOf(job.tenant, this.tenants.usageOf(job.tenant), this.#total));
     this.#reservation.ask(asked);
-    // More than its share: some may not fit, and the room must not stay empty for that.
+    // More than its share: some may not fit, and capacity must not stay unused because of that.
     const spare = SPARE + Math.min(this.failed.size, limit);
     const draws = tenants.map(({ jobs, limit: n }) => ({ jobs: jobs.map((j) => j.job), limit: n + spare }));
     return asked === null ? draws : [{ jobs: [asked.job], limit: 1 }, ...draws];
   }
 
   /**
-   * Hands out room, provisionally. Candidates of one tenant are taken in their order. The first attempt of a shard goes to the
-   * machine with the best score, of equal ones to the one that was heard last; every further one to a random machine of those that may, so
-   * that nobody can choose whom to vote with. While more is wanted than there is room for, a machine that was chosen is filled before
-   * the next is; a shard that is asked about again is not part of that: its machine is drawn for it alone.
+   * Assigns capacity provisionally. Candidates of one tenant are taken in order. The first attempt of a shard goes to the machine with the
+   * best score, with ties broken by the latest heartbeat; every further attempt goes to a random eligible machine, so that no device can
+   * choose whom it votes with. While demand exceeds capacity, a chosen machine is filled before the next one. A shard that needs a further
+   * vote is exempt: its machine is drawn for it alone.
    */
   place(candidates: readonly Candidate[], { at, random, limit = Number.POSITIVE_INFINITY, rooms }: PlaceOptions): Assignment[] {
     this.#undo();
@@ -277,7 +274,7 @@ export class PlacementBook {
       if (this.#wouldCut(wish, limit - assignments.length)) break;
       const placed = this.#placeShard(wish, nodes, assignments, random);
       if (!placed) this.#unplaced.add(job.job);
-      // Room only shrinks from here on: what found none without a bar leaves the others of its job none either.
+      // Capacity only shrinks from here on: if a shard without barred devices found none, the other shards of its job find none either.
       if (!placed && wish.bars.devices.size === 0 && job.demand.classBy === null) mayRun.set(job.job, []);
     }
     return assignments;
@@ -295,7 +292,7 @@ export class PlacementBook {
     this.#reservation.settle(leases, (job) => this.#aside.isExhausted(job));
   }
 
-  /** Where a device stands, also one that is not connected here; null: nobody knows. */
+  /** The site of a device, even one that is not connected here; null if unknown. */
   siteOf(device: string): string | null {
     return this.nodes.get(device)?.site ?? this.record.siteOf(device);
   }
@@ -340,7 +337,7 @@ export class PlacementBook {
     return [...this.nodes.values()].filter((node) => this.standings.block(node, job, at) === null);
   }
 
-  /** Machines that may run the job and have room now: within one placement no other will. */
+  /** Machines that may run the job and have capacity now: no other machine gains any within one placement. */
   #open(job: OpenJob, at: number): FleetNode[] {
     const open: FleetNode[] = [];
     for (const node of this.nodes.values()) {
@@ -385,8 +382,8 @@ export class PlacementBook {
   }
 
   /**
-   * The machine that the last attempt in such a place went to, while it has room and more is wanted than there is room for: then every
-   * slot is filled in the end, and what a machine gets at once travels, is signed and is recorded together.
+   * The machine that received the last such attempt, while it has capacity and demand exceeds capacity. Every slot is then filled
+   * eventually, and the attempts that a machine gets together are sent, signed and recorded together.
    */
   #next(job: OpenJob, place: string | null, bars: ShardBars): FleetNode | undefined {
     const node = place === null ? undefined : this.#filling?.get(place);
@@ -400,7 +397,7 @@ export class PlacementBook {
     return last !== undefined && left < candidate.wanted * last.slots && this.#next(job, place, bars) === undefined;
   }
 
-  /** Jobs that found no room anywhere may find it on this node now. */
+  /** Jobs that fitted nowhere may fit on this node now. */
   #unstick(node: FleetNode): void {
     this.#aside.unstickWhere((id) => {
       const job = this.jobs.get(id);
@@ -409,7 +406,7 @@ export class PlacementBook {
   }
 
   #anyRoom(job: OpenJob, at: number): boolean {
-    // Where there was room a moment ago there mostly still is.
+    // A node that had capacity a moment ago usually still has.
     const hint = this.#roomy.get(job.job);
     if (hint !== undefined && this.nodes.get(hint.device) === hint && this.#hasRoom(hint, job, at)) return true;
     for (const node of this.nodes.values()) {
@@ -441,7 +438,10 @@ export class PlacementBook {
 const MOST_VACATED = 2_000;
 /** Jobs of one tenant that one round looks at. */
 const JOBS_PER_DRAW = 64;
-/** Jobs that one round finds no room for, in equal parts for the tenants; each was held against all nodes. The others wait for the next round. */
+/**
+ * How many jobs one round may fail to place, divided equally among the tenants; each was checked against all nodes. The rest wait for the
+ * next round.
+ */
 const MISSES_PER_DRAW = 512;
 /** Shards of each tenant that a round looks at beyond its share. */
 const SPARE = 8;

@@ -73,7 +73,7 @@ export class Reservation {
     this.#held = null;
   }
 
-  /** A claim is over. Whoever got something and wants more is still next in line, if nobody else is, and has waited already. */
+  /** A claim has ended. A job that got something and wants more stays next in line if no other job is, and counts as having waited. */
   settle(leased: Iterable<{ readonly job: string }>, wantsNothing: (job: string) => boolean): void {
     for (const { job } of leased) {
       if (job !== this.#held?.job.job) continue;
@@ -94,12 +94,12 @@ export class Reservation {
     return this.#held !== null && this.#held.node === node && this.#held.job.job !== job;
   }
 
-  /** Its free slots are nobody's yet. */
+  /** Its free slots are not reserved yet. */
   isEmptying(node: FleetNode): boolean {
     return this.#held !== null && this.#held.node === node && roomBlock(node, this.#held.job.demand) !== null;
   }
 
-  /** Why it has no room for this job though it may have free slots; null: for no reason that stands here. */
+  /** Why it has no capacity for this job although it may have free slots; null if no reservation is the cause. */
   block(node: FleetNode, job: OpenJob): DeviceReason | null {
     if (this.keeps(node, job)) return 'reserved';
     return this.isEmptying(node) ? 'emptying' : null;
@@ -107,8 +107,8 @@ export class Reservation {
 }
 
 /**
- * The machine would have room if none of ours ran there, and the demand is more than one slot's part of it. Whoever needs less gets the next slot
- * that comes free without a reservation.
+ * The machine would have capacity if no attempts ran there, and the demand exceeds one slot's share of it. A smaller job gets the next free
+ * slot without a reservation.
  */
 export function couldServe(node: FleetNode, demand: Demand): boolean {
   const { slots, cores, memoryMiB } = node;
@@ -138,6 +138,6 @@ function waitUntil(askAt: number): Wait {
   return { askAt, holdMs: FIRST_HOLD_MS, tried: new Set() };
 }
 
-/** A job that finds no room waits so long before it is asked about, and then again. */
+/** A job that finds no capacity waits this long before each check. */
 const WAIT_MS = 2_000;
 const FIRST_HOLD_MS = 60_000;

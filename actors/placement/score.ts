@@ -67,7 +67,7 @@ function gpuCost(node: FleetNode, demand: Demand, coresPerGpu: number): number {
   return tightest * 10 + 2 * left + starved(left, cores, coresPerGpu);
 }
 
-/** GPUs that stay free for want of cores, doubly, as they are lost and take up room. */
+/** GPUs that stay free for lack of cores count twice: they are wasted and they take up capacity. */
 function starved(gpus: number, cores: number, coresPerGpu: number): number {
   return gpus < 0.001 ? 0 : Math.max(0, coresPerGpu - cores / gpus) * gpus * 2;
 }

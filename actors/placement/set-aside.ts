@@ -1,8 +1,8 @@
 import type { Candidate, Draw, Lease } from '#store/claims.ts';
 
 /**
- * Jobs that yield nothing now and stay out of the rounds: `exhausted` until somebody says that one of its shards wants an attempt, `stuck`
- * (nothing of it fits now) until any room is freed. Both end with the sweep, so that nothing hangs on a lost word.
+ * Jobs that yield nothing now and are excluded from rounds: `exhausted` until one of their shards needs an attempt, `stuck` (nothing fits
+ * now) until capacity is freed. The sweep ends both, so that a lost message cannot block a job.
  */
 export class SetAside {
   readonly #exhausted = new Set<string>();
@@ -50,12 +50,12 @@ export class SetAside {
     this.#surelyExhausted.clear();
   }
 
-  /** Jobs that nothing fitted may find room now. */
+  /** Jobs that fitted nowhere may fit now. */
   unstick(): void {
     if (this.isThrough) this.#stuck.clear();
   }
 
-  /** Room was freed that these fit in. */
+  /** Capacity was freed that these jobs fit into. */
   unstickWhere(fits: (job: string) => boolean): void {
     for (const job of this.#stuck) if (fits(job)) this.#stuck.delete(job);
   }
@@ -66,7 +66,10 @@ export class SetAside {
     this.unstick();
   }
 
-  /** After a claim: jobs of which nothing is left to place, or nothing fits. `unplaced` are those that the placement found no room for. */
+  /**
+   * After a claim: jobs with nothing left to place, or of which nothing fits. `unplaced` are those that the placement found no capacity
+   * for.
+   */
   settle(leases: readonly Lease[], drawn: readonly Draw[], candidates: readonly Candidate[], unplaced: ReadonlySet<string>): void {
     const wanted = new Map<string, { shards: number; attempts: number }>();
     for (const { job, wanted: n } of candidates) {

@@ -28,7 +28,7 @@ export function barsOf(
       if (site !== null) sites.add(site);
     }
   }
-  // Of one that has begun the store bars all machines of other classes.
+  // Once a shard has started, the store bars all machines of other classes.
   const isNew = candidate.barred.length === 0;
   return { devices: new Set(candidate.barred), sites, ...(isNew && beginning !== undefined ? { alike: beginning } : {}) };
 }

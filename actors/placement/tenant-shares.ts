@@ -54,7 +54,7 @@ export class TenantShares {
     this.freed(tenant);
   }
 
-  /** The tenant may have room again: the next claim asks. */
+  /** The tenant may be below its limit again: the next claim checks. */
   freed(tenant: string): void {
     this.#freed.add(tenant);
   }

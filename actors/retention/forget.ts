@@ -12,9 +12,9 @@ export interface Forgetting {
   readonly at: number;
   /** How long finished work is kept; left out: for ever. */
   readonly keepMs?: number | undefined;
-  /** Hears of jobs that are gone. */
+  /** Is notified of deleted jobs. */
   readonly deleted?: ((jobs: readonly string[]) => void) | undefined;
-  /** Between the batches; false ends the sweep: somebody else does it now. */
+  /** Called between batches; false ends the sweep, because another coordinator has taken it over. */
   readonly goOn: () => Promise<boolean>;
 }
 
@@ -25,7 +25,7 @@ interface Forgotten extends Served {
 
 const NOTHING: Forgotten = { jobs: 0, answers: 0, usage: 0, batches: 0 };
 
-/** Deletes what finished longer ago than it is kept, and what is left of jobs that somebody has deleted since the last sweep. */
+/** Deletes what finished before the retention period, and the remains of jobs that were deleted since the last sweep. */
 export async function forget({ store, at, keepMs, deleted, goOn }: Forgetting): Promise<Forgotten> {
   const jobs = keepMs === undefined ? 0 : await forgetJobs({ store, deleted, goOn }, at - keepMs);
   while (await goOn()) if (!(await store.clearDeleted(SHARDS))) break;
@@ -53,7 +53,7 @@ export async function foreseeForgotten({ store, at, keepMs }: Omit<Forgetting, '
   return { jobs: await store.finishedJobs(at - keepMs), ...(await store.forgetServed(oldest(at, keepMs), true)) };
 }
 
-/** From when on things are kept. Budgets and reports look at the whole of this month; a batch that began may have gone on for a day. */
+/** The start of the retention period. Budgets and reports need the whole current month; a batch may have run for a day after it started. */
 function oldest(at: number, keepMs: number): Served {
   const before = at - keepMs;
   const now = new Date(at);

@@ -14,7 +14,7 @@ export interface RetentionArgs {
   readonly holder: string;
   /** How long finished work is kept; left out: for ever. */
   readonly keepMs?: number | undefined;
-  /** For people who look at a list of jobs. */
+  /** For users who are viewing a list of jobs. */
   readonly feed?: FeedRef;
 }
 
@@ -25,7 +25,7 @@ export const EVERY_MS = 6 * 3_600_000;
 const MOST_SKEW_MS = 3_600_000;
 /** After a sweep that failed. */
 const AGAIN_MS = 600_000;
-/** Whoever sweeps says so again before every batch; one that is silent for so long has died. */
+/** The sweeping coordinator renews its claim before every batch; one that is silent for this long is considered dead. */
 const HOLD_MS = 600_000;
 
 /**

@@ -5,13 +5,13 @@ import type { Store } from '#store/store.ts';
 import { forget, foreseeForgotten, type Forgetting } from './forget.ts';
 
 /**
- * Nobody wanted it for so long: addresses for uploads live an hour, and votes that rest on an uploaded output wait at most a day on a
- * device that is offline; the rest is room for clocks that differ.
+ * How long an object must be unused: upload URLs are valid for an hour, and votes that refer to an uploaded output wait at most a day on an
+ * offline device; the rest is a margin for clock skew.
  */
 export const UNWANTED_MS = 48 * 3_600_000;
-/** Finding them means to look at all that refers to objects. */
+/** Finding them requires a scan of everything that refers to objects. */
 const FOUND_AT_ONCE = 100_000;
-/** Each portion means the same look once more, and whoever wants an object of it waits until all of its bytes are deleted. */
+/** Each portion repeats that scan, and a request for one of its objects waits until all of its bytes are deleted. */
 const SWEPT_AT_ONCE = 2_000;
 const ADOPTED_AT_ONCE = 1_000;
 const DELETES_AT_ONCE = 16;
@@ -22,7 +22,7 @@ export interface Sweeping extends Forgetting {
   readonly objects: Pick<Objects, 'list' | 'delete' | 'endUploads'>;
 }
 
-/** Forgets what is old, and then deletes what nobody wants: first from the record, then from the store. What it leaves, the next one finds again. */
+/** Deletes expired records and then unused objects: first from the database, then from the store. The next sweep finds whatever is left. */
 export async function sweep({ store, objects, at, keepMs, deleted, goOn }: Sweeping): Promise<SweepReport> {
   const before = at - UNWANTED_MS;
   const forgotten = await forget({ store, at, keepMs, deleted, goOn });

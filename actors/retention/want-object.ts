@@ -10,15 +10,15 @@ interface Places {
 }
 
 /**
- * What the store has under this name, or null; from now on the sweep leaves it alone for two days, in which whoever asks makes
- * something durable refer to it. The row comes first, then the look: see `store/keeping.ts`.
+ * The stored object with this name, or null. The sweep then spares it for two days, within which the caller must store a durable reference
+ * to it. The row is written before the store is checked: see `store/keeping.ts`.
  */
 export async function wantObject({ store, objects }: Places, ref: ObjectRef, at: number): Promise<ObjectRef | null> {
   await store.recordObjects([ref], at);
   return objects.head(ref.sha256);
 }
 
-/** Stores bytes that somebody wants. */
+/** Stores bytes and marks the object as in use. */
 export async function keepBytes({ store, objects }: Places, bytes: Uint8Array, at: number): Promise<ObjectRef> {
   const ref = { sha256: sha256Hex(bytes), size: bytes.length };
   await store.recordObjects([ref], at);

@@ -42,7 +42,7 @@ export interface CheckpointBook {
 }
 
 interface Placed extends ObjectRef {
-  /** Nobody else wants it. */
+  /** Nothing else refers to it. */
   readonly own: boolean;
   readonly steps: number;
 }
@@ -51,7 +51,7 @@ export function createCheckpointBook({ services, job, epoch, at: begunAt }: Chec
   const { store, objects, log } = services;
   const { limits, checkpoint: rule } = job.spec;
   const most = maxCheckpointBytes(limits);
-  /** Undefined: nobody knows, the attempt is older than this book. */
+  /** Undefined if unknown: the attempt is older than this registry. */
   let from: string | null | undefined;
   let open: Placed | null = null;
   let kept: Placed | null = null;

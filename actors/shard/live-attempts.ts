@@ -6,7 +6,7 @@ import type { LiveAttempt } from './shard.state.ts';
 
 /** What watches attempts for as long as they live. Those that begin together share one deadline, those of one session one watch. */
 export interface Watching {
-  /** Calls back when the session is over; answers an undo. */
+  /** Calls back when the session ends; returns a function that unsubscribes. */
   watch(device: DeviceRef, ended: () => void): () => void;
   deadline(passed: () => void): Timer;
 }
