@@ -17,9 +17,16 @@ export function differingResults({ votes }: Pick<ShardBallot, 'votes'>): number 
   return count < 2 ? 0 : count;
 }
 
-function explanation(count: number): string {
+/** The most different results among comparable votes, of which some may agree. */
+function distinctResults({ votes }: Pick<ShardBallot, 'votes'>): number {
+  if (votes.length < 2) return votes.length;
+  const bySandbox = Map.groupBy(votes, ({ sandbox }: BallotVote) => sandbox);
+  return Math.max(...Array.from(bySandbox.values(), (alike) => new Set(alike.map(({ group }) => group)).size));
+}
+
+function explanation(devices: number, results: number): string {
   return (
-    `its results differ between machines: ${count} devices gave ${count} different results. The program is probably not deterministic ` +
+    `its results differ between machines: ${devices} devices gave ${results} different results. The program is probably not deterministic ` +
     '(random numbers, clocks, threads). Make it deterministic, run it unverified with `quorum: 1` (--quorum 1), or set `trust.comparator`'
   );
 }
@@ -44,14 +51,16 @@ export function watchDisagreement({
   let hasWarned = false;
   return (index, ballot, isAccepted) => {
     const count = differingResults(ballot);
-    if (count === 0) return;
+    const results = count > 0 || isAccepted ? count : distinctResults(ballot);
+    if (results < 2) return;
     const voters = new Set(ballot.votes.map(({ device }) => device));
-    const isHopeless = count >= HOPELESS_RESULTS || !fleet.hasDeviceBesides(voters);
-    if (spec.run !== undefined && !isAccepted && isHopeless) return void owner.abort({ index, reason: explanation(count) });
+    const reason = explanation(count > 0 ? count : voters.size, results);
+    const isHopeless = count >= HOPELESS_RESULTS || (count > 0 && !fleet.hasDeviceBesides(voters));
+    if (spec.run !== undefined && !isAccepted && isHopeless) return void owner.abort({ index, reason });
     // Under `maxError`, two different results are an audit that found a wrong one.
     const isStuck = rule.type === 'quorum' && !fleet.hasPresentDeviceBesides(voters);
     if (hasWarned || (count < SUSPICIOUS_RESULTS && !isStuck)) return;
     hasWarned = true;
-    owner.warn(`shard ${index}: ${explanation(count)}`);
+    owner.warn(`shard ${index}: ${reason}`);
   };
 }

@@ -1,6 +1,9 @@
+import { buffer } from 'node:stream/consumers';
+
 import { COMPARABLE_BYTES, readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import { DamagedObject } from '#runtime/objects/verified-reads.ts';
 import type { VoteRow } from '#store/rows.ts';
 
 type Output = Pick<VoteRow, 'output' | 'bytes'>;
@@ -20,12 +23,14 @@ export async function readOutputs(
   return values;
 }
 
-/** Null when it is too large to be compared, or gone. */
+/** Null if the output is too large to compare, missing or damaged. */
 async function readObject(objects: Pick<Objects, 'open'>, { sha256, size }: ObjectRef): Promise<Uint8Array | null> {
   if (size > COMPARABLE_BYTES) return null;
-  const opened = await objects.open(sha256);
-  if (opened === null) return null;
-  const parts: Uint8Array[] = [];
-  for await (const part of opened.stream as AsyncIterable<Uint8Array>) parts.push(part);
-  return Buffer.concat(parts);
+  try {
+    const opened = await objects.open(sha256);
+    return opened === null ? null : await buffer(opened.stream);
+  } catch (error) {
+    if (error instanceof DamagedObject) return null;
+    throw error;
+  }
 }

@@ -4,6 +4,7 @@ import { open, stat, type FileHandle } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
 import type { Body, SignedRequest } from '#contract/primitives.ts';
+import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
 import { expectOk, persist, type Transfer, TransferError, type Try } from './transfer.ts';
 
@@ -90,7 +91,7 @@ export async function uploadFile(file: string, put: SignedRequest, transfer: Tra
   await persist(transfer, async ({ signal, sent }) => {
     const headers = { ...put.headers, 'content-length': String(size) };
     const body = ReadableStream.from(readSending(file, size, sent));
-    const response = await fetch(new URL(put.url, transfer.gridUrl), { method: put.method, headers, body, duplex: 'half', signal });
+    const response = await fetch(new URL(put.url, transfer.gridUrl), { method: put.method, headers, body, signal, ...STREAMED_BODY });
     await expectOk(response, 'upload of the output');
     await response.body?.cancel();
   });

@@ -1,7 +1,6 @@
 import { createReadStream, openAsBlob } from 'node:fs';
 import { realpath, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
-import { createInterface } from 'node:readline';
 
 import type { Command } from 'commander';
 
@@ -10,6 +9,7 @@ import { showFollowing } from '#bin/terminal/progress.ts';
 import { GridError } from '#runtime/errors.ts';
 import { follow } from '#sdk/client/follow.ts';
 import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
+import { readLines } from '#sdk/client/pack/read-lines.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 
 import { withGrid } from './job-commands.ts';
@@ -108,17 +108,15 @@ async function run(file: string, options: RunOptions): Promise<void> {
 
 /** The address in the first line. What is wrong with that is said of the batch, as of all lines. */
 async function endpointOf(file: string): Promise<string> {
-  const lines = createInterface({ input: createReadStream(file) });
   try {
-    for await (const line of lines) {
-      if (line.trim() === '') continue;
-      const { url } = JSON.parse(line) as { url?: unknown };
+    for await (const lines of readLines({ name: file, bytes: createReadStream(file), warn: () => {} })) {
+      const first = lines.find((line) => line.trim() !== '');
+      if (first === undefined) continue;
+      const { url } = JSON.parse(first) as { url?: unknown };
       return typeof url === 'string' ? url : USUAL;
     }
   } catch {
-    return USUAL;
-  } finally {
-    lines.close();
+    // The gateway reports what is wrong with the file.
   }
   return USUAL;
 }

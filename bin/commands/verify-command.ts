@@ -14,6 +14,8 @@ import { ResultsCheck } from '#sdk/client/results/check-results.ts';
 import { JsonTooLarge, MAX_WHOLE_JSON_BYTES, readJsonArray } from '#sdk/client/results/json-array-file.ts';
 import { receiptsIn } from '#sdk/client/results/results-folder.ts';
 
+const MAX_NAMED_FILES = 5;
+
 /** The receipts of a file: one, or a list of them as `results` writes it. */
 async function* readReceipts(file: string): AsyncGenerator {
   const refusal = { path: 'receipt', fix: 'give a file that `corpgrid results` wrote' };
@@ -88,6 +90,13 @@ export function verifyCommand(program: Command): void {
       const warnings = [...new Set(verdicts.flatMap((v) => v.warnings))];
       if (isFolder && shards !== undefined && verdicts.length < shards) {
         warnings.push(`the job has ${shards} shards, and ${shards - verdicts.length} of them have no receipt here`);
+      }
+      const others = (await files?.others()) ?? [];
+      if (others.length > 0) {
+        const named = others.slice(0, MAX_NAMED_FILES).map((name) => JSON.stringify(name));
+        warnings.push(
+          `no receipt covers ${others.length} of the files in this folder: ${named.join(', ')}${others.length > named.length ? ', …' : ''}`,
+        );
       }
       if (options.json) {
         sayJson({ receipts: verdicts.length, valid: verdicts.length - bad, invalid: bad, unproven, warnings, verdicts });

@@ -12,6 +12,7 @@ import { SignedRequest, type ObjectRef } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { ERRORS, GridError, type ErrorCode } from '#runtime/errors.ts';
+import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 import { realHost } from '#runtime/host.ts';
 
 import { patientFetch } from './patient-fetch.ts';
@@ -237,8 +238,7 @@ export function createGridClient({ url: given, key, scheduler = realHost().sched
         headers: { ...put.headers, ...('open' in source ? { 'content-length': String(ref.size) } : {}) },
         body: await bodyOf(source),
         signal: signal ?? null,
-        // Unless redirects are errors and there is no window, `fetch` keeps a copy of the whole body in memory to send it again.
-        ...('open' in source ? ({ duplex: 'half', redirect: 'error', window: null } as const) : {}),
+        ...('bytes' in source ? {} : STREAMED_BODY),
       };
       const response = await reach(put.url, init, LONG_PATIENCE_MS);
       await response.body?.cancel();

@@ -58,5 +58,9 @@ it('runs a script on each file, delivers the good shards of a failed job with re
 
   const retried = JSON.parse((await corpgrid('retry', 'top', '--failed', '--json', '--out', 'again')).stdout) as unknown;
   expect(retried).toMatchObject({ state: 'failed', votes: 0, inherited: { shards: 2 }, results: { files: 2, receipts: 2 } });
-  expect((await corpgrid('verify', 'again', '--grid-key', grid.gridKey)).code).toBe(0);
+  await writeFile(path.join(results, '../again/top/added'), 'not an output\n');
+  expect(await corpgrid('verify', 'again', '--grid-key', grid.gridKey)).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('no receipt covers 1 of the files in this folder: "top/added"'),
+  });
 });

@@ -29,7 +29,8 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
   /** Runs a command that must succeed, and returns its JSON output. */
   async function json<T>(program: string, ...args: string[]): Promise<T> {
     const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
-    const { code, stdout, stderr } = await runCorpgrid([...args, '--json'], env, grid.folder, program);
+    const withJson = args.toSpliced(args.includes('--') ? args.indexOf('--') : args.length, 0, '--json');
+    const { code, stdout, stderr } = await runCorpgrid(withJson, env, grid.folder, program);
     expect(code, `corpgrid ${args.join(' ')}: ${stdout}${stderr}`).toBe(0);
     return JSON.parse(stdout) as T;
   }

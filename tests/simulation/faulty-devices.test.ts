@@ -236,7 +236,7 @@ describe('a shard whose command is larger than a message may be', () => {
     await play(61, async (stage, grid) => {
       const device = await grid.addDevice('aa', honest);
       // No submission of today passes with it; one that is on record from before may.
-      const changes = { args: ['{text}'.repeat(600)], shards: { grid: { text: ['x'.repeat(16_000)] } }, maxFailures: 2 };
+      const changes = { args: ['x'.repeat(9_600_000)], maxFailures: 2 };
       await grid.submit(JOB, 1, 1, { changes });
       expect(await runToEnd(stage, grid)).toBe('failed');
       expect((await grid.store.findJob(JOB))?.reason).toMatch(/2 attempts failed, the last one: .* exceed the size limit of a message/);

@@ -7,7 +7,7 @@ import { FileSetError } from '#runtime/files/file-set.ts';
 import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 
 import { cutFile } from '../upload-parts.ts';
-import { type SavedFile, savedShardsIn, shardName, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
+import { RECORDS, type SavedFile, savedShardsIn, shardName, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
 
 const outputCheck = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'output-file', ok, detail });
 
@@ -47,6 +47,18 @@ export class ResultsCheck {
     const stdouts = entries.flatMap((entry) => (!entry.isDirectory() && STDOUT_NAME.test(entry.name) ? entry.name : []));
     const declared = [...this.#declared.values()].flat().map(({ savedAs }) => savedAs);
     return [...new Set([...stdouts, ...declared])].filter((name) => !this.#claimed.has(name)).sort();
+  }
+
+  /** The other files of a folder with declared outputs. They may be the user's own, so they are no error. */
+  async others(): Promise<string[]> {
+    if (this.#declared.size === 0) return [];
+    const known = new Set<string>([...Object.values(RECORDS), ...(await this.unproven())]);
+    const entries = await readdir(this.#folder, { withFileTypes: true, recursive: true });
+    return entries
+      .filter((entry) => !entry.isDirectory())
+      .map(({ parentPath, name }) => path.relative(this.#folder, path.join(parentPath, name)).replaceAll(path.sep, '/'))
+      .filter((name) => !known.has(name) && !this.#claimed.has(name))
+      .sort();
   }
 
   async #stdout(receipt: Receipt): Promise<ReceiptCheck> {

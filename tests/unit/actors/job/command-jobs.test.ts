@@ -211,6 +211,14 @@ scenario('a module whose replicas disagree waits with a warning', async (grid) =
   expect(await grid.run({ kind: 'process', module: grid.script })).toMatchObject({ state: 'running', warning: NOT_DETERMINISTIC });
 });
 
+scenario('a quorum that a minority of different results makes unreachable waits with a warning', async (grid) => {
+  for (const name of ['a', 'b', 'c']) await grid.addDevice(name, () => says(name === 'c' ? 'y' : 'x'), CURRENT);
+  expect(await grid.run({ kind: 'process', module: grid.script, quorum: 3 })).toMatchObject({
+    state: 'running',
+    warning: NOT_DETERMINISTIC,
+  });
+});
+
 scenario('a trusted device does not settle a disagreement without a word', async (grid) => {
   for (const name of ['a', 'b']) await grid.addDevice(name, random, { ...CURRENT, trusted: name === 'a' });
   expect(await grid.run({ run: 'work', quorum: 2 })).toMatchObject({ state: 'done', warning: NOT_DETERMINISTIC });

@@ -13,7 +13,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 
 const seed = (): number => 1;
 const hi = { model: 'm', messages: [{ role: 'user', content: 'hi' }] };
-const wide = (entries: number) => ({ type: 'string', enum: Array.from({ length: entries }, (_, i) => `a value that is number ${i}`) });
+const wide = (entries: number) => ({ type: 'string', enum: Array.from({ length: entries }, (_, i) => `${i} is the number of this`) });
 
 function tools(count: number): object[] {
   const types = ['string', 'integer', 'number', 'boolean', 'string', 'integer', 'string', 'string'];
