@@ -45,12 +45,11 @@ async function trivialCommands({ grid, cwd, quick }: Scene): Promise<Part> {
 }
 
 async function busyCommands({ grid, cwd, quick }: Scene): Promise<Part> {
-  const loop = (rounds: number): string => `BEGIN { for (i = 0; i < ${rounds}; i++) s += i; print s }`;
-  const trial = await measure('/usr/bin/awk', [loop(1e7)], { cwd });
-  const program = loop(Math.round(1e7 / trial.seconds));
+  // It stops after one second of CPU time. A fixed amount of work would mostly measure how the machine's speed varies between the two runs.
+  const program = 'until ((times)[0] >= 1) { $sum += $_ for 1 .. 20000 }';
   const count = SLOTS * (quick ? 5 : 60);
-  const xargs = await shell(`seq ${count} | xargs -P ${SLOTS} -I X /usr/bin/awk '${program}'`, cwd);
-  const ours = await measureCorpgrid(grid, ['run', '--no-workdir', '--array', `1-${count}`, '--', '/usr/bin/awk', program], { cwd });
+  const xargs = await shell(`seq ${count} | xargs -P ${SLOTS} -I X /usr/bin/perl -e '${program}'`, cwd);
+  const ours = await measureCorpgrid(grid, ['run', '--no-workdir', '--array', `1-${count}`, '--', '/usr/bin/perl', '-e', program], { cwd });
   return {
     figures: { busySeconds: ours.seconds, xargsBusySeconds: xargs.seconds },
     ratios: { busyOfXargs: xargs.seconds / ours.seconds },

@@ -38,7 +38,8 @@ export async function connectRedis(text: string): Promise<Redis> {
       : new Redis({
           ...options,
           ...sentinel,
-          failoverDetector: true,
+          // Not `failoverDetector`: if it fires while ioredis is already reconnecting, the client ends for good. A lost connection or a
+          // READONLY reply makes the client ask Sentinel again.
           sentinelCommandTimeout: ANSWER_MS,
           sentinelRetryStrategy: retryStrategy,
         });
