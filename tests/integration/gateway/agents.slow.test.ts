@@ -195,7 +195,7 @@ describe('the agents’ doors', () => {
       const device = await enrolled(key);
       const { events } = dial(device, key, { hello: { capabilities: 'many' } });
       await waitUntil('the session is ended', () => events.some((event) => event.startsWith('suspended')));
-      expect(events.find((event) => event.startsWith('suspended'))).toContain('hello');
+      expect(events.find((event) => event.startsWith('suspended'))).toContain('handshake is incompatible');
       expect((await grid.client.device(device)).state).toBe('enrolled');
     });
 
