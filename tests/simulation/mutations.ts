@@ -36,7 +36,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'two coordinators count the same quota at once',
     world: 'grid',
-    seed: 219,
+    seed: 1081,
     file: 'store/memory/claim.ts',
     find: "  await tx.lock('tenant', [...limited].sort(), 'no key update');\n",
     replace: '',

@@ -83,11 +83,11 @@ describe('the command line', () => {
 
     it.each([
       ['is not there', null, [/NOT_FOUND|cannot be read/, /fix: check the path/]],
-      ['is no YAML', 'name: [', [/not YAML or JSON/]],
+      ['is no YAML', 'name: [', [/line 2 .* not valid YAML or JSON/]],
       ['is of a version to come', good.replace('version: 1', 'version: 2'), [/version: .*expected 1/]],
       ['has a wrong quorum', `${good}quorum: 99\n`, [/quorum/]],
       ['has a field that is none', `${good}colour: red\n`, [/colour/]],
-      ['has no shards', good.replace(/shards.*\n/, ''), [/shards: .*count: 100/]],
+      ['has shards of no known form', good.replace('{ count: 1 }', '{}'), [/shards: .*count: 100/]],
       ['is of a kind that jobs do not run', `${good}kind: inference\n`, [/kind: prompts do not run as job shards/, /fix: /]],
       ['needs a job that there is not', `${good}needs: [other]\n`, [/needs\[0\]: there is no job other/, /fix: name a job of this file/]],
       ['is for another tenant’s', `${good}tenant: ''\n`, [/tenant/]],
@@ -100,7 +100,7 @@ describe('the command line', () => {
       [
         'names input that is not there',
         good.replace('{ count: 1 }', '{ files: { root: ./none } }'),
-        [/shards\.files\.root: .*none/, /fix: check the path/],
+        [/shards\.files\.root: .*none does not exist/, /fix: paths are relative to the job file/],
       ],
     ])('that %s', async (_, text, words) => {
       const spec = text === null ? file('none.yaml') : await jobFile(text);
@@ -165,7 +165,7 @@ describe('the command line', () => {
     it('when a flag is wrong', async () => {
       const spec = await jobFile(good);
       await expectRefusal(['submit', spec, '--quorum', 'two'], 2, [/--quorum/, /fix: give a number from 1 to 9/]);
-      await expectRefusal(['submit', spec, '--root', './none'], 2, [/shards/, /fix: leave --root away/]);
+      await expectRefusal(['submit', spec, '--root', './none'], 2, [/shards/, /fix: leave --root out/]);
       await expectRefusal(['submit', spec, '--colour', 'red'], 2, [/--colour/, /--help/]);
       await expectRefusal(['submit'], 2, [/spec/]);
     });
