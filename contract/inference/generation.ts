@@ -141,6 +141,9 @@ export const Resume = z.strictObject({
 });
 export type Resume = z.infer<typeof Resume>;
 
+/** Characters of JSON. */
+export const MAX_TEMPLATE_ARGUMENTS = 100_000;
+
 /** One answer, by tokens. Exactly one of `messages` and `prompt`. */
 const requestFields = {
   messages: z.array(ChatMessage).min(1).max(10_000).optional(),
@@ -159,6 +162,14 @@ const requestFields = {
    * model writes, and they are for all of it. Only for agents with the feature `thoughts`.
    */
   thinking: Thinking.optional(),
+  /**
+   * The prompt comes from the model's own chat template, and tool calls are constrained and parsed in the model's own syntax. The agent builds
+   * that grammar from `toolUse` and `jsonSchema`, and ignores `grammar` if there are tools. The reported text keeps the common forms of
+   * tool-text.ts and thought-text.ts. Only for agents with the feature `native-templates`.
+   */
+  nativeTemplate: z.literal(true).optional(),
+  /** More variables for the chat template, as a JSON object. Only with `nativeTemplate`. */
+  templateArguments: z.string().max(MAX_TEMPLATE_ARGUMENTS).optional(),
   /** Runs alone in its batch: the same request gives the same bytes on the same build. */
   deterministic: z.boolean().optional(),
   /** Higher first, default 0. */

@@ -18,9 +18,9 @@ import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
 import { MOST_BYTES } from '#gateway/dialects/openai/last-look.ts';
 import { MAX_CHOICES_PER_REQUEST } from '#gateway/dialects/openai/schema-others.ts';
 import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_JSON_DEPTH, MAX_UNAUTHENTICATED_BYTES } from '#gateway/http/limits.ts';
-import { MAX_SCHEMA_DEPTH } from '#gateway/inference/grammar/json-schema.ts';
-import { MAX_PARSE_PATHS } from '#gateway/inference/grammar/parse-paths.ts';
-import { MAX_PATTERN_DEPTH, MAX_PATTERN_LENGTH } from '#gateway/inference/grammar/pattern.ts';
+import { MAX_SCHEMA_DEPTH } from '#contract/inference/grammar/json-schema.ts';
+import { MAX_PARSE_PATHS } from '#contract/inference/grammar/parse-paths.ts';
+import { MAX_PATTERN_DEPTH, MAX_PATTERN_LENGTH } from '#contract/inference/grammar/pattern.ts';
 import { MAX_STREAM_READERS } from '#gateway/inference/stream-routes.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 

@@ -8,8 +8,8 @@ import {
   type ToolChoice,
   type ToolUse,
 } from '#contract/inference/generation.ts';
-import { answerGrammar, UnsupportedAnswer } from '#gateway/inference/grammar/answer-grammar.ts';
-import { typeOnly } from '#gateway/inference/grammar/json-schema.ts';
+import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
+import { typeOnly } from '#contract/inference/grammar/json-schema.ts';
 
 import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
 import { BadChatRequest } from './errors.ts';

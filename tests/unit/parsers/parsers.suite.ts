@@ -16,7 +16,7 @@ import { parseGgufHeader } from '#contract/gguf/gguf-header.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { validateModule } from '#contract/wasm/wasm-module.ts';
 import { isTooDeep } from '#gateway/http/limits.ts';
-import { answerGrammar, UnsupportedAnswer } from '#gateway/inference/grammar/answer-grammar.ts';
+import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
 import { GridError } from '#runtime/errors.ts';
 import { checkDump, parseLine, readDump } from '#store/dump/dump-file.ts';
 import { acceptedBy, corrupted, mutated, oddText, oddValue, toJson } from '#tests/support/fuzz.ts';

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
-import { automatonOf } from '#gateway/inference/grammar/automaton.ts';
-import { Effort, TooComplex } from '#gateway/inference/grammar/effort.ts';
-import { Gbnf } from '#gateway/inference/grammar/gbnf.ts';
-import { jsonSchemaGrammar, UnsupportedSchema } from '#gateway/inference/grammar/json-schema.ts';
-import { KeptAutomata } from '#gateway/inference/grammar/kept-automata.ts';
-import { limitedText } from '#gateway/inference/grammar/text-schema.ts';
-import { matches } from '#tests/unit/gateway/inference/grammar/gbnf-matcher.ts';
+import { automatonOf } from '#contract/inference/grammar/automaton.ts';
+import { Effort, TooComplex } from '#contract/inference/grammar/effort.ts';
+import { Gbnf } from '#contract/inference/grammar/gbnf.ts';
+import { jsonSchemaGrammar, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+import { KeptAutomata } from '#contract/inference/grammar/kept-automata.ts';
+import { limitedText } from '#contract/inference/grammar/text-schema.ts';
+import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 
 /** Patterns are compiled on the thread that serves everybody. */
 

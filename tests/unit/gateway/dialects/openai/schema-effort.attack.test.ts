@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
-import { answerGrammar, UnsupportedAnswer } from '#gateway/inference/grammar/answer-grammar.ts';
-import { combined, jsonOf } from '#gateway/inference/grammar/combined-schema.ts';
-import { Effort, TooComplex } from '#gateway/inference/grammar/effort.ts';
-import { Gbnf } from '#gateway/inference/grammar/gbnf.ts';
-import { jsonSchemaGrammar, SchemaWriter, UnsupportedSchema } from '#gateway/inference/grammar/json-schema.ts';
-import { matches } from '#tests/unit/gateway/inference/grammar/gbnf-matcher.ts';
+import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
+import { combined, jsonOf } from '#contract/inference/grammar/combined-schema.ts';
+import { Effort, TooComplex } from '#contract/inference/grammar/effort.ts';
+import { Gbnf } from '#contract/inference/grammar/gbnf.ts';
+import { jsonSchemaGrammar, SchemaWriter, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 
 /** Schemas are written on the thread that serves everybody. */
 

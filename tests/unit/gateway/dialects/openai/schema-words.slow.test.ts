@@ -3,8 +3,8 @@ import addFormats from 'ajv-formats';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
-import { jsonSchemaGrammar, UnsupportedSchema } from '#gateway/inference/grammar/json-schema.ts';
-import { wordOf } from '#tests/unit/gateway/inference/grammar/gbnf-matcher.ts';
+import { jsonSchemaGrammar, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+import { wordOf } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 
 /** Whatever a schema says: the words of its grammar are what another reader of JSON Schema takes. */
 

@@ -5,7 +5,7 @@ import { GenerationRequest } from '#contract/inference/generation.ts';
 import { BadChatRequest, openAiError } from '#gateway/dialects/openai/errors.ts';
 import { parseEmbeddingRequest } from '#gateway/dialects/openai/schema-others.ts';
 import { type ChatRequest, parseChatRequest } from '#gateway/dialects/openai/schema.ts';
-import { matches } from '#tests/unit/gateway/inference/grammar/gbnf-matcher.ts';
+import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 
 const minimal = { model: 'tiny', messages: [{ role: 'user', content: 'hi' }] };
 const TOOL = { type: 'function', function: { name: 'f', parameters: { type: 'object', properties: { a: { type: 'integer' } } } } };

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
-import { AmbiguousSchema, jsonSchemaGrammar } from '#gateway/inference/grammar/json-schema.ts';
+import { AmbiguousSchema, jsonSchemaGrammar } from '#contract/inference/grammar/json-schema.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

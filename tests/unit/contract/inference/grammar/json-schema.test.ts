@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { MOST_GRAMMAR } from '#contract/inference/generation.ts';
-import { answerGrammar, type ToolSchema } from '#gateway/inference/grammar/answer-grammar.ts';
-import { jsonSchemaGrammar, UnsupportedSchema } from '#gateway/inference/grammar/json-schema.ts';
+import { answerGrammar, type ToolSchema } from '#contract/inference/grammar/answer-grammar.ts';
+import { jsonSchemaGrammar, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
 import { ToolCallReader } from '#gateway/inference/tool-calls.ts';
 
 import { matches } from './gbnf-matcher.ts';

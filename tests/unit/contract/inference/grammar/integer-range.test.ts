@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { GREATEST, integersBetween } from '#gateway/inference/grammar/integer-range.ts';
+import { GREATEST, integersBetween } from '#contract/inference/grammar/integer-range.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

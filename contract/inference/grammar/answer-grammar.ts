@@ -1,5 +1,5 @@
-import { MOST_GRAMMAR, type ToolUse } from '#contract/inference/generation.ts';
-import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/inference/tool-text.ts';
+import { MOST_GRAMMAR, type ToolUse } from '../generation.ts';
+import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '../tool-text.ts';
 
 import { Effort } from './effort.ts';
 import { either, Gbnf, literal, TooLong } from './gbnf.ts';
