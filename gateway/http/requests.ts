@@ -38,9 +38,12 @@ export function callerOf(
   return knownKeys.find(key, host.clock.now()) ?? authenticate(tenants, key);
 }
 
-export function bearerOf(request: Pick<FastifyRequest, 'headers'>): string | undefined {
-  const header = request.headers.authorization;
-  return header?.startsWith('Bearer ') ? header.slice(7).trim() : undefined;
+/** The API key of a request: the bearer token or, without one, the `x-api-key` header that Anthropic's clients send. */
+export function bearerOf({ headers }: Pick<FastifyRequest, 'headers'>): string | undefined {
+  const { authorization = '', 'x-api-key': apiKey } = headers;
+  const bearer = /^bearer /i.test(authorization) ? authorization.slice(7).trim() : '';
+  if (bearer !== '') return bearer;
+  return typeof apiKey === 'string' ? apiKey.trim() : undefined;
 }
 
 export function requireAdmin(principal: Principal): void {

@@ -3,6 +3,7 @@ import type { FastifyReply } from 'fastify';
 import type { Completion, Dialect } from './dialect.ts';
 import { EventStream } from './event-stream.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
+import { ignoredHeader } from './ignored-header.ts';
 import { admitAndParse, admitToModel, type Call, type InferenceContext, nowInSeconds, receiptIds } from './intake.ts';
 import { type KeptStreams, MOST_CHOICES } from './kept-streams.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
@@ -57,7 +58,7 @@ async function accept(context: InferenceContext, dialect: Dialect, call: Call): 
   return {
     completion,
     choices,
-    headers: { ...admitted.headers, ...receipts.headers },
+    headers: { ...admitted.headers, ...receipts.headers, ...ignoredHeader(completion.ignored) },
     formatError: (error) => dialect.formatError(error, call.requestId),
     start(sink, resumeState) {
       const started = startReply(args, { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState });

@@ -42,6 +42,8 @@ export interface Completion {
   readonly stream: boolean;
   /** The value whose JSON size estimates the prompt tokens for rate limits. Default: the request body. */
   readonly prompt?: unknown;
+  /** The request fields that have no effect, as paths such as `messages[].id`. The core lists them in `x-corpgrid-ignored`. */
+  readonly ignored?: readonly string[];
   /** Called once for a request that is not streamed. */
   renderBody(): BodyRenderer;
   /** Called once per choice of a streamed request. */

@@ -4,6 +4,7 @@ import type { ModelTask } from '#contract/inference/generation.ts';
 import type { HttpReply } from './dialect.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
 import type { Whole } from './http-reply.ts';
+import { ignoredHeader } from './ignored-header.ts';
 import { admitToModel, type Call, type InferenceContext } from './intake.ts';
 import { type Tier, tierFor, waitingAs } from './tier.ts';
 
@@ -12,6 +13,8 @@ export interface Task {
   readonly model: string;
   readonly tier: Tier;
   readonly task: ModelTask;
+  /** As `Completion.ignored`. */
+  readonly ignored?: readonly string[];
   /** Receives the values in the order of the inputs. */
   values(values: TaskValues): void;
   /** Called after the last values. */
@@ -49,7 +52,7 @@ export async function startTask(context: InferenceContext, call: Call, task: Tas
     },
   });
   return {
-    headers: admitted.headers,
+    headers: { ...admitted.headers, ...ignoredHeader(task.ignored) },
     cancel: () => void ref.cancel(),
     over: promise.then((end) => ({
       ...('error' in end ? task.formatError(end.error) : task.render(end.promptTokens)),
