@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { Bytes, Sha256 } from '../primitives.ts';
 import { AnswerStatement, SignedAnswer } from '../receipts/answer-receipt.ts';
+import { ChatImage, MAX_IMAGES } from './chat-image.ts';
 
 /**
  * What a coordinator asks of a model on an agent, and what comes back.
@@ -96,6 +97,8 @@ export const ChatMessage = z.strictObject({
   toolCallId: CallId.optional(),
   /** What the assistant thought before it said that. Only beside `thinking`; the chat template says how much of it the model sees again. */
   thoughts: Text.optional(),
+  /** In user and tool messages, ordered by position. Only for agents with the feature `images`. */
+  images: z.array(ChatImage).min(1).max(MAX_IMAGES).optional(),
 });
 export type ChatMessage = z.infer<typeof ChatMessage>;
 

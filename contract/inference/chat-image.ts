@@ -1,0 +1,38 @@
+import { z } from 'zod';
+
+/** Images in chat messages. They travel inside the request, so their size is bounded by the link's message limit. */
+
+/** The feature of agents that understand `ChatMessage.images` and models with a projector. */
+export const IMAGES = 'images';
+
+/** Limits for all images of one request together. */
+export const MAX_IMAGES = 64;
+export const MAX_IMAGE_BYTES = 4 * 1024 * 1024;
+/** A small file can decode to gigabytes; an engine holds three bytes per pixel. */
+export const MAX_IMAGE_PIXELS = 64_000_000;
+
+export const ImageType = z.enum(['image/png', 'image/jpeg', 'image/gif', 'image/webp']);
+export type ImageType = z.infer<typeof ImageType>;
+
+export const ChatImage = z.strictObject({
+  /** The type that the file's content shows. */
+  mediaType: ImageType,
+  /** The file in padded base64. */
+  data: z.string().max(4 * Math.ceil(MAX_IMAGE_BYTES / 3)),
+  /** The image's position in the message: the number of UTF-16 units of `content` before it. */
+  at: z.number().int().nonnegative(),
+});
+export type ChatImage = z.infer<typeof ChatImage>;
+
+interface WithMessages {
+  readonly messages?: readonly { readonly images?: readonly ChatImage[] | undefined }[] | undefined;
+}
+
+/** All images of a request, in the order of the conversation. */
+export function imagesOf({ messages = [] }: WithMessages): ChatImage[] {
+  return messages.flatMap(({ images = [] }) => images);
+}
+
+export function hasImages({ messages = [] }: WithMessages): boolean {
+  return messages.some(({ images }) => images !== undefined);
+}
