@@ -97,13 +97,22 @@ const rules = [
     name: 'agent-runtime-parts',
     comment: 'The agent uses no database, cluster, presence or object store code.',
     from: { path: '^agent/' },
-    to: { path: '^runtime/', pathNot: ['^runtime/(actor|files|link|identity|net|observe|os)/', '^runtime/(host|errors)\\.ts$'] },
+    to: { path: '^runtime/', pathNot: ['^runtime/(actor|files|link|identity|net|observe|os|programs)/', '^runtime/(host|errors)\\.ts$'] },
   },
   {
     name: 'ui-is-browser-safe',
     comment: 'Of runtime/ and sdk/, the UI may import only signature verification and sdk/client.',
     from: { path: '^ui/src/' },
     to: { path: '^(runtime|sdk)/', pathNot: ['^sdk/client/', '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$'] },
+  },
+  {
+    name: 'product-needs-no-development-package',
+    comment: 'The installed package has none. node-llama-cpp is resolved by a hook, which only the inference host registers.',
+    from: {
+      path: inside(Object.keys(MAY_IMPORT).filter((name) => name !== 'ui')),
+      pathNot: ['^agent/inference/llama-cpp/', '^bin/launcher/build-ui\\.ts$'],
+    },
+    to: { dependencyTypes: ['npm-dev'], dependencyTypesNot: ['type-only'] },
   },
   {
     name: 'composition-roots',

@@ -13,7 +13,7 @@ async function main(): Promise<void> {
       if (error.code !== 'EPIPE') throw error;
     });
   }
-  const program = createProgram();
+  const program = await createProgram(process.argv[2]);
   useProxy(process.env, (warning) => void process.stderr.write(`corpgrid: ${warning}\n`));
   try {
     await program.parseAsync(process.argv);

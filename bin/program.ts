@@ -1,34 +1,48 @@
 import { Command } from 'commander';
 
-import { actorsCommand } from './commands/actors-command.ts';
-import { adminCommands } from './commands/admin-commands.ts';
-import { agentCommand } from './commands/agent-command.ts';
-import { batchCommands } from './commands/batch-commands.ts';
-import { dbCommands } from './commands/db-commands.ts';
-import { deviceCommands } from './commands/device-commands.ts';
-import { doctorCommand } from './commands/doctor-command.ts';
-import { jobCommands } from './commands/job-commands.ts';
-import { logCommand } from './commands/log-command.ts';
-import { logsCommand } from './commands/logs-command.ts';
-import { modelCommands } from './commands/model-commands.ts';
-import { objectCommands } from './commands/object-commands.ts';
-import { runCommand } from './commands/run-command.ts';
-import { version } from './commands/settings.ts';
-import { submitCommand } from './commands/submit-command.ts';
-import { tenantCommands } from './commands/tenant-commands.ts';
-import { upCommand } from './commands/up-command.ts';
-import { usageCommand } from './commands/usage-commands.ts';
-import { verifyCommand } from './commands/verify-command.ts';
+import { version } from '#runtime/programs/locations.js';
 
-/** The help shows them in this order. */
-const GROUPS: readonly (readonly [heading: string, commands: readonly ((program: Command) => void)[]])[] = [
-  ['Run a grid:', [upCommand, agentCommand, doctorCommand, dbCommands]],
-  ['Jobs:', [runCommand, submitCommand, jobCommands, logsCommand, verifyCommand, logCommand]],
-  ['Devices:', [deviceCommands]],
-  ['Models:', [modelCommands, batchCommands, usageCommand]],
-  ['Access control:', [adminCommands, tenantCommands]],
-  ['Diagnostics:', [actorsCommand, objectCommands]],
-];
+/** The top-level commands that one module adds, and the import of the function that adds them. */
+type CommandModule = readonly [names: string, load: () => Promise<(program: Command) => void>];
+
+/**
+ * The help shows the commands in this order. A call of the CLI loads only the module of its command, and that module imports
+ * what is slow to load (a database driver, an engine) inside its action.
+ */
+// prettier-ignore
+export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
+  'Run a grid:': [
+    ['up', async () => (await import('./commands/up-command.ts')).upCommand],
+    ['agent', async () => (await import('./commands/agent-command.ts')).agentCommand],
+    ['doctor', async () => (await import('./commands/doctor-command.ts')).doctorCommand],
+    ['engines', async () => (await import('./commands/engine-commands.ts')).engineCommands],
+    ['db', async () => (await import('./commands/db-commands.ts')).dbCommands],
+  ],
+  'Jobs:': [
+    ['run', async () => (await import('./commands/run-command.ts')).runCommand],
+    ['submit', async () => (await import('./commands/submit-command.ts')).submitCommand],
+    ['jobs results retry cancel pause resume delete', async () => (await import('./commands/job-commands.ts')).jobCommands],
+    ['logs', async () => (await import('./commands/logs-command.ts')).logsCommand],
+    ['verify', async () => (await import('./commands/verify-command.ts')).verifyCommand],
+    ['log', async () => (await import('./commands/log-command.ts')).logCommand],
+  ],
+  'Devices:': [
+    ['devices cluster pardon drain undrain revoke', async () => (await import('./commands/device-commands.ts')).deviceCommands],
+  ],
+  'Models:': [
+    ['models', async () => (await import('./commands/model-commands.ts')).modelCommands],
+    ['batches', async () => (await import('./commands/batch-commands.ts')).batchCommands],
+    ['usage', async () => (await import('./commands/usage-commands.ts')).usageCommand],
+  ],
+  'Access control:': [
+    ['keys tokens', async () => (await import('./commands/admin-commands.ts')).adminCommands],
+    ['tenants', async () => (await import('./commands/tenant-commands.ts')).tenantCommands],
+  ],
+  'Diagnostics:': [
+    ['actors', async () => (await import('./commands/actors-command.ts')).actorsCommand],
+    ['objects', async () => (await import('./commands/object-commands.ts')).objectCommands],
+  ],
+};
 
 /** npm runs scripts in the root of the clone, but the user's paths are relative to the user's directory. */
 function goToCaller(): void {
@@ -39,8 +53,12 @@ function goToCaller(): void {
   delete process.env['INIT_CWD'];
 }
 
-/** The command tree of the CLI. `npm run docs` generates its reference from it. */
-export function createProgram(): Command {
+/**
+ * The command tree of the CLI. `npm run docs` generates its reference from it.
+ *
+ * @param first the first argument of a call. If it names a command, the tree has only the commands of that command's module.
+ */
+export async function createProgram(first?: string): Promise<Command> {
   const program = new Command('corpgrid')
     .description('turn a company’s own machines into one trusted cluster')
     .version(version())
@@ -49,10 +67,11 @@ export function createProgram(): Command {
     .enablePositionalOptions()
     .hook('preAction', goToCaller)
     .exitOverride();
-  for (const [heading, commands] of GROUPS) {
-    program.commandsGroup(heading);
-    for (const add of commands) add(program);
-  }
+  if (first === '--version') return program;
+  const all = Object.entries(COMMANDS).flatMap(([heading, modules]) => modules.map(([names, load]) => ({ heading, names, load })));
+  const named = all.filter(({ names }) => names.split(' ').some((name) => name === first));
+  const loaded = await Promise.all((named.length > 0 ? named : all).map(async ({ heading, load }) => ({ heading, add: await load() })));
+  for (const { heading, add } of loaded) add(program.commandsGroup(heading));
   // Subcommands inherit only the settings that exist when they are created.
   for (const command of program.commands) for (const inner of [command, ...command.commands]) inner.exitOverride();
   return program;

@@ -7,11 +7,12 @@ import { GridError } from '#runtime/errors.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
+import { IS_CLONE } from '#runtime/programs/locations.js';
 import { checkGridUrl } from '#sdk/client/grid-client.ts';
 
 import { ensureUiBuilt } from '../launcher/build-ui.ts';
 import { startLocalAgent } from './local-agent.ts';
-import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
+import { CLI, DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
 import { beginIn } from './start-folder.ts';
 import { untilStopped } from './until-stopped.ts';
 
@@ -43,7 +44,8 @@ export async function runUp(options: UpOptions): Promise<void> {
     throw await startFailure(error, dataFolder);
   });
   const start = async (): Promise<Coordinator> => {
-    if (options.ui) await ensureUiBuilt((line) => void process.stderr.write(`${line}\n`));
+    // The installed package contains the built UI.
+    if (options.ui && IS_CLONE) await ensureUiBuilt((line) => void process.stderr.write(`${line}\n`));
     return startCoordinator({
       dataFolder,
       databaseUrl: process.env['DATABASE_URL'],
@@ -131,8 +133,8 @@ function announce({ firstKey, database, gridKey }: Coordinator, url: string, dat
           ['open it', `${url}/#key=${firstKey}`],
           ['admin key', `${firstKey} (shown this once)`],
         ] satisfies [string, string][])),
-    ['submit a job', 'npm run corpgrid -- submit examples/render/job.yaml'],
-    ['join a machine', 'npm run corpgrid -- tokens create'],
+    ['submit a job', IS_CLONE ? `${CLI} submit examples/render/job.yaml` : `${CLI} run --no-workdir -- echo hello`],
+    ['join a machine', `${CLI} tokens create`],
     ['data', `${dataFolder} (${database === 'embedded' ? 'embedded PostgreSQL 18' : 'database from DATABASE_URL'})`],
     ['grid key', gridKey],
   ];

@@ -1,22 +1,14 @@
-import { readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
-import path from 'node:path';
-
 import { GridError } from '#runtime/errors.ts';
 import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log.ts';
+import { IS_CLONE } from '#runtime/programs/locations.js';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
-export const ROOT = path.dirname(path.dirname(path.dirname(fileURLToPath(import.meta.url))));
-/** The default data folders are in the clone; otherwise each working directory would get its own grid. */
-export const DATA_FOLDER = path.join(ROOT, 'data');
-export const STATE_FOLDER = path.join(ROOT, 'agent-state');
+export { DATA_FOLDER, ROOT, STATE_FOLDER, version } from '#runtime/programs/locations.js';
+
+/** How the user calls the CLI, for hints. */
+export const CLI = IS_CLONE ? 'npm run corpgrid --' : 'corpgrid';
 export const DEFAULT_PORT = 7070;
 export const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
-
-export function version(): string {
-  const manifest = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as { version: string };
-  return manifest.version;
-}
 
 /** Options that every client command takes. */
 export interface GridOptions {

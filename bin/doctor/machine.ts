@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { createWebGpuDriver } from '#agent/drivers/kernel/webgpu/webgpu-driver.ts';
+import { installCommand, isEngineInstalled } from '#agent/engines/engines.ts';
 import { planGpus } from '#agent/inference/gpu-plan.ts';
 import { loadEngine, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
@@ -52,9 +53,10 @@ export function lookAtKey(folder: string, name: string): Verdict {
 }
 
 export async function lookAtLlama(): Promise<Verdict> {
+  if (!isEngineInstalled('cpu')) return ok(`not installed yet; the first model installs it, as does \`${installCommand('cpu')}\``);
   const { gpu } = await loadEngine();
   if (gpu !== null) return ok(gpu === false ? 'the engine loads; it computes on the CPU' : `the engine loads; it computes with ${gpu}`);
-  const fix = 'run npm ci with optional packages, or serve models with --llama-server or --upstream; jobs do not need the engine';
+  const fix = 'install it again with optional packages, or serve models with --llama-server or --upstream; jobs do not need the engine';
   return warn('the model engine cannot be loaded on this machine', fix);
 }
 

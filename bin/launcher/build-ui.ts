@@ -4,6 +4,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 import { GridError } from '#runtime/errors.ts';
+import { ROOT } from '#runtime/programs/locations.js';
 
 import { recordOf, staleness, type Inputs } from './ui-staleness.ts';
 
@@ -12,7 +13,6 @@ import { recordOf, staleness, type Inputs } from './ui-staleness.ts';
  * start, which builds only when a source has changed.
  */
 
-const ROOT = path.resolve(import.meta.dirname, '../..');
 const OUTPUT = 'ui/dist';
 /** The output, and what stands beside it while it is built and exchanged. */
 const BUILT = /^ui\/dist(\.\d+(\.old)?)?\//;
@@ -67,7 +67,7 @@ export function uiStaleness(root: string = ROOT): string | null {
  *
  * @throws GridError BAD_CONFIGURATION when the build's tools are not installed
  */
-export async function buildUi(root: string = ROOT): Promise<void> {
+export async function buildUi(root: string = ROOT, output: string = path.join(root, OUTPUT)): Promise<void> {
   const tools = await import('vite').catch((cause: unknown) => {
     throw new GridError('BAD_CONFIGURATION', 'The web pages are not built, and their build tools are not installed.', {
       fix: 'Run `npm ci` with development dependencies, or start where ui/dist was built.',
@@ -76,7 +76,6 @@ export async function buildUi(root: string = ROOT): Promise<void> {
   });
   // Hashed before the build: a file that changes meanwhile makes the next start build again.
   const record = recordOf(uiInputs(root));
-  const output = path.join(root, OUTPUT);
   const fresh = `${output}.${process.pid}`;
   try {
     await tools.build({

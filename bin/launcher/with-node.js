@@ -1,14 +1,15 @@
-// The pre-step of every npm script. Plain JavaScript for Node 20 and newer: it must run before anything is installed.
+// Runs before the CLI and every npm script. Plain JavaScript for Node 20 and newer: it must run before anything is installed.
 //
-// It installs what package-lock.json says when node_modules is missing or holds something else, then runs the given TypeScript file under
-// Node 24: the system's, or one that it brings.
+// In a clone it first installs the packages of package-lock.json if node_modules differs from it. The installed package never installs or
+// writes to itself. Then it runs the given file under Node 24: the system's, or one that it downloads.
 import { spawn, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { ROOT, startOf, stillRuns, takeLock, textOf } from '../../runtime/programs/install-lock.js';
-import { bringProgram, pathOfNode } from '../../runtime/programs/programs.js';
+import { startOf, stillRuns, takeLock, textOf } from '../../runtime/programs/install-lock.js';
+import { CACHE_FOLDER, IS_CLONE, ROOT } from '../../runtime/programs/locations.js';
+import { bringProgram, NPM_CI, pathOfNode } from '../../runtime/programs/programs.js';
 import { nodeFlags, simulationFlags } from './node-flags.js';
 
 const modules = path.join(ROOT, 'node_modules');
@@ -63,8 +64,7 @@ function installIfNeeded() {
 function install() {
   process.stderr.write('Installing dependencies from package-lock.json (once, about half a minute) ...\n');
   const npm = process.platform === 'win32' ? 'npm.cmd' : 'npm';
-  // No install scripts: every binary we need is inside a package, and a lockfile's integrity covers it.
-  const result = spawnSync(npm, ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'], {
+  const result = spawnSync(npm, NPM_CI, {
     cwd: ROOT,
     stdio: ['ignore', 2, 2],
     shell: process.platform === 'win32',
@@ -90,9 +90,9 @@ if (file === undefined) {
   process.stderr.write('usage: node bin/launcher/with-node.js FILE [ARGUMENT ...]\n');
   process.exit(2);
 }
-installIfNeeded();
+if (IS_CLONE) installIfNeeded();
 const binary = nodeBinary();
-const bin = path.join(modules, '.bin');
+const searchPath = [pathOfNode(binary), ...(IS_CLONE ? [path.join(modules, '.bin')] : []), process.env.PATH ?? ''];
 // Any other than this one is the Node 24 that was brought.
 const major = binary === process.execPath ? undefined : 24;
 const flags = file === 'scripts/simulate.ts' ? simulationFlags(major) : nodeFlags(rest, major);
@@ -100,13 +100,13 @@ const child = spawn(binary, [...flags, path.join(ROOT, file), ...rest], {
   stdio: 'inherit',
   env: {
     // Compiled code is kept for the next command: a third of its start.
-    NODE_COMPILE_CACHE: path.join(modules, '.cache', 'compile'),
+    NODE_COMPILE_CACHE: path.join(IS_CLONE ? path.join(modules, '.cache') : CACHE_FOLDER, 'compile'),
     ...process.env,
-    PATH: `${pathOfNode(binary)}${path.delimiter}${bin}${path.delimiter}${process.env.PATH ?? ''}`,
+    PATH: searchPath.join(path.delimiter),
   },
 });
 const use = path.join(users, String(child.pid));
-note(use, startOf(child.pid));
+if (IS_CLONE) note(use, startOf(child.pid));
 // A supervisor's signal reaches only this process and is handed on. Ctrl-C reaches the child several times that way, which it
 // takes for one (bin/commands/until-stopped.ts).
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
@@ -120,6 +120,6 @@ if (/with-node|corpgrid/.test(process.env.npm_lifecycle_script ?? '')) {
   }, 250).unref();
 }
 child.on('exit', (code, signal) => {
-  rmSync(use, { force: true });
+  if (IS_CLONE) rmSync(use, { force: true });
   process.exitCode = code ?? (signal === 'SIGINT' ? 130 : 1);
 });

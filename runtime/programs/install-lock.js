@@ -1,13 +1,11 @@
-// Held while one process installs something into this clone. Plain JavaScript for Node 20: it is needed before anything is installed.
-import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+// Held while one process installs something into the clone or the user's cache. Plain JavaScript for Node 20: it is needed before anything is installed.
+import { mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { uptime } from 'node:os';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 
-/** The clone that this file is in. */
-export const ROOT = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '../..');
+import { CACHE_FOLDER, IS_CLONE, ROOT } from './locations.js';
 
-const lock = path.join(ROOT, '.installing');
+const lock = path.join(IS_CLONE ? ROOT : CACHE_FOLDER, '.installing');
 
 /** Empty when there is no such file. */
 export function textOf(file) {
@@ -58,6 +56,7 @@ function removeLock(found) {
 
 /** Waits until nobody else installs here, and holds that until the answered function is called. */
 export function takeLock() {
+  mkdirSync(path.dirname(lock), { recursive: true });
   for (let told = false; ;) {
     try {
       writeFileSync(lock, `${process.pid} ${startOf(process.pid)}`, { flag: 'wx' });

@@ -1,9 +1,10 @@
 // The programs that CorpGrid runs and that are no libraries. Plain JavaScript for Node 20: it brings the Node that everything else runs under.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { ROOT, takeLock } from './install-lock.js';
+import { takeLock } from './install-lock.js';
+import { CACHE_FOLDER, IS_CLONE, ROOT } from './locations.js';
 
 /**
  * The major version is what their users depend on: a database's files belong to one. Within it the newest release is taken, for the sake of what
@@ -18,11 +19,17 @@ const PROGRAMS = {
 /** Any of them makes an environment of packages of conda-forge; their own set-up names the first two. */
 const CONDA = [process.env.MAMBA_EXE, process.env.CONDA_EXE, 'micromamba', 'mamba', 'conda'];
 
+/**
+ * No install scripts: every binary is inside a package, which the lockfile's hash covers. `--global=false` overrides the environment of
+ * an `npm install --global` that builds the package from a git URL.
+ */
+export const NPM_CI = ['ci', '--ignore-scripts', '--global=false', '--no-audit', '--no-fund', '--loglevel=error'];
+
 const windows = process.platform === 'win32';
 
 /** Where a program's files are, or will be: each in a folder that is complete when it has the file `.complete`. */
 function placeOf(name) {
-  return path.join(ROOT, '.programs', `${name}-${PROGRAMS[name].major}`);
+  return path.join(CACHE_FOLDER, `${name}-${PROGRAMS[name].major}`);
 }
 
 /**
@@ -68,8 +75,10 @@ export function bringProgram(name) {
   try {
     release = takeLock();
   } catch (error) {
-    const owner = 'whoever owns that folder calls "npm run corpgrid -- doctor" there once';
-    process.stderr.write(`${PROGRAMS[name].title} cannot be brought to ${ROOT}: ${error.message}; ${owner}\n`);
+    const fix = IS_CLONE
+      ? 'the owner of the clone must run "npm run corpgrid -- doctor" there once'
+      : 'set CORPGRID_CACHE_DIR to a writable folder';
+    process.stderr.write(`${PROGRAMS[name].title} cannot be installed in ${CACHE_FOLDER}: ${error.message}; ${fix}\n`);
     return undefined;
   }
   try {
@@ -100,9 +109,9 @@ function fromNpm(name) {
   process.stderr.write(`Bringing ${title} ${major} as packed for npm (once) ...\n`);
   rmSync(place, { recursive: true, force: true });
   mkdirSync(place, { recursive: true });
-  cpSync(packed, place, { recursive: true });
-  const npm = ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'];
-  const result = spawnSync(windows ? 'npm.cmd' : 'npm', npm, { ...OUTPUT, cwd: place, shell: windows });
+  // Not a copy, which would keep the modes of a read-only package.
+  for (const file of readdirSync(packed)) writeFileSync(path.join(place, file), readFileSync(path.join(packed, file)));
+  const result = spawnSync(windows ? 'npm.cmd' : 'npm', NPM_CI, { ...OUTPUT, cwd: place, shell: windows });
   // Its packages are optional: each is for one platform, and there may be none for this one.
   return succeeds(name, result) && readdirSync(place).includes('node_modules');
 }

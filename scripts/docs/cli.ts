@@ -5,8 +5,8 @@ import { createProgram } from '#bin/program.ts';
 
 import { escapeText, table } from './markdown.ts';
 
-export function cliPage(): readonly string[] {
-  const program = createProgram();
+export async function cliPage(): Promise<readonly string[]> {
+  const program = await createProgram();
   const overview = subcommandsOf(program).map((command) => [
     `[\`${command.name()}\`](#${pathOf(command).replaceAll(' ', '-')})`,
     escapeText(command.summary() || command.description()),

@@ -60,6 +60,10 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_SYSTEM_ROOT: { meaning: "For tests: the folder that stands for `/` when the agent reads the machine's sensors and sessions" },
   },
   Launcher: {
+    CORPGRID_CACHE_DIR: {
+      meaning:
+        "Where the installed package keeps Node, PostgreSQL and engines. Unset: the user's [cache](../install.md#folders). A clone ignores it",
+    },
     MAMBA_EXE: {
       meaning: 'The program that installs Node and PostgreSQL from conda-forge. Unset: `micromamba`, `mamba` or `conda` on the `PATH`',
     },
@@ -68,7 +72,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
 };
 
 /** Variables of the operating system and of npm, which the product reads but which are no settings. */
-const NOT_SETTINGS = /^(PATH|HOME|USER|TERM|TMPDIR|INIT_CWD|PROCESSOR_\w+|XDG_\w+)$/;
+const NOT_SETTINGS = /^(PATH|HOME|USER|TERM|TMPDIR|INIT_CWD|LOCALAPPDATA|PROCESSOR_\w+|XDG_\w+)$/;
 const READ = /\b(?:env|environment)(?:\['([A-Z][A-Z0-9_]+)'\]|\.([A-Z][A-Z0-9_]+)\b)(?! =[^=])|\bvariable: '([A-Z][A-Z0-9_]+)'/g;
 const DESTRUCTURED = /\{([A-Z0-9_, ]+)\} = (?:process\.)?env/g;
 

@@ -32,6 +32,7 @@ async function makeClone(tools: Readonly<Record<string, string>>) {
   const file = (name: string): string => path.join(root, name);
   await cp(SOURCE, file('runtime/programs'), { recursive: true });
   await writeFile(file('package.json'), '{ "type": "module" }');
+  await writeFile(file('package-lock.json'), '{}');
   await mkdir(file('tools'));
   for (const [name, text] of Object.entries(tools)) await writeFile(file(`tools/${name}`), text, { mode: 0o755 });
   const bring = () => {

@@ -4,11 +4,13 @@ import { promisify } from 'node:util';
 
 import { z } from 'zod';
 
+import { installCommand, isEngineInstalled } from '#agent/engines/engines.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 import type { EngineTrial, Unused } from '../gpu-plan.ts';
 import { hostEnvironment } from '../host-environment.ts';
-import { installCommand, isInstalled } from './gpu-packages.ts';
+import { isInstalled } from './gpu-packages.ts';
+import { ENGINE_ENVIRONMENT, engineFlags } from './installed-engine.ts';
 
 const LOADER = fileURLToPath(new URL('./load-engine.main.ts', import.meta.url));
 const LOAD_MS = 30_000;
@@ -24,9 +26,13 @@ const Answer = z.union([
  * @param engine undefined: whatever is best of what is installed
  */
 export async function loadEngine(engine?: ModelEngine): Promise<z.infer<typeof Answer>> {
-  const options = { timeout: LOAD_MS, env: hostEnvironment(process.env), windowsHide: true };
+  const options = { timeout: LOAD_MS, env: { ...hostEnvironment(process.env), ...ENGINE_ENVIRONMENT }, windowsHide: true };
   try {
-    const { stdout } = await promisify(execFile)(process.execPath, [LOADER, ...(engine === undefined ? [] : [engine])], options);
+    const { stdout } = await promisify(execFile)(
+      process.execPath,
+      [...engineFlags(), LOADER, ...(engine === undefined ? [] : [engine])],
+      options,
+    );
     // The library may have written something before.
     return Answer.parse(JSON.parse(stdout.slice(stdout.lastIndexOf('{"gpu"'))));
   } catch {
@@ -35,7 +41,9 @@ export async function loadEngine(engine?: ModelEngine): Promise<z.infer<typeof A
 }
 
 export async function tryOwnEngine(engine: ModelEngine): Promise<EngineTrial> {
-  if (!isInstalled(engine)) return { reason: 'the engine for GPUs is not installed', fix: `${installCommand(engine)} brings it` };
+  if (!isInstalled(engine) || !isEngineInstalled('cpu')) {
+    return { reason: 'the engine for GPUs is not installed', fix: `run \`${installCommand(engine === 'metal' ? 'cpu' : engine)}\`` };
+  }
   const loaded = await loadEngine(engine);
   if (!('names' in loaded)) return notLoaded(engine, loaded.reason);
   return loaded.names.length > 0 ? loaded : notLoaded(engine, 'it sees no GPU');

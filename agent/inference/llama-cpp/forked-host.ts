@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { isCrash } from '../engine-crash.ts';
 import type { EngineEvents, EngineProcess } from '../engine.ts';
 import { FromHost } from '../host-protocol.ts';
+import { ENGINE_ENVIRONMENT, whenInstalled } from './installed-engine.ts';
 
 const PROGRAM = fileURLToPath(new URL('./inference-host.main.ts', import.meta.url));
 
@@ -17,11 +18,15 @@ export function readLines(stream: Readable | null | undefined, onLine: (line: st
   });
 }
 
-/** Starts an inference host with exactly this environment and none of this process's Node flags. */
+/** Starts an inference host with this environment and none of this process's Node flags. The first start may install the engine. */
 export function forkHost(environment: Readonly<Record<string, string>>, events: EngineEvents): EngineProcess {
+  return whenInstalled(events, () => forkNow({ ...environment, ...ENGINE_ENVIRONMENT }, events));
+}
+
+function forkNow(env: Record<string, string>, events: EngineEvents): EngineProcess {
   // Node 24 runs TypeScript as it is. The parent's own flags may belong to a debugger or a test runner.
   const child: ChildProcess = fork(PROGRAM, [], {
-    env: { ...environment },
+    env,
     execArgv: [],
     serialization: 'advanced',
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],

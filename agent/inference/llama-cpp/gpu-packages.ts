@@ -1,33 +1,25 @@
 import { existsSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import path from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { pathToFileURL } from 'node:url';
 
+import { engineFolder } from '#agent/engines/engines.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
-/**
- * The engine's binaries for GPUs. They are larger than all else together and most machines have no use for them, so the lockfile leaves
- * them out; `npm ci` in a folder of agent/engines/ brings them, of the engine's own version and checked by their hashes.
- */
+/** node-llama-cpp's binaries for GPUs. They are larger than everything else together, so they are installed only on request. */
 
-const ENGINES = fileURLToPath(new URL('../../engines/', import.meta.url));
-
-/** The binary for macOS is small and always there. */
+/** The binary for macOS is small, and part of the `cpu` engine. */
 export function isInstalled(engine: ModelEngine): boolean {
   return engine === 'metal' || existsSync(binaryOf(engine));
 }
 
-export function installCommand(engine: ModelEngine): string {
-  return `npm ci --prefix ${path.join(ENGINES, engine)}`;
-}
-
-/** The engine looks for them beside itself. From here on this thread finds them where they were brought. */
+/** node-llama-cpp resolves them beside itself. After this call, the current thread resolves them in their engine folders. */
 export function findGpuPackages(): void {
   registerHooks({
     resolve(specifier, context, next) {
       const engine = /^@node-llama-cpp\/[\w-]+-(cuda|vulkan)(-ext)?$/.exec(specifier)?.[1];
-      if (engine === undefined) return next(specifier, context);
-      return next(specifier, { ...context, parentURL: pathToFileURL(path.join(ENGINES, engine, 'package.json')).href });
+      if (engine !== 'cuda' && engine !== 'vulkan') return next(specifier, context);
+      return next(specifier, { ...context, parentURL: pathToFileURL(path.join(engineFolder(engine), 'package.json')).href });
     },
   });
 }
@@ -43,9 +35,9 @@ export function missingLibrary(engine: ModelEngine): string | null {
   return null;
 }
 
-function binaryOf(engine: ModelEngine): string {
+function binaryOf(engine: 'cuda' | 'vulkan'): string {
   const system = process.platform === 'win32' ? 'win' : process.platform;
   const name = `${system}-${process.arch}-${engine}`;
   const file = process.platform === 'win32' ? `ggml-${engine}.dll` : `libggml-${engine}.so`;
-  return path.join(ENGINES, engine, 'node_modules', '@node-llama-cpp', name, 'bins', name, file);
+  return path.join(engineFolder(engine), 'node_modules', '@node-llama-cpp', name, 'bins', name, file);
 }

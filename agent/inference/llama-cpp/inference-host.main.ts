@@ -13,6 +13,7 @@ import { type FromHost, type LoadOptions, shortReason, type ToHost } from '../ho
 import { mostBytes } from '../model-process.ts';
 import { SignsOfLife } from '../signs-of-life.ts';
 import type { WorkerControl, WorkerPorts } from './inference-worker.main.ts';
+import { engineFlags } from './installed-engine.ts';
 
 /**
  * The process of one loaded model. Its main thread only hands messages on between the agent (IPC) and the one thread with
@@ -41,6 +42,7 @@ endFirst();
 const pool = new Piscina({
   filename: fileURLToPath(new URL('./inference-worker.main.ts', import.meta.url)),
   name: 'serve',
+  execArgv: engineFlags(),
   minThreads: 1,
   maxThreads: 1,
   idleTimeout: Infinity,

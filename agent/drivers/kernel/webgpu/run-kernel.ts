@@ -9,6 +9,7 @@ import { parseLine, parseVerdict, type Verdict, verdictOfExit } from '#agent/dri
 import type { Outcome } from '#agent/drivers/complete-output.ts';
 import type { DriverRequest, Place } from '#agent/drivers/driver.ts';
 import { runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
+import { engineFolder } from '#agent/engines/engines.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -41,8 +42,8 @@ const SOURCES = [
   fromHere('../../one-line.ts'),
   fromHere('../../../../package.json'),
 ];
-/** `npm ci --prefix agent/engines/webgpu` installs it. It is optional because most machines have no GPU. */
-export const WEBGPU = path.join(fromHere('../../../engines'), 'webgpu', 'node_modules', 'webgpu');
+/** The package is optional because most machines have no GPU. */
+export const WEBGPU = path.join(engineFolder('webgpu'), 'node_modules', 'webgpu');
 
 /** Runs one attempt in a child process that loads WebGPU. */
 export async function runKernel(place: Place, gpus: GpuAccess, request: DriverRequest): Promise<Outcome> {

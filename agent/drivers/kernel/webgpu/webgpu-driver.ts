@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { completeOutput } from '#agent/drivers/complete-output.ts';
 import type { Driver, DriverContext } from '#agent/drivers/driver.ts';
+import { installCommand } from '#agent/engines/engines.ts';
 
 import { runKernel, WEBGPU } from './run-kernel.ts';
 
@@ -29,7 +30,7 @@ export function createWebGpuDriver(context: DriverContext): Driver {
     async fingerprint() {
       if (gpus === null) return { state: 'undetected', reason: GPUS_OFF };
       if (!existsSync(WEBGPU))
-        return { state: 'undetected', reason: 'WebGPU is not installed; `npm ci --prefix agent/engines/webgpu` installs it' };
+        return { state: 'undetected', reason: `WebGPU is not installed; \`${installCommand('webgpu')}\` installs it` };
       const reason = await runTrial(run, trialFolder);
       return reason === null ? { state: 'healthy' } : { state: 'unhealthy', reason };
     },

@@ -89,6 +89,16 @@ it('reads what a llama-server can compute with', () => {
   expect(parseLlamaDevices(text, 'vulkan')).toEqual([]);
 });
 
+it('locks the same node-llama-cpp for the installed package as for a clone, without GPU binaries', () => {
+  const [clone, engine] = ['', 'agent/engines/cpu/'].map((folder) => {
+    const { packages } = JSON.parse(readFileSync(new URL(`../../../../${folder}package-lock.json`, import.meta.url), 'utf8'));
+    const own = Object.entries(packages as Record<string, { integrity: string }>).filter(([name]) => name.includes('node-llama-cpp'));
+    return own.map(([name, { integrity }]) => [name, integrity]);
+  });
+  expect(clone).not.toEqual([]);
+  expect(engine).toEqual(clone);
+});
+
 it('brings binaries for GPUs of the engine’s own version', () => {
   const read = (file: string): unknown => JSON.parse(readFileSync(new URL(`../../../../${file}`, import.meta.url), 'utf8'));
   const { version } = read('node_modules/node-llama-cpp/package.json') as { version: string };

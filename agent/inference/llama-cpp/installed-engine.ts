@@ -1,0 +1,36 @@
+import { hasEngineAsDependency, installEngine, isEngineInstalled } from '#agent/engines/engines.ts';
+import { CACHE_FOLDER, IS_CLONE } from '#runtime/programs/locations.js';
+
+import type { EngineEvents, EngineProcess } from '../engine.ts';
+import { shortReason, type ToHost } from '../host-protocol.ts';
+
+/** The Node flags of a process or thread that imports node-llama-cpp. */
+export function engineFlags(): string[] {
+  return hasEngineAsDependency() ? [] : ['--import', new URL('./find-engine.main.ts', import.meta.url).href];
+}
+
+/** What such a process needs in its environment. It has no home directory from which to derive the cache. */
+export const ENGINE_ENVIRONMENT: Readonly<Record<string, string>> = IS_CLONE ? {} : { CORPGRID_CACHE_DIR: CACHE_FOLDER };
+
+/** Calls `start` once node-llama-cpp is installed. Messages wait until then, and a failed installation is reported as the exit. */
+export function whenInstalled(events: EngineEvents, start: () => EngineProcess): EngineProcess {
+  if (isEngineInstalled('cpu')) return start();
+  const killed = new AbortController();
+  const waiting: ToHost[] = [];
+  let started: EngineProcess | undefined;
+  events.onLine('installing the inference engine (once)');
+  installEngine('cpu', killed.signal)
+    .then(() => {
+      killed.signal.throwIfAborted();
+      started = start();
+      for (const message of waiting.splice(0)) started.send(message);
+    })
+    .catch((error: unknown) => events.onExit(shortReason(error)));
+  return {
+    get pid() {
+      return started?.pid;
+    },
+    send: (message) => (started === undefined ? void waiting.push(message) : started.send(message)),
+    kill: () => (started === undefined ? killed.abort() : started.kill()),
+  };
+}

@@ -1,0 +1,37 @@
+import { Argument, type Command } from 'commander';
+
+import { engineFolder, type EngineName, ENGINES, installEngine, isEngineInstalled } from '#agent/engines/engines.ts';
+import { note, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+
+const reportOf = (name: EngineName) => ({ name, installed: isEngineInstalled(name), folder: engineFolder(name) });
+
+export function engineCommands(program: Command): void {
+  const engines = program.command('engines').description('manage the native packages with which this machine runs models and GPU kernels');
+  engines
+    .command('list', { isDefault: true })
+    .description('list the engines and where they are installed')
+    .option('--json', 'print one JSON document')
+    .action(({ json }: { json?: boolean }) => {
+      const all = ENGINES.map(reportOf);
+      if (json) return sayJson(all);
+      sayTable(
+        ['ENGINE', 'INSTALLED IN'],
+        all.map(({ name, installed, folder }) => [name, installed ? folder : null]),
+      );
+    });
+  engines
+    .command('install')
+    .addArgument(new Argument('<engine>', 'cpu, cuda or vulkan for models; webgpu for GPU kernels').choices(ENGINES))
+    .description('download an engine from the npm registry')
+    .option('--json', 'print one JSON document')
+    .action(async (name: EngineName, { json }: { json?: boolean }) => {
+      // The GPU binaries are loaded by node-llama-cpp.
+      const needed: EngineName[] = name === 'cuda' || name === 'vulkan' ? ['cpu', name] : [name];
+      for (const engine of needed.filter((each) => !isEngineInstalled(each))) {
+        note(`installing the ${engine} engine ...`);
+        await installEngine(engine);
+      }
+      if (json) sayJson(reportOf(name));
+      else say(`the ${name} engine is installed in ${engineFolder(name)}; restart a running agent to use it`);
+    });
+}

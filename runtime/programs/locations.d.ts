@@ -1,0 +1,24 @@
+/** Where CorpGrid's code is, and where it writes: the types of `locations.js`. */
+
+/**
+ * The folder with `package.json`, `bin/`, `agent/` and the other modules: a clone, or `dist/` of the installed package. Both have the same
+ * tree, with `.js` for `.ts` in the package. The package may be read-only, and its dependencies are wherever Node resolves them from here.
+ */
+export const ROOT: string;
+/** False in the installed package, which has no sources, no lockfile and no development dependencies. */
+export const IS_CLONE: boolean;
+/** The coordinator's default data folder. */
+export const DATA_FOLDER: string;
+/** The agent's default state folder. */
+export const STATE_FOLDER: string;
+/** For downloads that can be repeated: `.programs` in a clone; otherwise `CORPGRID_CACHE_DIR` or the user's cache. It may not exist yet. */
+export const CACHE_FOLDER: string;
+
+export function version(): string;
+
+/** The standard folders of a user on an operating system. */
+export function userFolders(
+  platform: NodeJS.Platform,
+  env: Readonly<Record<string, string | undefined>>,
+  home: string,
+): { readonly data: string; readonly state: string; readonly cache: string };

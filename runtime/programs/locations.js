@@ -1,0 +1,49 @@
+// Where CorpGrid's code is, and where it writes. Plain JavaScript for Node 20: the launcher needs it before anything is installed.
+// locations.d.ts documents the exports.
+import { existsSync, readFileSync } from 'node:fs';
+import { homedir } from 'node:os';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+export const ROOT = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '../..');
+
+// npm never packs the lockfile.
+export const IS_CLONE = existsSync(path.join(ROOT, 'package-lock.json'));
+
+export function version() {
+  return JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')).version;
+}
+
+export function userFolders(platform, env, home) {
+  const { join, isAbsolute } = platform === 'win32' ? path.win32 : path.posix;
+  // The XDG specification says to ignore relative paths.
+  const base = (given, ...fallback) => join(given && isAbsolute(given) ? given : join(home, ...fallback), 'corpgrid');
+  const below = (folder, cache) => ({ data: join(folder, 'data'), state: join(folder, 'agent-state'), cache });
+  if (platform === 'win32') {
+    const local = base(env.LOCALAPPDATA, 'AppData', 'Local');
+    return below(local, join(local, 'cache'));
+  }
+  if (platform === 'darwin') return below(base(undefined, 'Library', 'Application Support'), base(undefined, 'Library', 'Caches'));
+  return {
+    data: join(base(env.XDG_DATA_HOME, '.local', 'share'), 'data'),
+    state: join(base(env.XDG_STATE_HOME, '.local', 'state'), 'agent-state'),
+    cache: base(env.XDG_CACHE_HOME, '.cache'),
+  };
+}
+
+/** A container may run under a user id that has no home directory. */
+function homeFolder() {
+  try {
+    return homedir();
+  } catch {
+    return path.sep;
+  }
+}
+
+function defaultFolders() {
+  if (IS_CLONE) return { data: path.join(ROOT, 'data'), state: path.join(ROOT, 'agent-state'), cache: path.join(ROOT, '.programs') };
+  const folders = userFolders(process.platform, process.env, homeFolder());
+  return process.env.CORPGRID_CACHE_DIR ? { ...folders, cache: path.resolve(process.env.CORPGRID_CACHE_DIR) } : folders;
+}
+
+export const { data: DATA_FOLDER, state: STATE_FOLDER, cache: CACHE_FOLDER } = defaultFolders();

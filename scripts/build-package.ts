@@ -1,0 +1,14 @@
+import { rmSync } from 'node:fs';
+import path from 'node:path';
+
+import { buildUi } from '#bin/launcher/build-ui.ts';
+import { ROOT } from '#runtime/programs/locations.js';
+
+import { compileModules } from './package/compile.ts';
+
+/** `npm run build:package` writes `dist/`, the content of the npm package (docs/decisions/0036-the-npm-package.md). */
+
+const output = path.join(ROOT, 'dist');
+rmSync(output, { recursive: true, force: true });
+compileModules(output);
+await buildUi(ROOT, path.join(output, 'ui', 'dist'));
