@@ -53,6 +53,7 @@ import { createLinkClient } from '#runtime/link/client.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import { openWebSocket } from '#runtime/net/open-web-socket.ts';
+import { pinOrigins } from '#runtime/net/pinned.ts';
 import { viaProxy } from '#runtime/net/proxy.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { type OtelTracing, tracingOfProcess } from '#runtime/observe/tracing.ts';
@@ -63,6 +64,8 @@ export interface AgentOptions {
   readonly url: string | undefined;
   /** Addresses of other coordinators of the same grid. */
   readonly more?: readonly string[];
+  /** Pins the grid's TLS certificate; remembered like the address. `none` forgets a remembered pin. */
+  readonly pin?: string | undefined;
   /** Enrolment token; needed at the first start only. */
   readonly token: string | undefined;
   readonly name: string | undefined;
@@ -331,13 +334,14 @@ function coordinatorsOf({ url, more = [] }: Membership): { current(): string; ne
 }
 
 /** The membership that is there, at its newest address, or a new one bought with the token. */
-async function join(folder: string, key: KeyPair, { url, more = [], token, name }: AgentOptions): Promise<Membership> {
+async function join(folder: string, key: KeyPair, { url, more = [], pin: givenPin, token, name }: AgentOptions): Promise<Membership> {
   const known = await readMembership(folder);
+  const pin = givenPin === 'none' ? undefined : (givenPin ?? known?.pin);
   if (known !== null) {
-    if (url === undefined || (url === known.url && more.join(' ') === (known.more ?? []).join(' '))) return known;
-    const moved = { ...known, url, more: [...more] };
-    await writeMembership(folder, moved);
-    return moved;
+    const current = { ...known, ...(url !== undefined && { url, more: more.length > 0 ? [...more] : undefined }), pin };
+    pinOrigins([current.url, ...(current.more ?? [])], pin);
+    if (JSON.stringify(current) !== JSON.stringify(known)) await writeMembership(folder, current);
+    return current;
   }
   if (url === undefined)
     throw new GridError('BAD_URL', 'this machine belongs to no grid yet', {
@@ -350,7 +354,8 @@ async function join(folder: string, key: KeyPair, { url, more = [], token, name 
       fix: 'create a token with `corpgrid tokens create` and pass it with --token',
     });
   }
-  return enrol({ url, more, token, name: name ?? hostname(), key, folder });
+  pinOrigins([url, ...more], pin);
+  return enrol({ url, more, pin, token, name: name ?? hostname(), key, folder });
 }
 
 async function readModels({ models, contextSize, log }: AgentOptions): Promise<OfferedModel[]> {

@@ -29,7 +29,7 @@ import { openDatabase } from '#runtime/database/open-database.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { realHost } from '#runtime/host.ts';
 import { shareKey } from '#runtime/identity/keys.ts';
-import { listenUrl } from '#runtime/listen-url.ts';
+import { isExposed, listenUrl } from '#runtime/listen-url.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { tracingOfProcess } from '#runtime/observe/tracing.ts';
@@ -42,12 +42,13 @@ import { trackStore } from '#store/tracked-store.ts';
 import { watchDataDisk } from './data-disk.ts';
 import { spawnGrid } from './grid.ts';
 import { guardJobService } from './guard-job-service.ts';
-import { joinCluster } from './join-cluster.ts';
+import { dialWebSocket, joinCluster } from './join-cluster.ts';
 import { notShared } from './not-shared.ts';
 import { openObjects } from './open-objects.ts';
 import { openNodePresence, openPresence } from './open-presence.ts';
 import { DATABASE_TRIES, patience } from './retry.ts';
 import { checkSharedObjects } from './shared-objects.ts';
+import { openTls, pinPeer, type OpenedTls, type TlsOption } from './tls.ts';
 
 export interface CoordinatorOptions {
   readonly dataFolder: string;
@@ -67,6 +68,8 @@ export interface CoordinatorOptions {
   readonly s3: S3Settings | null;
   readonly listen: string;
   readonly port: number;
+  /** Undefined: plain HTTP. */
+  readonly tls?: TlsOption | undefined;
   readonly uiFolder: string;
   /** Whose pages may use the OpenAI door from a browser, besides our own; undefined: nobody's. */
   readonly allowedOrigins?: readonly string[];
@@ -84,6 +87,8 @@ export interface Coordinator {
   readonly gridKey: string;
   /** The first admin key, made when there was none; shown once. */
   readonly firstKey: string | null;
+  /** Undefined: plain HTTP. */
+  readonly tls: Pick<OpenedTls, 'pin' | 'isSelfSigned' | 'certFile'> | undefined;
   readonly database: 'embedded' | 'given';
   /** A one-use enrolment token for a machine that is started together with the coordinator, and trusted like it. */
   enrolmentToken(name: string): Promise<string>;
@@ -93,6 +98,8 @@ export interface Coordinator {
 const ASK = { timeoutMs: 10_000 };
 const LEDGER_BATCH = 500;
 const LEDGER_DELAY_MS = 10;
+const UNENCRYPTED =
+  'listening beyond loopback without TLS: API keys, inputs and results cross the network unencrypted. Start with --tls auto, unless a TLS proxy is in front';
 
 /** The composition root of the control plane: the only place that knows every room. */
 export async function startCoordinator(options: CoordinatorOptions): Promise<Coordinator> {
@@ -126,7 +133,9 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     const { store, idle } = trackStore(createPostgresStore(orm));
     stops.push({ part: 'store', end: idle });
     // Agents and receipts know one key, whichever coordinator they meet.
-    const key = await shareKey(path.join(dataFolder, 'keys'), 'grid', (seed) => store.gridKeySeed(seed));
+    let seed: Uint8Array = new Uint8Array();
+    const key = await shareKey(path.join(dataFolder, 'keys'), 'grid', async (offered) => (seed = await store.gridKeySeed(offered)));
+    const tls = await openTls(options, seed, host.clock.wall());
     // Connections of its own: a lease must not wait behind the work of others.
     const leases = await openOrm({
       url,
@@ -185,6 +194,10 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       store: membership.store,
       log,
       jobs: () => grid.jobs,
+      dial(peer, onRefused) {
+        pinPeer(peer, options.tls, tls);
+        return dialWebSocket(peer, onRefused);
+      },
     });
     const { cluster } = joined;
     const services: Services = { store, ledger, objects, presence, key, log, patiently, epochs: cluster.epochs };
@@ -282,6 +295,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       lives: (id) => cluster.answers(id),
       serveObject,
       acceptPeer: (socket) => cluster.accept(socket),
+      tls,
       uiFolder: options.uiFolder,
       allowedOrigins: options.allowedOrigins ?? [],
       keepAnswersMs: options.keepAnswersMs ?? 0,
@@ -298,9 +312,11 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     ({ audience: hall, revive } = gateway);
 
     await gateway.listen(options.listen, options.port);
-    address = options.advertise ?? listenUrl(options.listen, gateway.port, hostname());
+    address = options.advertise ?? listenUrl(options.listen, gateway.port, hostname(), tls === undefined ? 'http' : 'https');
+    if (tls === undefined && isExposed(options.listen)) log.warn({ listen: options.listen }, UNENCRYPTED);
     const before = await membership.store.nodes();
     const checkObjects = async (peers: typeof before): Promise<void> => {
+      for (const peer of peers) pinPeer(peer.address, options.tls, tls);
       const mark = `coordinator ${coordinatorId}`;
       const silent = await checkSharedObjects({ objects, onDisk: options.s3 === null, others: peers, mark });
       if (silent.length > 0)
@@ -321,6 +337,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       port: gateway.port,
       gridKey: key.publicKey,
       firstKey,
+      tls: tls && { pin: tls.pin, isSelfSigned: tls.isSelfSigned, certFile: tls.certFile },
       database: database.kind,
       async enrolmentToken(name) {
         const { token } = await tenants.createToken({ name, uses: 1, ttlSeconds: 300, trusted: true }, ASK);

@@ -97,7 +97,7 @@ export function joinCluster(options: JoinClusterOptions): JoinedCluster {
   };
 }
 
-function dialWebSocket(address: string, onRefused: () => void): SocketLike {
+export function dialWebSocket(address: string, onRefused: () => void): SocketLike {
   const url = new URL(PEER_PATH, address);
   url.protocol = url.protocol === 'https:' ? 'wss:' : 'ws:';
   const ws = openWebSocket(url, { perMessageDeflate: false, maxPayload: largestFrame(), handshakeTimeout: 2_000 });

@@ -1,5 +1,6 @@
 import type { NodeRow } from '#runtime/cluster/cluster-store.ts';
 import { GridError } from '#runtime/errors.ts';
+import { pinnedFetch } from '#runtime/net/pinned.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 
 /** The status that a coordinator answers to this request; null: it cannot be reached. */
@@ -53,7 +54,7 @@ export async function checkSharedObjects({ objects, onDisk, others, mark, ask = 
 
 async function askPeer(url: URL, method: 'GET' | 'HEAD'): Promise<number | null> {
   try {
-    const response = await fetch(url, { method, redirect: 'manual', signal: AbortSignal.timeout(WITHIN_MS) });
+    const response = await pinnedFetch(url, { method, redirect: 'manual', signal: AbortSignal.timeout(WITHIN_MS) });
     await response.body?.cancel();
     return response.status;
   } catch {

@@ -20,6 +20,16 @@ import type { System } from '#runtime/actor/system.ts';
 import type { GridError } from '#runtime/errors.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
+/** The certificate chain and private key of the server, in PEM form. */
+export interface ServerTls {
+  readonly cert: string;
+  readonly key: string;
+  /** See runtime/net/pin.ts. */
+  readonly pin: string;
+  /** No authority vouches for the certificate, so clients need the pin. */
+  readonly isSelfSigned: boolean;
+}
+
 /** The actors, services and settings that the routes and sockets work with. */
 export interface GatewayArgs {
   readonly services: Services;
@@ -48,6 +58,8 @@ export interface GatewayArgs {
   readonly acceptPeer?: (socket: SocketLike) => void;
   /** The error to report while the disk of the data folder is full; null while it is not. */
   readonly diskFull: () => Promise<GridError | null>;
+  /** Undefined: plain HTTP. */
+  readonly tls?: ServerTls | undefined;
   readonly uiFolder: string;
   /** Whose pages may use the OpenAI API from a browser. */
   readonly allowedOrigins: readonly string[];

@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import type { Socket } from 'node:net';
 import path from 'node:path';
 
 import fastifyStatic from '@fastify/static';
@@ -18,6 +19,7 @@ import { limitBodies, MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICAT
 import { readOn } from './http/read-on.ts';
 import { recheckKeyOnWrites } from './http/recheck-key.ts';
 import { authenticate, bearerOf, causeOf, sendProblem } from './http/requests.ts';
+import { addSecurityHeaders, UI_HEADERS } from './http/security-headers.ts';
 import { AdmissionControl } from './inference/admission.ts';
 import { KeptStreams } from './inference/kept-streams.ts';
 import { reviver } from './inference/revived-streams.ts';
@@ -38,10 +40,6 @@ import { openJobSocket } from './sockets/job-socket.ts';
 
 const OBJECTS = '/objects/*';
 
-/** The pages load nothing from other origins, and no other site may frame them. Svelte sets styles inline. */
-const UI_POLICY =
-  "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' blob: data:; connect-src 'self' ws: wss:; object-src 'none'; frame-ancestors 'none'";
-
 export interface Gateway {
   readonly port: number;
   readonly audience: Audience;
@@ -53,7 +51,9 @@ export interface Gateway {
 
 /** One HTTP server for the API, the UI, agents (WebSocket), people (socket.io) and OpenAI clients. */
 export async function createGateway(args: GatewayArgs): Promise<Gateway> {
-  const app = fastify({
+  const { tls } = args;
+  const app: FastifyInstance = fastify({
+    https: tls === undefined ? null : { cert: tls.cert, key: tls.key },
     bodyLimit: MAX_JSON_BYTES,
     genReqId: args.randomId,
     requestIdHeader: false,
@@ -81,7 +81,8 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
 
   recheckKeyOnWrites(app, args.tenants);
   app.addHook('onSend', (request, reply, _payload, done) => {
-    void reply.header('x-request-id', request.id).header('x-content-type-options', 'nosniff');
+    void reply.header('x-request-id', request.id);
+    addSecurityHeaders(request, reply, tls);
     if (reply.statusCode === 413) readOn(request, reply);
     done();
   });
@@ -109,6 +110,10 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   const agents = openAgentSocket(app.server, args);
   const people = openJobSocket(app.server, args);
   let port = 0;
+  // The HTTP server does not know a connection before its TLS handshake is complete, and would wait for it when closing.
+  const connections = new Set<Socket>();
+  if (tls !== undefined)
+    app.server.on('connection', (socket) => void connections.add(socket.once('close', () => connections.delete(socket))));
 
   return {
     get port() {
@@ -129,6 +134,8 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
     async close() {
       await agents.close();
       await people.close();
+      app.server.on('connection', (socket) => void socket.destroy());
+      for (const socket of connections) socket.destroy();
       await app.close();
     },
   };
@@ -190,7 +197,7 @@ async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
       index: ['index.html'],
       cacheControl: false,
       setHeaders: (response, file) => {
-        void response.header('content-security-policy', UI_POLICY);
+        void response.headers(UI_HEADERS);
         // Assets carry their hash in their name; the page that names them must be asked for each time.
         void response.header(
           'cache-control',

@@ -4,10 +4,15 @@ import { isIPv6 } from 'node:net';
 const EVERYWHERE: Readonly<Record<string, string>> = { '0.0.0.0': '127.0.0.1', '::': '::1' };
 
 /** The URL of a server that listens on `host`. Where that is every address, `self` names the machine; without it only the machine itself can use the URL. */
-export function listenUrl(host: string, port: number, self?: string): string {
+export function listenUrl(host: string, port: number, self?: string, scheme: 'http' | 'https' = 'http'): string {
   const here = EVERYWHERE[host];
   const name = here === undefined ? host : (self ?? here);
-  return `http://${isIPv6(name) ? `[${name}]` : name}:${port}`;
+  return `${scheme}://${isIPv6(name) ? `[${name}]` : name}:${port}`;
+}
+
+/** Whether a server that listens on `host` accepts connections from other machines. */
+export function isExposed(host: string): boolean {
+  return host in EVERYWHERE || !isLoopback(listenUrl(host.replace(/%.*/, ''), 1));
 }
 
 /** Whether only the machine itself can use the URL. */

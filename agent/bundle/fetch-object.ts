@@ -4,6 +4,7 @@ import { open, stat, type FileHandle } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
 import type { Body, SignedRequest } from '#contract/primitives.ts';
+import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
 import { expectOk, persist, type Transfer, TransferError, type Try } from './transfer.ts';
@@ -61,7 +62,7 @@ async function download({ method, url, headers }: SignedRequest, what: string, {
     const from = received();
     if (last !== '' && Number(first) + from > Number(last)) return;
     const range: Record<string, string> = from === 0 ? {} : { range: `bytes=${Number(first) + from}-${last}` };
-    const response = await fetch(new URL(url, transfer.gridUrl), { method, headers: { ...headers, ...range }, signal });
+    const response = await pinnedFetch(new URL(url, transfer.gridUrl), { method, headers: { ...headers, ...range }, signal });
     // It broke after the last byte: there is nothing left to ask for.
     if (from > 0 && response.status === 416) {
       await response.body?.cancel();
@@ -91,7 +92,7 @@ export async function uploadFile(file: string, put: SignedRequest, transfer: Tra
   await persist(transfer, async ({ signal, sent }) => {
     const headers = { ...put.headers, 'content-length': String(size) };
     const body = ReadableStream.from(readSending(file, size, sent));
-    const response = await fetch(new URL(put.url, transfer.gridUrl), { method: put.method, headers, body, signal, ...STREAMED_BODY });
+    const response = await pinnedFetch(new URL(put.url, transfer.gridUrl), { method: put.method, headers, body, signal, ...STREAMED_BODY });
     await expectOk(response, 'upload of the output');
     await response.body?.cancel();
   });

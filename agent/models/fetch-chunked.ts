@@ -4,6 +4,7 @@ import { open, readFile, rm, stat, type FileHandle } from 'node:fs/promises';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { expectOk, persist, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import type { FileDelivery } from '#contract/agent/agent-link.ts';
+import { pinnedFetch } from '#runtime/net/pinned.ts';
 
 /** Must be the grid's: it made the hashes. */
 const CHUNK_BYTES = 8 * 1024 * 1024;
@@ -68,7 +69,7 @@ async function fetchChunks(order: FileDelivery, target: Target, transfer: Transf
     onProgress(received);
     await persist(transfer, async ({ signal, moved }) => {
       if (received === order.size) return;
-      const response = await fetch(new URL(order.get.url, transfer.gridUrl), {
+      const response = await pinnedFetch(new URL(order.get.url, transfer.gridUrl), {
         method: order.get.method,
         headers: { ...order.get.headers, range: `bytes=${received}-` },
         signal,

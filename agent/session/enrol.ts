@@ -8,14 +8,17 @@ import { enrolBytes } from '#contract/agent/enrolment.ts';
 import { DeviceId, PublicKey } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
+import { tlsProblem } from '#runtime/net/pin.ts';
+import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { viaProxy } from '#runtime/net/proxy.ts';
 
 import { writeDurably } from './durable-file.ts';
 
-/** `more` are the addresses of other coordinators of the same grid, for when the one at `url` does not answer. */
+/** `more` are the addresses of other coordinators of the same grid, for when the one at `url` does not answer. `pin` pins the certificates of all. */
 const Membership = z.strictObject({
   url: z.url(),
   more: z.array(z.url()).max(64).optional(),
+  pin: z.string().optional(),
   device: DeviceId,
   gridKey: PublicKey,
   name: z.string(),
@@ -49,27 +52,31 @@ export async function writeMembership(folder: string, membership: Membership): P
 export async function enrol(options: {
   url: string;
   more?: readonly string[];
+  pin?: string | undefined;
   token: string;
   name: string;
   key: KeyPair;
   folder: string;
 }): Promise<Membership> {
-  const { url, more = [], token, name, key, folder } = options;
+  const { url, more = [], pin, token, name, key, folder } = options;
   const proof = Buffer.from(key.sign(enrolBytes({ token, publicKey: key.publicKey, name }))).toString('hex');
   let response: Response;
   try {
-    response = await fetch(new URL('/api/enrol', url), {
+    response = await pinnedFetch(new URL('/api/enrol', url), {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ token, publicKey: key.publicKey, name, proof }),
       signal: AbortSignal.timeout(REPLY_LIMIT_MS),
     });
   } catch (error) {
-    throw new GridError('UNREACHABLE', `no grid answers at ${url}${viaProxy(url)}`, {
-      path: '--url',
-      fix: 'check the address and that `corpgrid up` runs there',
-      cause: error,
-    });
+    throw (
+      tlsProblem(error, url) ??
+      new GridError('UNREACHABLE', `no grid answers at ${url}${viaProxy(url)}`, {
+        path: '--url',
+        fix: 'check the address and that `corpgrid up` runs there',
+        cause: error,
+      })
+    );
   }
   const body: unknown = await response.json().catch(() => null);
   if (!response.ok) {
@@ -78,7 +85,14 @@ export async function enrol(options: {
     throw new GridError('BAD_TOKEN', problem.success ? problem.data.message : `the grid answered ${response.status}`, detail);
   }
   const reply = EnrolReply.parse(body);
-  const membership = { url, ...(more.length > 0 ? { more: [...more] } : {}), device: reply.device, gridKey: reply.gridKey, name };
+  const membership = {
+    url,
+    ...(more.length > 0 ? { more: [...more] } : {}),
+    ...(pin !== undefined && { pin }),
+    device: reply.device,
+    gridKey: reply.gridKey,
+    name,
+  };
   await writeMembership(folder, membership);
   return membership;
 }

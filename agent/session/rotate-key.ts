@@ -4,6 +4,8 @@ import path from 'node:path';
 import { rotateBytes } from '#contract/receipts/former-keys.ts';
 import { GridError } from '#runtime/errors.ts';
 import { loadOrCreateKey, type KeyPair } from '#runtime/identity/keys.ts';
+import { tlsProblem } from '#runtime/net/pin.ts';
+import { pinnedFetch } from '#runtime/net/pinned.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { Membership } from './enrol.ts';
@@ -63,13 +65,16 @@ async function askAny([url = '', ...others]: readonly string[], request: object)
 }
 
 async function ask(url: string, request: object): Promise<void> {
-  const response = await fetch(new URL('/api/rotate', url), {
+  const response = await pinnedFetch(new URL('/api/rotate', url), {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
     body: JSON.stringify(request),
     signal: AbortSignal.timeout(REPLY_LIMIT_MS),
   }).catch((cause: unknown) => {
-    throw new GridError('UNREACHABLE', `no grid answers at ${url}`, { fix: 'start again when it does: the new key is kept', cause });
+    throw (
+      tlsProblem(cause, url) ??
+      new GridError('UNREACHABLE', `no grid answers at ${url}`, { fix: 'start again when it does: the new key is kept', cause })
+    );
   });
   const answer = await response.text();
   if (response.ok) return;

@@ -88,12 +88,13 @@ export function adminCommands(program: Command): void {
         trusted: options.trusted === true,
       };
       const client = clientOf(options);
-      const made = (await client.post('/api/tokens', body)) as { token: string; gridKey: string };
+      const made = (await client.post('/api/tokens', body)) as { token: string; gridKey: string; pin: string | null };
       if (options.json) return sayJson(made);
       say(made.token);
       const url = await urlForOthers(client.url);
-      say(`on the machine: npm run corpgrid -- agent --url ${url ?? client.url} --token ${made.token}`);
-      if (url === null) say('other machines cannot reach this grid yet: start it with --listen 0.0.0.0');
+      const pin = typeof made.pin === 'string' ? ` --pin ${made.pin}` : '';
+      say(`on the machine: npm run corpgrid -- agent --url ${url ?? client.url}${pin} --token ${made.token}`);
+      if (url === null) say('other machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
     });
   withGrid(tokens.command('list', { isDefault: true }).description('list valid tokens, without their secrets')).action(
     async (options: GridOptions) => {

@@ -12,6 +12,7 @@ export function agentCommand(program: Command): void {
     .enablePositionalOptions()
     .description('run an agent that offers this machine to a grid, until it is stopped')
     .option('--url <url>', 'URL of the grid, or comma-separated URLs of its coordinators (or CORPGRID_URL); saved after the first start')
+    .option('--pin <pin>', 'pin of the grid’s TLS certificate (or CORPGRID_PIN); saved after the first start, and `none` removes it')
     .option('--token <token>', 'enrolment token (or CORPGRID_TOKEN); needed at the first start only')
     .option('--name <name>', 'display name of this machine (default: its host name)')
     .option('--state <dir>', 'folder for the device key, votes and cache', STATE_FOLDER)

@@ -12,6 +12,7 @@ export function doctorCommand(program: Command): void {
     .option('--listen <host>', 'address that the coordinator listens on', '127.0.0.1')
     .option('--port <n>', 'port that it listens on', String(DEFAULT_PORT))
     .option('--url <url>', 'URL of the grid that this machine belongs to (or CORPGRID_URL)')
+    .option('--pin <pin>', 'pin of the grid’s TLS certificate (or CORPGRID_PIN)')
     .option('--json', 'print one JSON document')
     // Loaded only when it is wanted: other commands shall not wait for a database driver.
     .action(async (options: DoctorOptions) => (await import('./run-doctor.ts')).runDoctor(options));

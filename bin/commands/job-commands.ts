@@ -22,6 +22,7 @@ export function withGrid(command: Command): Command {
   return command
     .option('--url <url>', 'URL of the grid, or comma-separated URLs of its coordinators (or CORPGRID_URL)')
     .option('--key <key>', 'API key (or CORPGRID_KEY)')
+    .option('--pin <pin>', 'pin of the grid’s TLS certificate (or CORPGRID_PIN)')
     .option('--json', 'print one JSON document');
 }
 

@@ -12,7 +12,7 @@ const FIRST_PAUSE_MS = 500;
 const LONGEST_PAUSE_MS = 30_000;
 
 export interface LocalAgentOptions {
-  readonly coordinator: Pick<Coordinator, 'enrolmentToken'>;
+  readonly coordinator: Pick<Coordinator, 'enrolmentToken' | 'tls'>;
   readonly url: string;
   readonly dataFolder: string;
   readonly level: string;
@@ -46,7 +46,7 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
     const started = spawn(process.execPath, [...nodeFlags(args), path.join(ROOT, 'bin', 'corpgrid.ts'), ...args], {
       stdio: ['pipe', 'ignore', 'inherit'],
       // The token goes by environment, not by argument: arguments can be read by everybody on the machine.
-      env: { ...process.env, CORPGRID_TOKEN: token },
+      env: { ...process.env, CORPGRID_TOKEN: token, CORPGRID_PIN: coordinator.tls?.pin ?? 'none' },
       // A process group of its own: Ctrl-C is for the coordinator, which ends its agent before itself.
       detached: process.platform !== 'win32',
     });

@@ -17,6 +17,7 @@ import { untilStopped } from './until-stopped.ts';
 
 export interface AgentOptions {
   readonly url?: string;
+  readonly pin?: string;
   readonly token?: string;
   readonly name?: string;
   readonly state: string;
@@ -85,6 +86,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     stateFolder: path.resolve(options.state),
     url,
     more,
+    pin: options.pin ?? (process.env['CORPGRID_PIN'] || undefined),
     token: options.token ?? process.env['CORPGRID_TOKEN'],
     name: options.name,
     slots: options.slots === undefined ? undefined : parseWhole(options.slots, '--slots', 0, 4096),

@@ -15,10 +15,11 @@ import {
 } from '#bin/doctor/machine.ts';
 import { lookAtDatabase, lookAtDatabaseClock, lookAtGrid, lookAtObjects, lookAtRedis } from '#bin/doctor/servers.ts';
 import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
+import { pinOrigins } from '#runtime/net/pinned.ts';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 import { bringBubblewrap } from './bring-bubblewrap.ts';
-import { DEFAULT_URL, parseWhole } from './settings.ts';
+import { DEFAULT_URL, parseWhole, pinOption } from './settings.ts';
 
 export interface DoctorOptions {
   readonly data: string;
@@ -26,6 +27,7 @@ export interface DoctorOptions {
   readonly listen: string;
   readonly port: string;
   readonly url?: string;
+  readonly pin?: string;
   readonly json?: boolean;
 }
 
@@ -34,6 +36,7 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
   const [data, state] = [path.resolve(options.data), path.resolve(options.state)];
   const port = parseWhole(options.port, '--port', 1, 65_535);
   const urls = checkGridUrls(options.url ?? process.env['CORPGRID_URL'] ?? DEFAULT_URL);
+  pinOrigins(urls, pinOption(options));
   const env = process.env;
   const grids = urls.map((url) => lookAtGrid(url));
   const sandbox = findSandbox({ bring: bringBubblewrap });

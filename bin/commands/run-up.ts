@@ -14,9 +14,10 @@ import { ensureUiBuilt } from '../launcher/build-ui.ts';
 import { startLocalAgent } from './local-agent.ts';
 import { CLI, DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
 import { beginIn } from './start-folder.ts';
+import { tlsOptionOf, type TlsFlags } from './tls-options.ts';
 import { untilStopped } from './until-stopped.ts';
 
-export interface UpOptions {
+export interface UpOptions extends TlsFlags {
   readonly data: string;
   readonly listen: string;
   readonly port: string;
@@ -39,6 +40,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   const auditShare = auditShareOf(process.env['CORPGRID_AUDIT_SHARE']);
   const keepMs = msOf(DAYS, options.keepDays);
   const keepAnswersMs = msOf(MINUTES, options.keepAnswers);
+  const tls = tlsOptionOf(options, process.env);
   const stopping = untilStopped();
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);
@@ -58,6 +60,7 @@ export async function runUp(options: UpOptions): Promise<void> {
       advertise: options.advertise === undefined ? undefined : checkGridUrl(options.advertise),
       listen: options.listen,
       port,
+      tls,
       uiFolder: options.ui ? path.join(ROOT, 'ui', 'dist') : path.join(dataFolder, 'no-ui'),
       allowedOrigins: (options.allowOrigin ?? []).map(originOf),
       version: version(),
@@ -72,10 +75,10 @@ export async function runUp(options: UpOptions): Promise<void> {
     throw failure;
   });
   await folder.keep();
-  const url = listenUrl(options.listen, coordinator.port);
+  const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
   if (options.json === true) {
     const { firstKey, gridKey, database } = coordinator;
-    sayJson({ url, adminKey: firstKey, gridKey, data: dataFolder, database });
+    sayJson({ url, pin: coordinator.tls?.pin ?? null, adminKey: firstKey, gridKey, data: dataFolder, database });
   } else {
     announce(coordinator, url, dataFolder);
   }
@@ -125,7 +128,7 @@ function auditShareOf(text: string | undefined): number | undefined {
   });
 }
 
-function announce({ firstKey, database, gridKey }: Coordinator, url: string, dataFolder: string): void {
+function announce({ firstKey, database, gridKey, tls }: Coordinator, url: string, dataFolder: string): void {
   const lines: [what: string, text: string][] = [
     ...(firstKey === null
       ? []
@@ -138,10 +141,12 @@ function announce({ firstKey, database, gridKey }: Coordinator, url: string, dat
     ['data', `${dataFolder} (${database === 'embedded' ? 'embedded PostgreSQL 18' : 'database from DATABASE_URL'})`],
     ['grid key', gridKey],
   ];
+  if (tls !== undefined) lines.push(['certificate', tls.certFile], ['certificate pin', tls.pin]);
   say(`CorpGrid runs at ${url}`);
   for (const [what, text] of lines) say(`  ${`${what}:`.padEnd(17)}${text}`);
   say(`Commands take the admin key from CORPGRID_KEY${firstKey === null ? '' : `: export CORPGRID_KEY=${firstKey}`}`);
   // They go to the usual address unless they are told another one, and there may be another grid.
   if (url !== DEFAULT_URL) say(`and the address from CORPGRID_URL: export CORPGRID_URL=${url}`);
+  if (tls?.isSelfSigned === true) say(`and the pin from CORPGRID_PIN: export CORPGRID_PIN=${tls.pin}`);
   say('Ctrl-C stops it.');
 }

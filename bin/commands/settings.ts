@@ -14,6 +14,7 @@ export const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
 export interface GridOptions {
   readonly url?: string;
   readonly key?: string;
+  readonly pin?: string;
   readonly json?: boolean;
 }
 
@@ -21,7 +22,13 @@ export function clientOf(options: GridOptions): GridClient {
   return createGridClient({
     url: options.url ?? process.env['CORPGRID_URL'] ?? DEFAULT_URL,
     key: options.key ?? process.env['CORPGRID_KEY'],
+    pin: pinOption(options),
   });
+}
+
+export function pinOption(options: Pick<GridOptions, 'pin'>): string | undefined {
+  const pin = options.pin ?? process.env['CORPGRID_PIN'];
+  return pin === '' || pin === 'none' ? undefined : pin;
 }
 
 export function parseWhole(text: string, path: string, min: number, max: number): number {

@@ -10,6 +10,12 @@ export function upCommand(program: Command): void {
     .option('--data <dir>', 'folder for the database, objects and keys', DATA_FOLDER)
     .option('--listen <host>', 'address to listen on; 0.0.0.0 accepts connections from other machines', '127.0.0.1')
     .option('--port <n>', 'port to listen on; 0 selects a free port', String(DEFAULT_PORT))
+    .option(
+      '--tls <mode>',
+      '`auto` serves HTTPS with a certificate that agents and commands pin; `off` serves plain HTTP (or CORPGRID_TLS)',
+    )
+    .option('--tls-cert <file>', 'serve HTTPS with this PEM certificate chain (or CORPGRID_TLS_CERT)')
+    .option('--tls-key <file>', 'the PEM private key of --tls-cert (or CORPGRID_TLS_KEY)')
     .option('--advertise <url>', 'address at which other coordinators of this grid reach this one (default: the listen address)')
     .option('--keep-days <n>', 'delete finished work after this many days (or CORPGRID_KEEP_DAYS; default: keep everything)')
     .option(

@@ -1,8 +1,10 @@
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { access, constants, statfs } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { connect } from 'node:tls';
 
 import { createWebGpuDriver } from '#agent/drivers/kernel/webgpu/webgpu-driver.ts';
 import { installCommand, isEngineInstalled } from '#agent/engines/engines.ts';
@@ -120,6 +122,20 @@ async function isGrid(host: string, port: number): Promise<boolean> {
     const answer = await fetch(`${listenUrl(host, port)}/healthz`, { signal: AbortSignal.timeout(5_000) });
     return ((await answer.json()) as { status?: unknown }).status === 'ok';
   } catch {
+    return hasGridCertificate(host, port);
+  }
+}
+
+/** Recognises a coordinator that was started with `--tls auto` by its certificate's subject. Nothing is sent to it. */
+async function hasGridCertificate(host: string, port: number): Promise<boolean> {
+  const { hostname } = new URL(listenUrl(host, port));
+  const socket = connect({ host: hostname.replace(/^\[|\]$/g, ''), port, rejectUnauthorized: false });
+  try {
+    await once(socket, 'secureConnect', { signal: AbortSignal.timeout(5_000) });
+    return socket.getPeerX509Certificate()?.subject === 'CN=CorpGrid';
+  } catch {
     return false;
+  } finally {
+    socket.destroy();
   }
 }

@@ -8,6 +8,8 @@ import { chooseRunAs } from '#runtime/database/embedded/run-as.ts';
 import { runningUrl } from '#runtime/database/embedded/running-url.ts';
 import type { SqlClient } from '#runtime/database/sql-client.ts';
 import { realHost } from '#runtime/host.ts';
+import { tlsProblem } from '#runtime/net/pin.ts';
+import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { connectRedis } from '#runtime/presence/redis-connection.ts';
@@ -90,10 +92,14 @@ export async function lookAtGrid(url: string): Promise<readonly [grid: Verdict, 
   const before = Date.now();
   let answer: Response;
   try {
-    answer = await fetch(new URL('/healthz', url), { signal: AbortSignal.timeout(5_000) });
+    answer = await pinnedFetch(new URL('/healthz', url), { signal: AbortSignal.timeout(5_000) });
     await answer.body?.cancel();
-  } catch {
-    const none = warn(`nothing answers at ${url}`, 'start it with `npm start`, or give its URL with --url or CORPGRID_URL');
+  } catch (error) {
+    const tls = tlsProblem(error, url);
+    const none = warn(
+      tls?.message ?? `nothing answers at ${url}`,
+      tls?.fix ?? 'start it with `npm start`, or give its URL with --url or CORPGRID_URL',
+    );
     return [none, ok('there is no grid to compare with')];
   }
   const after = Date.now();

@@ -1,5 +1,7 @@
 import { networkInterfaces } from 'node:os';
 
+import { tlsProblem } from '#runtime/net/pin.ts';
+
 const HERE = new Set(['127.0.0.1', 'localhost', '[::1]']);
 const PATIENCE_MS = 1_000;
 
@@ -35,6 +37,7 @@ export async function urlForOthers(
 function isAnswering(url: string): Promise<boolean> {
   return fetch(url, { method: 'HEAD', signal: AbortSignal.timeout(PATIENCE_MS) }).then(
     () => true,
-    () => false,
+    // A server whose certificate is not trusted under this address is reachable all the same.
+    (error: unknown) => tlsProblem(error, url)?.path === '--pin',
   );
 }

@@ -30,7 +30,7 @@ const ById = z.object({ id: z.string().min(1).max(100) });
 const ASK = { timeoutMs: 5_000 };
 
 /** Keys, enrolment tokens and events: administrators only. Secrets are answered once and never again. */
-export function adminRoutes(app: FastifyInstance, { tenants, services }: GatewayArgs): void {
+export function adminRoutes(app: FastifyInstance, { tenants, services, tls }: GatewayArgs): void {
   app.post('/api/keys', async (request, reply) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { key, row } = await tenants.createKey(parse(NewKey, request.body ?? {}), ASK);
@@ -56,7 +56,8 @@ export function adminRoutes(app: FastifyInstance, { tenants, services }: Gateway
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { owner, ...token } = parse(NewToken, request.body ?? {});
     const made = await tenants.createToken({ ...token, ...(owner === undefined ? {} : { owner }) }, ASK);
-    return reply.code(201).send({ ...made, gridKey: services.key.publicKey });
+    // A certificate from an authority needs no pin, and its key may change at each renewal.
+    return reply.code(201).send({ ...made, gridKey: services.key.publicKey, pin: tls?.isSelfSigned === true ? tls.pin : null });
   });
 
   app.get('/api/tokens', async (request) => {

@@ -1,10 +1,12 @@
 import { HttpsProxyAgent } from 'https-proxy-agent';
 import { type ClientOptions, WebSocket } from 'ws';
 
+import { pinnedAgent } from './pinned.ts';
 import { proxyFor } from './proxy.ts';
 
-/** Opens a WebSocket, through the proxy if one applies. `ws:` is tunnelled with CONNECT too, because proxies do not forward an upgrade. */
+/** Opens a WebSocket, with the pin and the proxy that apply. `ws:` is tunnelled with CONNECT too, because proxies do not forward an upgrade. */
 export function openWebSocket(url: URL, options: ClientOptions): WebSocket {
   const proxy = proxyFor(url);
-  return new WebSocket(url, proxy === undefined ? options : { ...options, agent: new HttpsProxyAgent(proxy) });
+  const agent = pinnedAgent(url) ?? (proxy === undefined ? undefined : new HttpsProxyAgent(proxy));
+  return new WebSocket(url, { ...options, agent });
 }

@@ -26,6 +26,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       flag: '--url',
     },
     CORPGRID_KEY: { meaning: 'The API key', flag: '--key' },
+    CORPGRID_PIN: { meaning: "The [pin](../security.md#tls) of the grid's TLS certificate. Agents read it too", flag: '--pin' },
   },
   Coordinator: {
     DATABASE_URL: {
@@ -41,6 +42,9 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     S3_ACCESS_KEY_ID: { meaning: "The access key. Unset: the AWS SDK's credential chain. Agents and clients receive only signed URLs" },
     S3_SECRET_ACCESS_KEY: { meaning: 'The secret of the access key' },
     S3_SESSION_TOKEN: { meaning: 'The session token, if the access key is temporary' },
+    CORPGRID_TLS: { meaning: '`auto` serves [TLS](../security.md#tls) with an automatic certificate', default: 'off', flag: '--tls' },
+    CORPGRID_TLS_CERT: { meaning: 'The file of a PEM certificate chain', flag: '--tls-cert' },
+    CORPGRID_TLS_KEY: { meaning: 'The file of its private key', flag: '--tls-key' },
     CORPGRID_KEEP_DAYS: { meaning: 'Days after which finished work is [deleted](../retention.md). Unset: never', flag: '--keep-days' },
     CORPGRID_KEEP_ANSWERS: {
       meaning: 'Minutes for which the Responses API [stores responses](../openai-api.md#stored-responses). Unset: none are stored',

@@ -12,6 +12,8 @@ import { SignedRequest, type ObjectRef } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { ERRORS, GridError, type ErrorCode } from '#runtime/errors.ts';
+import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
+import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 import { realHost } from '#runtime/host.ts';
 
@@ -94,7 +96,7 @@ export function checkGridUrls(text: string): readonly [string, ...string[]] {
 }
 
 /** Why nobody heard a request: the connection was never made. */
-const UNHEARD = new Set(['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'EHOSTUNREACH', 'ENETUNREACH', 'UND_ERR_CONNECT_TIMEOUT']);
+const UNHEARD = new Set(['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'EHOSTUNREACH', 'ENETUNREACH', 'UND_ERR_CONNECT_TIMEOUT', PIN_MISMATCH]);
 
 /** Whether another coordinator may be asked the same: what reads can be asked twice, all else only when nobody heard it. */
 function isForOthers(error: unknown, { method = 'GET', body }: RequestInit): boolean {
@@ -157,14 +159,17 @@ export interface GridClientOptions {
   /** Or several, with commas between: whichever answers is asked from then on. */
   readonly url: string;
   readonly key: string | undefined;
+  /** Pins the grid's TLS certificate, for every connection of this process to these URLs: `sha256//…`, as `corpgrid up` prints it. */
+  readonly pin?: string | undefined;
   readonly scheduler?: Pick<Host['scheduler'], 'after'>;
 }
 
-export function createGridClient({ url: given, key, scheduler = realHost().scheduler }: GridClientOptions): GridClient {
+export function createGridClient({ url: given, key, pin, scheduler = realHost().scheduler }: GridClientOptions): GridClient {
   const urls = checkGridUrls(given);
+  pinOrigins(urls, pin);
   let [url] = urls;
 
-  async function send(path: string, init: RequestInit = {}, patienceMs = PATIENCE_MS, ask: Ask = fetch): Promise<Response> {
+  async function send(path: string, init: RequestInit = {}, patienceMs = PATIENCE_MS, ask: Ask = pinnedFetch): Promise<Response> {
     if (key === undefined) {
       throw new GridError('UNAUTHENTICATED', 'no key was given', {
         path: '--key',
@@ -182,7 +187,7 @@ export function createGridClient({ url: given, key, scheduler = realHost().sched
   }
 
   /** Asks the coordinator that answered last, and the others in turn when it is gone. */
-  async function reach(at: string, init: RequestInit, patienceMs: number, ask: Ask = fetch): Promise<Response> {
+  async function reach(at: string, init: RequestInit, patienceMs: number, ask: Ask = pinnedFetch): Promise<Response> {
     const others = urls.filter((one) => one !== url);
     for (;;) {
       const answer = await reachOne(at, init, patienceMs, ask);
@@ -208,8 +213,11 @@ export function createGridClient({ url: given, key, scheduler = realHost().sched
       if (Silence.safeParse(error).success) throw brokenOff(error);
       // A body that could not be read to its end is the caller's failure and not the grid's.
       if (error instanceof Error && error.cause instanceof GridError) throw error.cause;
-      const fix = 'check the address and that `npm start` runs there';
-      return new GridError('UNREACHABLE', `no grid answers at ${urls.join(' or ')}`, { path: '--url', fix, cause: error });
+      const fix = 'check the address, including http or https, and that `npm start` runs there';
+      return (
+        tlsProblem(error, url) ??
+        new GridError('UNREACHABLE', `no grid answers at ${urls.join(' or ')}`, { path: '--url', fix, cause: error })
+      );
     });
     if (response instanceof Response && !response.ok) throw await problemOf(response, url);
     return response;

@@ -3,6 +3,8 @@ import { type IncomingMessage, request as askHttp } from 'node:http';
 import { request as askHttps } from 'node:https';
 import { Readable } from 'node:stream';
 
+import { pinnedAgent } from '#runtime/net/pinned.ts';
+
 /**
  * `fetch` gives up after five minutes without an answer, whatever it was told. This waits until the signal of `init` ends it.
  * What is sent has to fit into memory.
@@ -12,6 +14,7 @@ export async function patientFetch(url: URL, init: RequestInit): Promise<Respons
   const body = await wanted.text();
   const ask = url.protocol === 'https:' ? askHttps : askHttp;
   const asked = ask(url, {
+    agent: pinnedAgent(url),
     method: wanted.method,
     headers: Object.fromEntries(wanted.headers),
     ...(init.signal ? { signal: init.signal } : {}),

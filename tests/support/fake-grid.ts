@@ -19,6 +19,7 @@ import type { UsageReport } from '#contract/api/usage.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
+import { UI_HEADERS } from '#gateway/http/security-headers.ts';
 
 import { newestFirst } from '../../ui/src/routes/jobs/job-filter.ts';
 import { countStates, detailOf, outputOf, receiptOf, type InventedJob } from './invented-jobs.ts';
@@ -74,8 +75,6 @@ const TYPES: Record<string, string> = {
   '.svg': 'image/svg+xml',
   '.woff2': 'font/woff2',
 };
-const POLICY =
-  "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' blob: data:; connect-src 'self' ws: wss:; object-src 'none'; frame-ancestors 'none'";
 const NOT_THE_KEY: ProblemJson = {
   code: 'UNAUTHENTICATED',
   message: 'This key is unknown or was revoked.',
@@ -120,9 +119,7 @@ export async function startFakeGrid({
     const file = path.join(pages, path.extname(pathname) === '' ? 'index.html' : path.normalize(pathname));
     try {
       const body = readFileSync(file);
-      response
-        .writeHead(200, { 'content-type': TYPES[path.extname(file)] ?? 'application/octet-stream', 'content-security-policy': POLICY })
-        .end(body);
+      response.writeHead(200, { 'content-type': TYPES[path.extname(file)] ?? 'application/octet-stream', ...UI_HEADERS }).end(body);
     } catch {
       response.writeHead(404).end();
     }

@@ -35,6 +35,8 @@ export interface AgentProcess extends GridProcess {
 export interface Grid {
   readonly folder: string;
   readonly url: string;
+  /** Undefined without TLS. */
+  readonly pin: string | undefined;
   readonly adminKey: string;
   readonly gridKey: string;
   readonly client: GridClient;
@@ -71,6 +73,7 @@ export interface AgentStart {
 
 interface Ready {
   url: string;
+  pin?: string | null;
   adminKey: string | null;
   gridKey: string;
 }
@@ -184,11 +187,14 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
   let coordinator = first.process;
   const { url, gridKey } = first.ready;
   const adminKey = first.ready.adminKey ?? '';
-  const client = createGridClient({ url, key: adminKey });
+  const pin = first.ready.pin ?? undefined;
+  const pinned = pin === undefined ? {} : { CORPGRID_PIN: pin };
+  const client = createGridClient({ url, key: adminKey, pin });
 
   return {
     folder,
     url,
+    pin,
     adminKey,
     gridKey,
     client,
@@ -219,7 +225,12 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
       if (sequences !== undefined) args.push('--sequences', String(sequences));
       if (threads !== undefined) args.push('--threads', String(threads));
       if (models.length > 0) args.push('--models', ...models);
-      const env = { CORPGRID_TOKEN: token, ...environment, ...(systemRoot === undefined ? {} : { CORPGRID_SYSTEM_ROOT: systemRoot }) };
+      const env = {
+        CORPGRID_TOKEN: token,
+        ...pinned,
+        ...environment,
+        ...(systemRoot === undefined ? {} : { CORPGRID_SYSTEM_ROOT: systemRoot }),
+      };
       const started = await start({ program, args }, env, (out) => out.includes(' runs; '), keep);
       const device = /\((dev-[0-9a-z]+)\)/.exec(started.stdout())?.[1] ?? '';
       const agent: AgentProcess = { ...started, name, device };
@@ -234,7 +245,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
       const { ready, process: joined } = await startCoordinator(undefined, at, data);
       return { ...joined, url: ready.url };
     },
-    corpgrid: (...args) => runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: adminKey }),
+    corpgrid: (...args) => runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: adminKey, ...pinned }),
     end: cleanUp,
   };
 }

@@ -47,54 +47,61 @@ async function behindFirewall(target: string): Promise<{ url: string; direct: ()
     server.close();
     for (const socket of sockets) socket.destroy();
   });
-  return { url: `http://${OUTSIDE}:${(server.address() as AddressInfo).port}`, direct: () => direct, open: () => void (isOpen = true) };
+  return {
+    url: `${new URL(target).protocol}//${OUTSIDE}:${(server.address() as AddressInfo).port}`,
+    direct: () => direct,
+    open: () => void (isOpen = true),
+  };
 }
 
-it('coordinator, agent and CLI reach S3, a model hub and the grid through the proxy alone', async () => {
-  const proxied = await startTinyproxy();
-  const garage = await startGarage();
-  onTestFinished(() => garage.end());
-  const { endpoint, bucket, region, accessKeyId, secretAccessKey } = garage.settings;
-  const s3 = await behindFirewall(endpoint);
-  const environment = {
-    S3_ENDPOINT: s3.url,
-    S3_BUCKET: bucket,
-    S3_REGION: region,
-    S3_ACCESS_KEY_ID: accessKeyId,
-    S3_SECRET_ACCESS_KEY: secretAccessKey,
-  };
-  const grid = await startTestGrid({ environment: { ...environment, ...proxied } });
-  const gateway = await behindFirewall(grid.url);
-  const cli = (args: string[], more = {}): ReturnType<typeof runCorpgrid> =>
-    runCorpgrid(args, { CORPGRID_URL: gateway.url, CORPGRID_KEY: grid.adminKey, ...proxied, ...more });
-  const agents = [];
-  for (const name of ['a', 'b']) agents.push(await grid.startAgent(name, { url: gateway.url, environment: proxied }));
-  await untilPresent(grid, agents.map(({ device }) => device)); // prettier-ignore
+it.for(['off', 'auto'])(
+  'with --tls %s, coordinator, agent and CLI reach S3, a model hub and the grid through the proxy alone',
+  async (tls) => {
+    const proxied = await startTinyproxy();
+    const garage = await startGarage();
+    onTestFinished(() => garage.end());
+    const { endpoint, bucket, region, accessKeyId, secretAccessKey } = garage.settings;
+    const s3 = await behindFirewall(endpoint);
+    const environment = {
+      S3_ENDPOINT: s3.url,
+      S3_BUCKET: bucket,
+      S3_REGION: region,
+      S3_ACCESS_KEY_ID: accessKeyId,
+      S3_SECRET_ACCESS_KEY: secretAccessKey,
+    };
+    const grid = await startTestGrid({ environment: { ...environment, ...proxied, CORPGRID_TLS: tls } });
+    const gateway = await behindFirewall(grid.url);
+    const cli = (args: string[], more = {}): ReturnType<typeof runCorpgrid> =>
+      runCorpgrid(args, { CORPGRID_URL: gateway.url, CORPGRID_KEY: grid.adminKey, CORPGRID_PIN: grid.pin ?? '', ...proxied, ...more });
+    const agents = [];
+    for (const name of ['a', 'b']) agents.push(await grid.startAgent(name, { url: gateway.url, environment: proxied }));
+    await untilPresent(grid, agents.map(({ device }) => device)); // prettier-ignore
 
-  const file = path.join(grid.folder, 'tiny.gguf');
-  writeTinyLlama(file);
-  const origin = await serveFile(await readFile(file));
-  onTestFinished(() => origin.close());
-  const hub = await behindFirewall(origin.url);
-  expect(await cli(['models', 'pull', `${hub.url}/remote.gguf`])).toMatchObject({
-    code: 0,
-    stderr: expect.not.stringContaining('corpgrid:'),
-  });
-  writeTinyLlama(file, { contextLength: 512 });
-  expect(await cli(['models', 'pull', file, '--name', 'local'])).toMatchObject({
-    code: 0,
-    stderr: expect.not.stringContaining('corpgrid:'),
-  });
-  expect(await cli(['submit', path.join(import.meta.dirname, '../../../examples/word-count/job.yaml')])).toMatchObject({
-    code: 0,
-    stderr: expect.not.stringContaining('corpgrid:'),
-  });
-  expect([s3, gateway, hub].map(({ direct }) => direct())).toEqual([0, 0, 0]);
+    const file = path.join(grid.folder, 'tiny.gguf');
+    writeTinyLlama(file);
+    const origin = await serveFile(await readFile(file));
+    onTestFinished(() => origin.close());
+    const hub = await behindFirewall(origin.url);
+    expect(await cli(['models', 'pull', `${hub.url}/remote.gguf`])).toMatchObject({
+      code: 0,
+      stderr: expect.not.stringContaining('corpgrid:'),
+    });
+    writeTinyLlama(file, { contextLength: 512 });
+    expect(await cli(['models', 'pull', file, '--name', 'local'])).toMatchObject({
+      code: 0,
+      stderr: expect.not.stringContaining('corpgrid:'),
+    });
+    expect(await cli(['submit', path.join(import.meta.dirname, '../../../examples/word-count/job.yaml')])).toMatchObject({
+      code: 0,
+      stderr: expect.not.stringContaining('corpgrid:'),
+    });
+    expect([s3, gateway, hub].map(({ direct }) => direct())).toEqual([0, 0, 0]);
 
-  expect(await cli(['devices'], { NO_PROXY: OUTSIDE })).toMatchObject({ code: 3 });
-  expect(gateway.direct()).toBeGreaterThan(0);
+    expect(await cli(['devices'], { NO_PROXY: OUTSIDE })).toMatchObject({ code: 3 });
+    expect(gateway.direct()).toBeGreaterThan(0);
 
-  // This process has no proxy. The agents still upload their outputs through theirs.
-  s3.open();
-  await expectRight(grid, await submitPicture(grid.client, PICTURE), await paintAlone(PICTURE));
-});
+    // This process has no proxy. The agents still upload their outputs through theirs.
+    s3.open();
+    await expectRight(grid, await submitPicture(grid.client, PICTURE), await paintAlone(PICTURE));
+  },
+);
