@@ -1,26 +1,31 @@
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
+import { mkdir, symlink } from 'node:fs/promises';
 import { connect } from 'node:net';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { io } from 'socket.io-client';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 
+import { openDatabase } from '#runtime/database/open-database.ts';
 import { pinnedAgent } from '#runtime/net/pinned.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { expectRight } from '#tests/faults/evidence.ts';
 import { startAgents, startTestGrid } from '#tests/faults/grid-under-test.ts';
 import { paintAlone, submitPicture } from '#tests/support/fault-job.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const OTHER_PIN = `sha256//${'A'.repeat(43)}=`;
 /** Tiles that are too large to travel inside messages. */
 const PICTURE = { side: 128, tile: 64, samples: 2 };
 
 it('two coordinators with --tls auto have one pin, which every kind of client checks', async () => {
-  const grid = await startTestGrid({ environment: { CORPGRID_TLS: 'auto' } });
+  const database = await openDatabase({ dataFolder: await temporaryFolder('tls'), log: { info() {}, warn() {}, error() {} } });
+  onTestFinished(() => database.close());
+  const grid = await startTestGrid({ environment: { CORPGRID_TLS: 'auto', DATABASE_URL: database.url } });
   const { url, pin = '', adminKey: key } = grid;
   expect(url).toMatch(/^https:/);
 
@@ -48,7 +53,9 @@ it('two coordinators with --tls auto have one pin, which every kind of client ch
   const [agent] = await startAgents(grid, ['a', 'b']);
   await agent?.stop();
   await grid.startAgent('a', { environment: { CORPGRID_PIN: '' } });
-  const second = await grid.joinCoordinator();
+  await mkdir(path.join(grid.folder, 'second'), { mode: 0o700 });
+  await symlink(path.join(grid.folder, 'data/objects'), path.join(grid.folder, 'second/objects'));
+  const second = await grid.joinCoordinator({ folder: 'second' });
   const client = createGridClient({ url: second.url, key, pin });
   await expectRight(grid, await submitPicture(client, PICTURE), await paintAlone(PICTURE));
   expect(second.output()).not.toContain('do not answer');
