@@ -33,9 +33,12 @@ async function serve() {
     received.push(request.url ?? '');
     request.resume().once('end', () => response.end('{"ok":true}'));
   }).listen(0, '127.0.0.1');
-  new WebSocketServer({ server }).on('connection', (socket) => void (received.push('upgrade'), socket.close()));
+  new WebSocketServer({ server }).on('connection', (socket) => {
+    received.push('upgrade');
+    socket.close();
+  });
   await once(server, 'listening');
-  onTestFinished(() => void server.close().closeAllConnections());
+  onTestFinished(() => server.close().closeAllConnections());
   return { url: `https://127.0.0.1:${(server.address() as AddressInfo).port}`, pin, cert, received };
 }
 
