@@ -33,6 +33,9 @@ const UNSORTED_DRAWS = 'unsorted-draws';
 const MANY_STOPS = 'many-stops';
 const FEW_STOPS = 4;
 
+/** The feature of agents that can end a completion's text with its stop string. */
+const INCLUDED_STOPS = 'included-stops';
+
 /** What agents say that read the names of control tokens in a prompt. */
 const CONTROL_TOKENS = 'control-tokens';
 
@@ -55,6 +58,7 @@ export function inItsWords(request: GenerationRequest, features: ReadonlySet<str
   if ((request.grammar?.length ?? 0) > SHORT_GRAMMAR && !features.has(LONG_GRAMMARS)) return null;
   if (request.sampling.unsortedDraws === true && !features.has(UNSORTED_DRAWS)) return null;
   if (request.sampling.stop.length > FEW_STOPS && !features.has(MANY_STOPS)) return null;
+  if (request.sampling.includeStop !== undefined && !features.has(INCLUDED_STOPS)) return null;
   if (request.controlTokens === true && !features.has(CONTROL_TOKENS)) return null;
   if (request.thinking !== undefined && !features.has(THOUGHTS)) return null;
   if (!features.has(IMAGES) && hasImages(request)) return null;

@@ -16,13 +16,15 @@ export interface ShownText {
 export interface ShownTextOptions {
   /** Those of the request. */
   readonly stop: readonly string[];
+  /** The text ends with the one of `stop` that ended it. */
+  readonly includeStop?: boolean | undefined;
   /** Texts with which the model ends its turn. */
   readonly turnEnds: readonly string[];
 }
 
 /** All of it is the answer. */
-export function plainText({ stop, turnEnds }: ShownTextOptions): ShownText {
-  const stops = createStopStrings([...stop, ...turnEnds]);
+export function plainText({ stop, includeStop, turnEnds }: ShownTextOptions): ShownText {
+  const stops = createStopStrings([...stop, ...turnEnds], includeStop ? stop : []);
   return { thinking: false, push: (text) => stops.push(text), end: () => stops.end() };
 }
 
@@ -32,10 +34,14 @@ export function plainText({ stop, turnEnds }: ShownTextOptions): ShownText {
  * @param translator undefined: the model has no form of its own for thoughts
  * @param place where the prompt left the model
  */
-export function thoughtfulText({ stop, turnEnds }: ShownTextOptions, translator: Translator | undefined, place: Place): ShownText {
+export function thoughtfulText(
+  { stop, includeStop, turnEnds }: ShownTextOptions,
+  translator: Translator | undefined,
+  place: Place,
+): ShownText {
   const ends = createStopStrings(turnEnds);
   const splitter = new ThoughtSplitter();
-  const stops = createStopStrings(stop);
+  const stops = createStopStrings(stop, includeStop ? stop : []);
   let begun = false;
 
   function shown(parts: readonly ThoughtPart[]): { text: string; stopped: boolean } {

@@ -16,8 +16,10 @@ function overlap(text: string, stop: string): number {
 /**
  * Looks for stop strings in text that arrives in pieces. The text before the first one is handed out, the stop string and
  * what follows never; an end that might still become one waits.
+ *
+ * @param included those of `stops` that are handed out as the end of the text
  */
-export function createStopStrings(stops: readonly string[]): StopStrings {
+export function createStopStrings(stops: readonly string[], included: readonly string[] = []): StopStrings {
   // Half a surrogate pair would match half a character.
   const wanted = stops.map((stop) => stop.toWellFormed()).filter((stop) => stop !== '');
   let held = '';
@@ -27,7 +29,9 @@ export function createStopStrings(stops: readonly string[]): StopStrings {
       const hits = wanted.map((stop) => all.indexOf(stop)).filter((index) => index >= 0);
       if (hits.length > 0) {
         held = '';
-        return { text: all.slice(0, Math.min(...hits)), stopped: true };
+        const at = Math.min(...hits);
+        const [shortest = ''] = included.filter((stop) => all.startsWith(stop, at)).toSorted((a, b) => a.length - b.length);
+        return { text: all.slice(0, at) + shortest, stopped: true };
       }
       const keep = Math.max(0, ...wanted.map((stop) => overlap(all, stop)));
       held = all.slice(all.length - keep);

@@ -64,6 +64,7 @@ export function readCapabilities(options: {
       'unsorted-draws',
       'thoughts',
       'many-stops',
+      'included-stops',
       'control-tokens',
       'stop-epochs',
       'recall',

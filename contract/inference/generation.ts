@@ -53,6 +53,11 @@ export const SamplingOptions = z.strictObject({
   seed: z.number().int().min(0).max(0xffff_ffff),
   /** More than four are only for agents with the feature `many-stops`. */
   stop: z.array(z.string().min(1).max(200)).max(MOST_STOPS),
+  /**
+   * The text ends with the stop string that ended it, so that the reader can tell which one did. Only for agents with the feature
+   * `included-stops`.
+   */
+  includeStop: z.boolean().optional(),
   /** 0 or left out: all tokens. */
   topK: Count.max(1_000_000).optional(),
   minP: z.number().min(0).max(1).optional(),

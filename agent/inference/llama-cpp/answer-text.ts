@@ -28,7 +28,7 @@ export function createAnswerText({ loaded: { model, template, bytesOf }, request
     if (request.grammar === undefined || !text.includes(REPLACEMENT)) return text;
     return readOverlong(Buffer.concat(ids.map((id) => bytesOf(id as Token)))) ?? text;
   });
-  const options = { stop: request.sampling.stop, turnEnds: template.stopTexts };
+  const options = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, turnEnds: template.stopTexts };
   const thoughts = request.thinking === undefined ? null : template.thoughts;
   const shown = request.thinking === undefined ? plainText(options) : thoughtfulText(options, thoughts?.form.translate(place), place);
   return {

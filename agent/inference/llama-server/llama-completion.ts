@@ -102,7 +102,7 @@ export async function completeByLlama(
     const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, the answer included.`;
     throw new ServedError('CONTEXT_LENGTH', reason);
   }
-  const texts = { stop: request.sampling.stop, turnEnds: [] };
+  const texts = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, turnEnds: [] };
   const shownText = request.thinking === undefined ? plainText(texts) : thoughtfulText(texts, form?.translate(place), place);
   let isBegun = false;
   const show = (text: string): ReturnType<typeof shownText.push> => {

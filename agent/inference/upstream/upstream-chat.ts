@@ -36,6 +36,8 @@ const Chunk = z.object({
         text: z.string().nullish(),
         delta: z.object({ ...Thought, content: z.string().nullish(), tool_calls: z.array(CallDelta).nullish() }).nullish(),
         finish_reason: z.string().nullish(),
+        /** vLLM's: the stop string or token that ended the completion. */
+        stop_reason: z.unknown().optional(),
       }),
     )
     .max(1)
@@ -172,6 +174,11 @@ function answerOf({ delta, text }: Choice): string {
   return delta?.content ?? text ?? '';
 }
 
+/** The stop string that ended the completion, if the request wants it in the text and the server names it. */
+function includedStop({ stop, includeStop }: SamplingOptions, { stop_reason: reason }: Choice): string {
+  return includeStop === true ? (stop.find((text) => text === reason) ?? '') : '';
+}
+
 /** Thoughts in the common form, before the answer. What is thought behind its first word is left out: it would be taken for a part of it. */
 function withThoughts(): (choice: Choice) => string {
   let place: 'before' | 'thought' | 'answer' = 'before';
@@ -222,7 +229,7 @@ export async function completeByUpstream(
       if (chunk.error !== undefined && chunk.error !== null) throw new ServedError('UPSTREAM', JSON.stringify(chunk.error).slice(0, 500));
       usage = chunk.usage ?? usage;
       for (const choice of chunk.choices) {
-        const text = written(choice);
+        const text = written(choice) + includedStop(request.sampling, choice);
         calls.add(choice.delta?.tool_calls ?? []);
         if (text !== '') {
           await take();

@@ -25,6 +25,12 @@ describe('a request with more than four texts to stop at', () => {
 });
 
 describe('a prompt that names control tokens', () => {
+  it('asks only agents that can to include the stop string', () => {
+    const request = { prompt: 'a', sampling: { ...sampling, stop: ['END'], includeStop: true } };
+    expect(inItsWords(request, features('generation-2'))).toBeNull();
+    expect(inItsWords(request, features('generation-2', 'included-stops'))).toBe(request);
+  });
+
   it('is for agents that read them: to others it is another prompt', () => {
     const request = { prompt: '<PRE>a', controlTokens: true, sampling };
     expect(inItsWords(request, features('generation-2'))).toBeNull();

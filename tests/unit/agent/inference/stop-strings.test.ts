@@ -35,6 +35,13 @@ describe('stop strings', () => {
     expect(run(['zz', 'b'], ['abzz'])).toEqual({ text: 'a', stopped: true });
   });
 
+  it('end the text if they are included, and nothing after them does', () => {
+    const search = createStopStrings(['END', 'ENDS', '<eot>'], ['END', 'ENDS']);
+    expect(search.push('one E')).toEqual({ text: 'one ', stopped: false });
+    expect(search.push('NDS two')).toEqual({ text: 'END', stopped: true });
+    expect(createStopStrings(['END', '<eot>'], ['END']).push('one<eot>END')).toEqual({ text: 'one', stopped: true });
+  });
+
   it('never match half a character', () => {
     expect(run(['\ude00'], ['\u{1F600}'])).toEqual({ text: '\u{1F600}', stopped: false });
   });

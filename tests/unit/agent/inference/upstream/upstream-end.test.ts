@@ -6,6 +6,7 @@ import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import type { CompletionEnd } from '#agent/inference/http-engine/served-engine.ts';
 import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
+import type { SamplingOptions } from '#contract/inference/generation.ts';
 import { SSE_KEEP_ALIVE } from '#gateway/inference/event-stream.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { asEvents, events, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
@@ -20,21 +21,25 @@ async function answer(said: readonly unknown[], how: 'open' | 'cut') {
   return ask(events(said, how));
 }
 
-async function ask(reply: Reply, heard: () => void = () => {}) {
+async function ask(reply: Reply, heard: () => void = () => {}, sampling: Partial<SamplingOptions> = {}) {
   const host = virtualHost(1);
+  const texts: string[] = [];
   const server = await scriptedHttp({ '/v1/chat/completions': reply });
   const end: Promise<CompletionEnd> = completeByUpstream(
     { host, http: createHttpClient(`${server.url}/v1`, undefined), model: 'm' },
     {
-      request: { messages: [{ role: 'user', content: 'hi' }], sampling: { maxTokens: 4, temperature: 0, topP: 1, seed: 1, stop: [] } },
+      request: {
+        messages: [{ role: 'user', content: 'hi' }],
+        sampling: { maxTokens: 4, temperature: 0, topP: 1, seed: 1, stop: [], ...sampling },
+      },
       options: { modelPath: '', contextSize: 512, sequences: 1, threads: 1, gpu: false, overheadBytes: 0 },
-      batcher: createTokenBatcher(host, () => {}, 0),
+      batcher: createTokenBatcher(host, ({ text }) => void texts.push(text), 0),
       take: async () => {},
       heard,
       signal: new AbortController().signal,
     },
   );
-  return { host, end };
+  return { host, end, texts };
 }
 
 it('a whole answer was lost when its server did not say that nothing more comes', async () => {
@@ -75,4 +80,15 @@ it('another grid was taken for dead while it said all the time that it was about
   await waitUntil('the server is heard', () => signs > 0);
   server.end(asEvents([SAID, END, COUNT]));
   expect(await end).toMatchObject({ outcome: 'stop' });
+});
+
+it.each([
+  ['END', true, 'helloEND'],
+  ['END', false, 'hello'],
+  [151_645, true, 'hello'],
+])('reads the stop_reason %j of vLLM (includeStop: %s)', async (reason, includeStop, text) => {
+  const last = { choices: [{ delta: {}, finish_reason: 'stop', stop_reason: reason }] };
+  const { end, texts } = await ask(events([SAID, last, COUNT], 'open'), undefined, { stop: ['END'], includeStop });
+  await end;
+  expect(texts.join('')).toBe(text);
 });
