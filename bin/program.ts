@@ -30,6 +30,7 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
     ['devices cluster pardon drain undrain revoke', async () => (await import('./commands/device-commands.ts')).deviceCommands],
   ],
   'Models:': [
+    ['chat', async () => (await import('./commands/chat-command.ts')).chatCommand],
     ['models', async () => (await import('./commands/model-commands.ts')).modelCommands],
     ['batches', async () => (await import('./commands/batch-commands.ts')).batchCommands],
     ['usage', async () => (await import('./commands/usage-commands.ts')).usageCommand],

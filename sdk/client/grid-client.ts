@@ -21,7 +21,7 @@ import { patientFetch } from './patient-fetch.ts';
 
 const Problem = z.object({ code: z.string(), message: z.string(), path: z.string().optional(), fix: z.string().optional() });
 /** What is asked by its OpenAI-compatible API answers in that one's form. */
-const OpenAiProblem = z.object({ error: z.object({ message: z.string() }) });
+const OpenAiProblem = z.object({ error: z.object({ message: z.string(), code: z.unknown().optional() }) });
 const OPENAI_CODES: Readonly<Record<number, ErrorCode>> = {
   401: 'UNAUTHENTICATED',
   404: 'NOT_FOUND',
@@ -70,6 +70,8 @@ export interface GridClient {
   /** The same for work that may take the grid up to an hour, and is answered when it is done. */
   postLong(path: string, body: unknown): Promise<unknown>;
   postForm(path: string, form: FormData): Promise<unknown>;
+  /** A request whose response is read as it arrives, until `signal` aborts it. */
+  postStream(path: string, body: unknown, signal: AbortSignal): Promise<Response>;
   /** An answer that may be long. */
   open(path: string): Promise<Response>;
   put(path: string, body: unknown): Promise<unknown>;
@@ -112,6 +114,7 @@ function isCode(code: string): code is ErrorCode {
 async function problemOf(response: Response, url: string): Promise<GridError> {
   const body: unknown = await response.json().catch(() => null);
   const openAi = OpenAiProblem.safeParse(body);
+  if (openAi.data?.error.code === 'model_failed') return new GridError('MODEL_FAILED', openAi.data.error.message);
   if (openAi.success) return new GridError(OPENAI_CODES[response.status] ?? 'BAD_REQUEST', openAi.data.error.message);
   const problem = Problem.safeParse(body);
   if (!problem.success)
@@ -273,6 +276,7 @@ export function createGridClient({ url: given, key, pin, scheduler = realHost().
     postLong: async (path, body) =>
       jsonOf(await send(path, { method: 'POST', body: JSON.stringify(body) }, LONG_PATIENCE_MS, patientFetch)),
     postForm: async (path, form) => jsonOf(await send(path, { method: 'POST', body: form }, LONG_PATIENCE_MS)),
+    postStream: (path, body, signal) => send(path, { method: 'POST', body: JSON.stringify(body), signal }),
     open: (path) => send(path),
     put: async (path, body) => jsonOf(await send(path, { method: 'PUT', body: JSON.stringify(body) })),
     remove: async (path) => jsonOf(await send(path, { method: 'DELETE' })),

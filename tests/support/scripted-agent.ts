@@ -56,8 +56,8 @@ export interface ScriptedAgentOptions {
   readonly features?: readonly string[];
   /** Whose time it lives in; default: the real one. */
   readonly host?: Host;
-  /** Whether the model can be loaded now; default: always. */
-  readonly loads?: () => boolean;
+  /** Whether the model can be loaded now; default: always. Undefined: the load never ends. */
+  readonly loads?: () => boolean | undefined;
   /** False: `asked` stays empty, as a real agent would not keep all that it was ever asked. */
   readonly remembers?: boolean;
   readonly script: (asked: Asked) => void;
@@ -118,7 +118,8 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
     onOpen: () => opened.resolve(),
     onRefused: (reason) => opened.reject(new Error(`the grid refuses the agent: ${reason}`)),
     onMessage(message) {
-      if (message.type === 'loadModel') tellState(loads() ? 'ready' : 'failed');
+      const isLoaded = message.type === 'loadModel' ? loads() : undefined;
+      if (isLoaded !== undefined) tellState(isLoaded ? 'ready' : 'failed');
       if (message.type === 'cancelGeneration') cancel(message.generation);
       if (message.type === 'generate' || message.type === 'compute') begin(message);
     },

@@ -24,13 +24,15 @@ describe('a request with more than four texts to stop at', () => {
   });
 });
 
-describe('a prompt that names control tokens', () => {
-  it('asks only agents that can to include the stop string', () => {
+describe('a request that includes its stop string', () => {
+  it('is only for agents with that feature', () => {
     const request = { prompt: 'a', sampling: { ...sampling, stop: ['END'], includeStop: true } };
     expect(inItsWords(request, features('generation-2'))).toBeNull();
     expect(inItsWords(request, features('generation-2', 'included-stops'))).toBe(request);
   });
+});
 
+describe('a prompt that names control tokens', () => {
   it('is for agents that read them: to others it is another prompt', () => {
     const request = { prompt: '<PRE>a', controlTokens: true, sampling };
     expect(inItsWords(request, features('generation-2'))).toBeNull();
