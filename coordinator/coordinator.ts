@@ -60,6 +60,8 @@ export interface CoordinatorOptions {
   readonly redisUrl: string | undefined;
   /** Where `hf:` model files come from; undefined: huggingface.co. */
   readonly modelHubUrl: string | undefined;
+  /** The access token for that hub. */
+  readonly modelHubToken?: string | undefined;
   /** The share of answers that another device computes again, in [0, 1]; undefined: the usual. */
   readonly auditShare?: number | undefined;
   /** How long finished work is kept; undefined: for ever. */
@@ -233,6 +235,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
         folder: path.join(dataFolder, 'downloads'),
         freeBytes: () => freeBytesOf(dataFolder),
         hubUrl: options.modelHubUrl,
+        hubToken: options.modelHubToken,
         randomId: randomUUID,
         models: () => allModels,
       },

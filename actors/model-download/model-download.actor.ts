@@ -1,6 +1,3 @@
-import { createReadStream, existsSync } from 'node:fs';
-import path from 'node:path';
-
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/ownership/claim-objects.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
@@ -17,10 +14,13 @@ import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
 import { missingRoom } from './disk-room.ts';
-import { download, forget, sweepParts } from './download.ts';
+import { downloadModel } from './download-model.ts';
+import type { HttpSession } from './http-session.ts';
+import { resolveSource } from './hub-repository.ts';
 import { inspectStoredAdapter, inspectStoredModel } from './inspect-object.ts';
 import { ModelDownloadProtocol, type Uploader } from './model-download.protocol.ts';
-import { parseModelSource } from './model-source.ts';
+import { hubOf, type ModelSource, parseModelSource } from './model-source.ts';
+import { deletePartialFiles, partialFile, sweepPartialFiles } from './partial-files.ts';
 
 export interface ModelDownloadArgs {
   readonly services: Services;
@@ -31,6 +31,7 @@ export interface ModelDownloadArgs {
   readonly freeBytes: () => Promise<number>;
   /** Address of the model hub that `hf:` stands for. */
   readonly hubUrl: string | undefined;
+  readonly hubToken?: string | undefined;
   readonly randomId: () => string;
   readonly models: () => ModelsRef;
 }
@@ -49,26 +50,22 @@ const SWEEP_EVERY_MS = 60_000;
  */
 export const modelDownloadActor = defineActor({
   protocol: ModelDownloadProtocol,
-  start(context, { services, host, folder, freeBytes, hubUrl, randomId, models }: ModelDownloadArgs) {
+  start(context, { services, host, folder, freeBytes, hubUrl, hubToken, randomId, models }: ModelDownloadArgs) {
     const { store, objects, log } = services;
+    const hub = hubOf(hubUrl, hubToken);
     const pulls = new Map<string, PullReport>();
     const stopping = new AbortController();
     context.onStop(() => stopping.abort(new Error('the coordinator stops')));
     // In this actor's turn: no pull begins meanwhile.
     context.every(SWEEP_EVERY_MS, () => {
-      const busy = new Set([...pulls.values()].filter(isRunning).map(({ name }) => partOf(name)));
-      return sweepParts(folder, context.clock.wall() - REST_KEPT_MS, busy).catch((error: unknown) =>
+      const busy = new Set([...pulls.values()].filter(isRunning).map(({ name }) => name));
+      return sweepPartialFiles(folder, context.clock.wall() - REST_KEPT_MS, busy).catch((error: unknown) =>
         log.warn({ error }, 'the leftovers of failed pulls were not deleted'),
       );
     });
 
     function runningPull(name: string): PullReport | undefined {
       return [...pulls.values()].find((p) => p.name === name && isRunning(p));
-    }
-
-    /** By its name and not by the pull's id, so that a later pull finds what this one left. */
-    function partOf(name: string): string {
-      return path.join(folder, `${encodeURIComponent(name)}.part`);
     }
 
     /**
@@ -92,25 +89,32 @@ export const modelDownloadActor = defineActor({
       for (const { id } of over.slice(0, Math.max(0, over.length - KEPT))) pulls.delete(id);
     }
 
-    async function fetchModel(id: string, wanted: PullModel & { name: string }): Promise<StoredModelRow> {
-      const { source, name, sha256 } = wanted;
-      const { url } = parseModelSource(source, hubUrl);
-      const part = partOf(name);
-      const file = await download({
-        url,
-        part,
-        sha256,
-        missingRoom: (received, size) => missingFor(id, received, size),
+    async function fetchModel(id: string, wanted: PullModel & { name: string }, source: ModelSource): Promise<StoredModelRow> {
+      const { name, sha256, base } = wanted;
+      const session: HttpSession = {
+        hub,
         signal: stopping.signal,
         after: (ms, run) => host.scheduler.after(ms, run),
         random: () => host.random(),
+        onRateLimit: (ms) => void update(id, { resumesAt: ms === null ? undefined : context.clock.wall() + ms }),
+      };
+      const { url, file: chosen } = await resolveSource(session, source);
+      if (chosen !== undefined) update(id, { file: chosen });
+      const file = await downloadModel(session, {
+        url,
+        sha256,
+        kind: base === undefined ? 'model' : 'adapter',
+        partOf: (index) => partialFile(folder, name, index),
+        missingRoom: (received, size) => missingFor(id, received, size),
         onProgress: (received, size) => void update(id, { received, size }),
+        onChecking: () => void update(id, { state: 'checking' }),
+        async store(bytes, ref) {
+          await store.recordObjects([ref], context.clock.wall());
+          await objects.put(bytes, ref);
+        },
       });
-      update(id, { state: 'checking' });
-      await store.recordObjects([file], context.clock.wall());
-      await objects.put(createReadStream(part, { highWaterMark: 1024 * 1024 }), file);
-      const row = await keep({ ...wanted, file }, source);
-      await forget(part);
+      const row = await keep({ ...wanted, file }, wanted.source);
+      await deletePartialFiles(folder, name);
       return row;
     }
 
@@ -251,9 +255,11 @@ export const modelDownloadActor = defineActor({
 
     return {
       async pull(given) {
-        const wanted = { ...given, name: given.name ?? parseModelSource(given.source, hubUrl).name };
-        parseModelSource(given.source, hubUrl);
-        return start(wanted, (id) => fetchModel(id, wanted));
+        const source = parseModelSource(given.source, hub.url);
+        const wanted = { ...given, name: given.name ?? source.name };
+        // Many owners publish a repository of the same name, so the name alone does not show that the model is already stored.
+        if ('repository' in source && ((await storedModel(wanted.name))?.source ?? given.source) !== given.source) throw taken(wanted.name);
+        return start(wanted, (id) => fetchModel(id, wanted, source));
       },
       join(wanted) {
         const { name, file, base, scale, contextSize } = wanted;
@@ -268,9 +274,7 @@ export const modelDownloadActor = defineActor({
           context.pipe(addUploaded(wanted), (result) => (result.ok ? reply.resolve(result.value) : reply.reject(result.error))),
         ),
       async remove(name) {
-        const rest = partOf(name);
-        const hadRest = runningPull(name) === undefined && existsSync(rest);
-        if (hadRest) await forget(rest);
+        const hadRest = runningPull(name) === undefined && (await deletePartialFiles(folder, name));
         const row = await refuseWhileAway(() => store.removeStoredModel(name));
         if (row === null) return hadRest;
         models().removed(name);

@@ -1,54 +1,130 @@
+import { stemOf } from '#contract/gguf/gguf-split.ts';
 import { GridError } from '#runtime/errors.ts';
 
-/** Where a model file comes from. */
-export interface ModelSource {
-  /** As it was asked for. */
+/** One file, or the first part of a multi-part model. */
+interface FileSource {
+  /** As the user gave it. */
   readonly text: string;
   readonly url: string;
-  /** The file name without its extension: the default name of the model. */
+  /** The default name of the model. */
   readonly name: string;
 }
 
-export const DEFAULT_HUB = 'https://huggingface.co';
+/** A repository of a hub, from which a file is still to be chosen. */
+export interface RepositorySource {
+  readonly text: string;
+  readonly hubUrl: string;
+  /** `OWNER/NAME` */
+  readonly repository: string;
+  readonly revision: string;
+  readonly quantization: string | undefined;
+  readonly name: string;
+}
 
-const FIX = 'give hf:OWNER/REPOSITORY/FILE.gguf (optionally with @REVISION), an http(s) URL that ends with .gguf, or a local file';
+export type ModelSource = FileSource | RepositorySource;
+
+/** Hugging Face, or a mirror with the same API. */
+export interface Hub {
+  /** Without a trailing slash. */
+  readonly url: string;
+  readonly token: string | undefined;
+}
+
+const DEFAULT_HUB = 'https://huggingface.co';
+/** Redirects to the default hub. A token would not follow that redirect. */
+const SHORT_HUB = 'https://hf.co';
+
+const FIX =
+  'give hf:OWNER/REPOSITORY[:QUANT] or hf:OWNER/REPOSITORY/FILE.gguf (optionally with @REVISION), an http(s) URL that ends with .gguf, or a local file or folder';
 const SEGMENT = /^[\w.-]+$/;
 
-function refuse(text: string, why: string): never {
-  throw new GridError('BAD_REQUEST', `${JSON.stringify(text.slice(0, 200))} is not a model to pull: ${why}`, { path: 'source', fix: FIX });
+/** Reads the values of `HF_ENDPOINT` and `HF_TOKEN`. An empty value counts as unset. */
+export function hubOf(endpoint = '', token = ''): Hub {
+  return { url: endpoint.trim().replace(/\/+$/, '') || DEFAULT_HUB, token: token.trim() || undefined };
 }
 
 /**
- * Reads `hf:owner/repository/path/file.gguf[@revision]` or an http(s) address.
+ * Reads `hf:OWNER/REPOSITORY[:QUANT][@REVISION]`, `hf:OWNER/REPOSITORY/PATH.gguf[@REVISION]` or an http(s) URL. The URL may be the
+ * hub's page of a repository or a file.
  *
- * @param hub address of the model hub, or of a mirror with the same paths
- * @throws GridError BAD_REQUEST with the forms that are known
+ * @throws GridError BAD_REQUEST with the known forms; BAD_CONFIGURATION when the source needs the hub and its URL is invalid
  */
-export function parseModelSource(text: string, hub: string = DEFAULT_HUB): ModelSource {
-  if (text.startsWith('hf:')) return fromHub(text, hub);
-  const url = URL.canParse(text) ? new URL(text) : refuse(text, 'it has none of the known forms');
-  if (url.protocol !== 'https:' && url.protocol !== 'http:') refuse(text, `the protocol ${url.protocol} is not supported`);
+export function parseModelSource(text: string, hubUrl: string = DEFAULT_HUB): ModelSource {
+  if (text.startsWith('hf:')) return fromShortForm(text, checkedHubUrl(hubUrl));
+  const given = URL.parse(text) ?? refuse(text, 'it has none of the known forms');
+  if (given.protocol !== 'https:' && given.protocol !== 'http:') refuse(text, `the protocol ${given.protocol} is not supported`);
   // It would end up in the log and in the list of models.
-  if (url.username !== '' || url.password !== '') refuse('', 'a URL must not contain a password');
-  return { text, url: url.href, name: nameOf(text, decodeURIComponent(url.pathname)) };
+  if (given.username !== '' || given.password !== '') refuse('', 'a URL must not contain a password');
+  const url = given.origin === SHORT_HUB ? new URL(given.href.replace(SHORT_HUB, DEFAULT_HUB)) : given;
+  const address = `${url.origin}${url.pathname}`;
+  const hub = [hubUrl, DEFAULT_HUB].find((known) => address.startsWith(`${known}/`));
+  if (hub !== undefined) {
+    const path = address.slice(hub.length + 1);
+    const [, repository, revision = 'main'] = /^([^/]+\/[^/]+?)(?<!\.gguf)(?:\/tree\/([^/]+))?\/?$/i.exec(path) ?? [];
+    if (repository !== undefined) return fromRepository(text, hub, repository, decoded(text, revision));
+    url.pathname = new URL(`${hub}/${path.replace(/^([^/]+\/[^/]+)\/blob\//, '$1/resolve/')}`).pathname;
+  }
+  return { text, url: url.href, name: nameOfFile(text, decoded(text, url.pathname)) };
 }
 
-function fromHub(text: string, hub: string): ModelSource {
-  const [path = '', revision = 'main', ...more] = text.slice('hf:'.length).split('@');
-  const segments = path.split('/');
-  if (more.length > 0 || segments.length < 3) refuse(text, 'it needs an owner, a repository and a file');
-  for (const segment of [...segments, revision]) {
+/** The URL that downloads a file of a repository. */
+export function resolveUrl(hubUrl: string, repository: string, revision: string, path: string): string {
+  return `${hubUrl}/${repository}/resolve/${encodeURIComponent(revision)}/${path.split('/').map(encodeURIComponent).join('/')}`;
+}
+
+function fromShortForm(text: string, hubUrl: string): ModelSource {
+  const [path = '', revision = 'main', ...more] = text.replace(/^hf:(\/\/)?/, '').split('@');
+  const [owner, name, ...file] = path.split('/');
+  if (more.length > 0) refuse(text, 'it has more than one revision');
+  if (name === undefined) refuse(text, 'it needs an owner and a repository');
+  if (file.length === 0) return fromRepository(text, hubUrl, path, decoded(text, revision));
+  checkSegments(text, `${path}/${decoded(text, revision)}`);
+  return { text, url: resolveUrl(hubUrl, `${owner}/${name}`, decoded(text, revision), file.join('/')), name: nameOfFile(text, path) };
+}
+
+function fromRepository(text: string, hubUrl: string, path: string, revision: string): RepositorySource {
+  const [repository = '', quantization, ...more] = path.split(':');
+  if (more.length > 0) refuse(text, 'it has more than one quantization');
+  checkSegments(text, [repository, revision, quantization ?? 'default'].join('/'));
+  const stem = repository.slice(repository.indexOf('/') + 1).replace(/(?<=.)[-_.]gguf$/i, '');
+  const name = checkedName(text, quantization === undefined ? stem : `${stem}:${quantization}`);
+  return { text, hubUrl, repository, revision, quantization, name };
+}
+
+function checkedHubUrl(hubUrl: string): string {
+  const url = URL.parse(hubUrl);
+  if (url !== null && /^https?:$/.test(url.protocol) && `${url.username}${url.password}${url.search}${url.hash}` === '') return hubUrl;
+  throw new GridError('BAD_CONFIGURATION', 'the coordinator’s HF_ENDPOINT is not an http(s) URL without a password or a query', {
+    fix: `restart the coordinator with a value such as ${DEFAULT_HUB}`,
+  });
+}
+
+function checkSegments(text: string, path: string): void {
+  for (const segment of path.split('/')) {
     if (!SEGMENT.test(segment) || segment === '.' || segment === '..')
       refuse(text, `${JSON.stringify(segment)} is not a valid path segment`);
   }
-  const [owner, repository, ...file] = segments;
-  return { text, url: `${hub}/${owner}/${repository}/resolve/${revision}/${file.join('/')}`, name: nameOf(text, path) };
 }
 
-function nameOf(text: string, path: string): string {
+function decoded(text: string, encoded: string): string {
+  try {
+    return decodeURIComponent(encoded);
+  } catch {
+    return refuse(text, 'it has an invalid % escape');
+  }
+}
+
+function nameOfFile(text: string, path: string): string {
   const file = path.split('/').at(-1) ?? '';
   if (!/\.gguf$/i.test(file)) refuse(text, 'the file does not end with .gguf');
-  const name = file.slice(0, -'.gguf'.length);
-  if (!/^[\w.:-]{1,100}$/.test(name)) refuse(text, 'its name has characters other than letters, digits, dot, dash, colon and underscore');
-  return name;
+  return checkedName(text, stemOf(file));
+}
+
+function checkedName(text: string, name: string): string {
+  if (/^[\w.:-]{1,120}$/.test(name)) return name;
+  return refuse(text, 'its name has more than 120 characters, or others than letters, digits, dot, dash, colon and underscore');
+}
+
+function refuse(text: string, why: string): never {
+  throw new GridError('BAD_REQUEST', `${JSON.stringify(text.slice(0, 200))} is not a model to pull: ${why}`, { path: 'source', fix: FIX });
 }

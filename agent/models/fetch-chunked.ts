@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { open, readFile, rm, stat, type FileHandle } from 'node:fs/promises';
+import { open, readFile, rm, stat, truncate, type FileHandle } from 'node:fs/promises';
 
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { expectOk, persist, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
@@ -65,7 +65,8 @@ async function fetchChunks(order: FileDelivery, target: Target, transfer: Transf
     let spoilt = 0;
     const before = await sizeOf(target.part);
     let received = before === order.size ? before : before - (before % CHUNK_BYTES);
-    await file.truncate(received);
+    // By path: Windows refuses to truncate through a handle that was opened for appending.
+    await truncate(target.part, received);
     onProgress(received);
     await persist(transfer, async ({ signal, moved }) => {
       if (received === order.size) return;

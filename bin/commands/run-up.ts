@@ -53,6 +53,7 @@ export async function runUp(options: UpOptions): Promise<void> {
       databaseUrl: process.env['DATABASE_URL'],
       redisUrl: process.env['REDIS_URL'],
       modelHubUrl: process.env['HF_ENDPOINT'],
+      modelHubToken: process.env['HF_TOKEN'],
       auditShare,
       keepMs,
       keepAnswersMs,

@@ -49,8 +49,7 @@ export class GgufBytes {
 
   /** The next `count` bytes as they stand in the window. */
   bytes(count: number): Uint8Array {
-    if (this.#position + count > this.#end)
-      this.refuse(`it needs ${count} bytes at ${this.#position}, and the header must end at ${this.#end}`);
+    if (this.#position + count > this.#end) this.#overrun('needs', count);
     const offset = this.#position - this.#windowStart;
     this.#position += count;
     if (offset + count <= this.#window.length) return this.#window.subarray(offset, offset + count);
@@ -58,9 +57,13 @@ export class GgufBytes {
   }
 
   skip(count: number): void {
-    if (this.#position + count > this.#end)
-      this.refuse(`it skips ${count} bytes at ${this.#position}, and the header must end at ${this.#end}`);
+    if (this.#position + count > this.#end) this.#overrun('skips', count);
     this.#position += count;
+  }
+
+  #overrun(verb: string, count: number): never {
+    const cause = this.#end === this.#source.size ? ', so the file is truncated or damaged' : '';
+    this.refuse(`it ${verb} ${count} bytes at ${this.#position}, and the header must end at ${this.#end}${cause}`);
   }
 
   #refill(position: number, count: number): Uint8Array {

@@ -10,9 +10,19 @@ import { BadGguf, type ByteSource, GgufBytes } from './gguf-bytes.ts';
 export interface GgufFrame {
   readonly version: number;
   readonly entries: ReadonlyMap<string, GgufValue>;
+  /** The bytes of each metadata entry in the file; `end` is excluded. */
+  readonly entryRanges: ReadonlyMap<string, EntryRange>;
+  readonly alignment: number;
+  /** The position in the file that tensor offsets count from. */
+  readonly dataOffset: number;
   readonly tensors: readonly GgufTensor[];
   /** Bytes of all tensors. */
   readonly weightBytes: number;
+}
+
+interface EntryRange {
+  readonly start: number;
+  readonly end: number;
 }
 
 const MIB = 1024 * 1024;
@@ -78,10 +88,11 @@ function array(bytes: GgufBytes): GgufValue {
   return { length, of };
 }
 
-function metadata(bytes: GgufBytes, count: number): Map<string, GgufValue> {
+function metadata(bytes: GgufBytes, count: number, ranges: Map<string, EntryRange>): Map<string, GgufValue> {
   const entries = new Map<string, GgufValue>();
   for (let i = 0; i < count; i++) {
     bytes.where = `metadata entry ${i}`;
+    const start = bytes.position;
     const key = bytes.string(GGUF_LIMITS.key, 'a key');
     if (!/^[\w.-]+$/.test(key)) bytes.refuse('its key has characters other than letters, digits, dot, dash and underscore');
     bytes.where = `metadata.${key}`;
@@ -89,6 +100,7 @@ function metadata(bytes: GgufBytes, count: number): Map<string, GgufValue> {
     const type = bytes.u32();
     if (type === GGUF_TYPE.string) entries.set(key, bytes.string(GGUF_LIMITS.string, 'a string'));
     else entries.set(key, type === GGUF_TYPE.array ? array(bytes) : scalar(bytes, type));
+    ranges.set(key, { start, end: bytes.position });
   }
   return entries;
 }
@@ -97,6 +109,8 @@ export interface GgufTensor {
   readonly name: string;
   /** In ggml's order: the row length first. */
   readonly dimensions: readonly number[];
+  /** The ggml type number. */
+  readonly type: number;
   readonly offset: number;
   readonly size: number;
 }
@@ -124,8 +138,9 @@ function tensors(bytes: GgufBytes, count: number): GgufTensor[] {
     if (count < 1 || count > GGUF_LIMITS.dimensions) bytes.refuse(`it has ${count} dimensions, 1 to ${GGUF_LIMITS.dimensions} are allowed`);
     const dimensions = Array.from({ length: count }, () => bytes.u64(Number.MAX_SAFE_INTEGER, 'a dimension'));
     if (dimensions.includes(0)) bytes.refuse('a dimension is 0');
-    const size = tensorSize(bytes, dimensions, bytes.u32());
-    places.push({ name, dimensions, size, offset: bytes.u64(Number.MAX_SAFE_INTEGER, 'its offset') });
+    const type = bytes.u32();
+    const size = tensorSize(bytes, dimensions, type);
+    places.push({ name, dimensions, type, size, offset: bytes.u64(Number.MAX_SAFE_INTEGER, 'its offset') });
   }
   return places;
 }
@@ -138,7 +153,8 @@ function checkPlaces(bytes: GgufBytes, places: readonly GgufTensor[], alignment:
   for (const { name, offset, size } of places) {
     bytes.where = `tensors.${name}`;
     if (offset !== expected) bytes.refuse(`it is at offset ${offset}, expected at ${expected}`);
-    if (start + offset + size > fileSize) bytes.refuse(`it ends at byte ${start + offset + size} of a file of ${fileSize}`);
+    if (start + offset + size > fileSize)
+      bytes.refuse(`it ends at byte ${start + offset + size} of a file of ${fileSize}, so the file is truncated`);
     expected = padded(offset + size);
   }
 }
@@ -155,7 +171,8 @@ export function readGgufFrame(source: ByteSource): GgufFrame {
   const version = bytes.u32();
   if (version !== 2 && version !== 3) bytes.refuse(`version ${version} is not supported, 2 and 3 are`);
   const tensorCount = bytes.u64(GGUF_LIMITS.tensors, 'the number of tensors');
-  const entries = metadata(bytes, bytes.u64(GGUF_LIMITS.metadata, 'the number of metadata entries'));
+  const entryRanges = new Map<string, EntryRange>();
+  const entries = metadata(bytes, bytes.u64(GGUF_LIMITS.metadata, 'the number of metadata entries'), entryRanges);
 
   bytes.where = 'metadata.general.alignment';
   const alignment = entries.get('general.alignment') ?? 32;
@@ -164,7 +181,9 @@ export function readGgufFrame(source: ByteSource): GgufFrame {
   }
   const places = tensors(bytes, tensorCount);
   checkPlaces(bytes, places, alignment, source.size);
-  return { version, entries, tensors: places, weightBytes: places.reduce((sum, { size }) => sum + size, 0) };
+  const dataOffset = Math.ceil(bytes.position / alignment) * alignment;
+  const weightBytes = places.reduce((sum, { size }) => sum + size, 0);
+  return { version, entries, entryRanges, alignment, dataOffset, tensors: places, weightBytes };
 }
 
 export function textOf({ entries }: GgufFrame, key: string): string | null {

@@ -19,7 +19,7 @@ export const ContextSize = z.number().int().min(64).max(1_048_576);
 const Adapting = { base: ModelName.optional(), scale: AdapterScale.optional() };
 
 export const PullModel = z.strictObject({
-  /** `hf:OWNER/REPOSITORY/FILE.gguf[@REVISION]` or an http(s) address. */
+  /** `hf:OWNER/REPOSITORY[:QUANT][@REVISION]`, `hf:OWNER/REPOSITORY/FILE.gguf[@REVISION]` or an http(s) address. */
   source: z.string().min(1).max(2_000),
   name: ModelName.optional(),
   sha256: Sha256.optional(),
@@ -64,6 +64,10 @@ export interface PullReport {
   readonly size: number | null;
   readonly reason: string | null;
   readonly fix: string | null;
+  /** The file that was chosen from a repository; the first part of a multi-part model. */
+  readonly file?: string;
+  /** Set while the pull waits for the server's rate limit: when it continues (wall clock, ms). */
+  readonly resumesAt?: number | undefined;
   /** The error code of a failed pull, if it has one. */
   readonly code?: string;
 }

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
 
+import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 
 import type { GridClient } from './grid-client.ts';
@@ -24,10 +24,10 @@ export interface CutOptions {
 
 /** Reads the file once, for the names of the whole and of its parts. */
 export async function cutFile(
-  path: string,
-  size: number,
+  source: ByteFile,
   { most = OBJECT_LIMIT, partBytes = PART_BYTES, onRead }: CutOptions = {},
 ): Promise<CutFile> {
+  const { size } = source;
   const whole = createHash('sha256');
   const parts: ObjectRef[] = [];
   const step = size > most ? partBytes : size;
@@ -35,10 +35,10 @@ export async function cutFile(
   for (let start = 0; start < size; start += step) {
     const end = Math.min(start + step, size);
     const part = createHash('sha256');
-    for await (const chunk of createReadStream(path, { start, end: end - 1, highWaterMark: 1024 * 1024 })) {
-      whole.update(chunk as Uint8Array);
-      if (step < size) part.update(chunk as Uint8Array);
-      onRead?.((read += (chunk as Uint8Array).length));
+    for await (const chunk of source.read(start, end)) {
+      whole.update(chunk);
+      if (step < size) part.update(chunk);
+      onRead?.((read += chunk.length));
     }
     if (step < size) parts.push({ sha256: part.digest('hex'), size: end - start });
   }
@@ -49,15 +49,23 @@ export async function cutFile(
 /** Sends what the grid does not have yet, part by part. */
 export async function uploadParts(
   client: Pick<GridClient, 'upload'>,
-  path: string,
+  source: ByteFile,
   { parts }: CutFile,
-  onPart: (bytes: number) => void,
+  onSent: (bytes: number) => void,
 ): Promise<void> {
   let start = 0;
   for (const part of parts) {
-    const [first, last] = [start, start + part.size - 1];
-    await client.upload(part, parts.length === 1 ? { file: path } : { open: () => createReadStream(path, { start: first, end: last }) });
+    const first = start;
+    await client.upload(part, {
+      async *open() {
+        let sent = first;
+        for await (const chunk of source.read(first, first + part.size)) {
+          yield chunk;
+          if ((sent += chunk.length) < first + part.size) onSent(sent);
+        }
+      },
+    });
     start += part.size;
-    onPart(start);
+    onSent(start);
   }
 }

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { Receipt, type ReceiptCheck } from '#contract/receipts/receipt.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
+import { diskFile } from '#runtime/files/disk-file.ts';
 
 import { cutFile } from '../upload-parts.ts';
 import { RECORDS, type SavedFile, savedShardsIn, shardName, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
@@ -68,7 +69,7 @@ export class ResultsCheck {
     const file = path.join(this.#folder, name);
     const there = await stat(file).catch(() => null);
     if (there === null || there.isDirectory()) return outputCheck(false, 'the folder has no file of this shard');
-    const isProven = there.size === output.size && (await cutFile(file, there.size)).file.sha256 === output.sha256;
+    const isProven = there.size === output.size && (await cutFile(diskFile(file, there.size))).file.sha256 === output.sha256;
     return outputCheck(isProven, `${name} ${isProven ? 'is' : 'is not'} the output that was agreed on`);
   }
 

@@ -147,7 +147,7 @@ describe('models that are pulled', () => {
     });
     await broken.close();
     expect(await grid.corpgrid('models', 'pull', 'tiny')).toMatchObject({ code: 2, stderr: expect.stringContaining('there is no file') });
-    expect(await grid.corpgrid('models', 'pull', 'hf:a/b')).toMatchObject({ code: 2, stderr: expect.stringContaining('hf:OWNER') });
+    expect(await grid.corpgrid('models', 'pull', 'hf:a')).toMatchObject({ code: 2, stderr: expect.stringContaining('hf:OWNER') });
     expect((await models()).map((m) => m.name)).not.toContain('broken');
   });
 });

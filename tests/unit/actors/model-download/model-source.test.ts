@@ -21,7 +21,7 @@ describe('where a model comes from', () => {
 
   it.each([
     'tiny',
-    'hf:a/b',
+    'hf:a',
     'hf:a/b/c.safetensors',
     'hf:a/../c.gguf',
     'hf:a/b/../../../etc/x.gguf',

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { diskFile } from '#runtime/files/disk-file.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { ObjectSource } from '#sdk/client/grid-client.ts';
 import { cutFile, uploadParts } from '#sdk/client/upload-parts.ts';
@@ -13,8 +14,8 @@ it('a file that is larger than an object goes up in parts, which are the file ag
   const bytes = Buffer.from('0123456789');
   await writeFile(file, bytes);
   const whole = { sha256: sha256Hex(bytes), size: 10 };
-  expect(await cutFile(file, 10, { most: 10, partBytes: 4 })).toEqual({ file: whole, parts: [whole] });
-  const cut = await cutFile(file, 10, { most: 9, partBytes: 4 });
+  expect(await cutFile(diskFile(file, 10), { most: 10, partBytes: 4 })).toEqual({ file: whole, parts: [whole] });
+  const cut = await cutFile(diskFile(file, 10), { most: 9, partBytes: 4 });
   expect(cut.file).toEqual(whole);
   const sent: string[] = [];
   const told: number[] = [];
@@ -29,7 +30,7 @@ it('a file that is larger than an object goes up in parts, which are the file ag
       return true;
     },
   };
-  await uploadParts(client, file, cut, (total) => told.push(total));
+  await uploadParts(client, diskFile(file, 10), cut, (total) => told.push(total));
   expect([sent, told]).toEqual([
     ['0123', '4567', '89'],
     [4, 8, 10],

@@ -1,0 +1,182 @@
+import { backoffMs } from '#runtime/actor/backoff.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { Hub } from './model-source.ts';
+
+/** What the HTTP requests of one pull share. */
+export interface HttpSession {
+  /** Its token is sent to its origin only. */
+  readonly hub?: Hub;
+  readonly signal: AbortSignal;
+  readonly after: (ms: number, run: () => void) => Cancellable;
+  readonly random: () => number;
+  /** Called with the length of a wait for a rate limit, and with null when the wait is over. */
+  readonly onRateLimit?: (ms: number | null) => void;
+}
+
+/** One try of some work. */
+export interface Attempt {
+  /** Aborted when the session ends, or when `progressed` was not called for 30 s. */
+  readonly signal: AbortSignal;
+  progressed(): void;
+}
+
+const MAX_TRIES = 6;
+const BACKOFF = { minMs: 500, maxMs: 30_000, jitter: 0.5 };
+const STALL_MS = 30_000;
+const MAX_REDIRECTS = 5;
+/** Hugging Face counts requests in windows of five minutes. A server that announces a much longer wait fails the pull. */
+const MAX_RATE_LIMIT_MS = 15 * 60_000;
+const SET_TOKEN = 'restart the coordinator with HF_TOKEN set to a read token of an account that has access';
+
+/** A response that is worth retrying after the time that the server announced. */
+class RateLimited extends Error {
+  readonly waitMs: number;
+
+  constructor(status: number, waitMs: number) {
+    super(`the server answered ${status} and asked to wait ${waitMs / 1000} s`);
+    this.waitMs = waitMs;
+  }
+}
+
+/**
+ * Runs `work` until it succeeds, throws a GridError, or has failed six times in a row without an increase of `position`.
+ *
+ * @throws GridError MODEL_FAILED
+ */
+export async function withRetries<T>(
+  session: HttpSession,
+  work: (attempt: Attempt) => Promise<T>,
+  position: () => Promise<number> = async () => 0,
+): Promise<T> {
+  let furthest = await position();
+  for (let failures = 1; ; failures++) {
+    try {
+      return await attempt(session, work);
+    } catch (error) {
+      session.signal.throwIfAborted();
+      if (error instanceof GridError) throw error;
+      // Receiving bytes is not progress: a server that restarts from the beginning each time would send the same bytes for ever.
+      const reached = await position();
+      if (reached > furthest) failures = 1;
+      furthest = Math.max(furthest, reached);
+      const limit = error instanceof RateLimited ? error.waitMs : null;
+      if (failures === MAX_TRIES || (limit ?? 0) > MAX_RATE_LIMIT_MS) {
+        const tries = failures === MAX_TRIES ? ` ${MAX_TRIES} times without progress` : '';
+        throw new GridError('MODEL_FAILED', `the download failed${tries}: ${reasonOf(error)}`, {
+          fix: 'pull it again later: the download resumes where it stopped',
+          cause: error,
+        });
+      }
+      // The announced time is rounded to seconds.
+      const waitMs = limit === null ? backoffMs(failures, BACKOFF, session.random) : limit + 1000;
+      if (limit !== null) session.onRateLimit?.(waitMs);
+      await pause(session, waitMs);
+      if (limit !== null) session.onRateLimit?.(null);
+    }
+  }
+}
+
+/**
+ * Sends a GET request and follows redirects itself: the hub names a file's SHA-256 in the redirect, and its token must not follow
+ * a redirect to another origin, such as its CDN.
+ *
+ * @returns a response with status 200 or 206
+ * @throws GridError MODEL_FAILED for a final refusal; another error for what `withRetries` should retry
+ */
+export async function get(
+  { hub }: HttpSession,
+  url: string,
+  headers: Readonly<Record<string, string>>,
+  signal: AbortSignal,
+): Promise<{ response: Response; url: string; sha256: string | undefined }> {
+  let at = new URL(url);
+  let sha256: string | undefined;
+  let isHub = true;
+  for (let hop = 0; hop <= MAX_REDIRECTS; hop++) {
+    isHub &&= hub !== undefined && at.origin === URL.parse(hub.url)?.origin;
+    const token = isHub ? hub?.token : undefined;
+    const response = await fetch(at, { headers: { ...headers, ...authorization(token) }, redirect: 'manual', signal });
+    sha256 ??= /^"?([0-9a-f]{64})"?$/.exec(response.headers.get('x-linked-etag') ?? '')?.[1];
+    if (response.status === 200 || response.status === 206) return { response, url: at.href, sha256 };
+    await response.body?.cancel();
+    const location = response.headers.get('location');
+    if (response.status < 300 || response.status >= 400 || location === null) {
+      throw retryableError(response) ?? (isHub ? hubRefusal(response, token !== undefined) : null) ?? refusal(response.status);
+    }
+    at = new URL(location, at);
+    if (!/^https?:$/.test(at.protocol)) throw new GridError('MODEL_FAILED', 'the server redirects to a URL that is not http(s)');
+  }
+  throw new GridError('MODEL_FAILED', `the server redirects more than ${MAX_REDIRECTS} times`);
+}
+
+function authorization(token: string | undefined): { authorization?: string } {
+  if (token === undefined) return {};
+  // `fetch` would quote an invalid header value in its error.
+  if (/^[!-~]+$/.test(token)) return { authorization: `Bearer ${token}` };
+  throw new GridError('BAD_CONFIGURATION', 'the coordinator’s HF_TOKEN contains spaces or non-ASCII characters', { fix: SET_TOKEN });
+}
+
+function retryableError({ status, headers }: Response): Error | null {
+  if (status !== 429 && status < 500) return null;
+  // `RateLimit: "resolvers";r=0;t=55` (https://huggingface.co/docs/hub/rate-limits). It is also sent while requests remain.
+  const exhausted = (headers.get('ratelimit') ?? '').split(',').filter((item) => /;\s*r\s*=\s*0\b/.test(item));
+  const waits = exhausted.map((item) => Number(/;\s*t\s*=\s*(\d+)/.exec(item)?.[1]));
+  const retryAfter = headers.get('retry-after') ?? '';
+  waits.push(/^\d+$/.test(retryAfter) ? Number(retryAfter) : (Date.parse(retryAfter) - Date.parse(headers.get('date') ?? '')) / 1000);
+  const seconds = Math.max(...waits.filter((wait) => wait >= 0));
+  return seconds >= 0 ? new RateLimited(status, seconds * 1000) : new Error(`the server answered ${status}`);
+}
+
+/** The hub names the cause in `X-Error-Code`. Without a token, it answers 401 both for a private and for a missing repository. */
+function hubRefusal({ status, headers }: Response, hasToken: boolean): GridError | null {
+  const code = headers.get('x-error-code');
+  const refuse = (why: string, fix: string): GridError =>
+    new GridError('MODEL_FAILED', `the hub answered ${status}: ${why}`, { path: 'source', fix });
+  if (code === 'GatedRepo') return refuse('the repository is gated', `accept its terms on the hub, and ${SET_TOKEN}`);
+  if (code === 'RevisionNotFound') return refuse('the repository has no such revision', 'check the part after @');
+  if (code === 'EntryNotFound') return refuse('the repository has no such file', 'check the path, or give hf:OWNER/REPOSITORY[:QUANT]');
+  if (status === 401 && hasToken && code !== 'RepoNotFound') return refuse('HF_TOKEN is invalid or has expired', SET_TOKEN);
+  if (code === 'RepoNotFound' || status === 401)
+    return refuse('the repository does not exist or is private', `check its name; if it is private, ${SET_TOKEN}`);
+  return status === 403 && hasToken ? refuse('HF_TOKEN has no access to the repository', SET_TOKEN) : null;
+}
+
+function refusal(status: number): GridError {
+  return new GridError('MODEL_FAILED', `the server answered ${status}`, {
+    path: 'source',
+    fix: status === 401 || status === 403 ? 'the file is not public; download it yourself and give the local file' : 'check the address',
+  });
+}
+
+async function attempt<T>({ signal, after }: HttpSession, work: (attempt: Attempt) => Promise<T>): Promise<T> {
+  const stalled = new AbortController();
+  const start = (): Cancellable => after(STALL_MS, () => stalled.abort(new Error(`nothing was received for ${STALL_MS} ms`)));
+  let timer = start();
+  const progressed = (): void => {
+    timer.cancel();
+    timer = start();
+  };
+  try {
+    return await work({ signal: AbortSignal.any([signal, stalled.signal]), progressed });
+  } finally {
+    timer.cancel();
+  }
+}
+
+async function pause({ signal, after }: HttpSession, ms: number): Promise<void> {
+  const over = Promise.withResolvers<void>();
+  const end = (): void => over.resolve();
+  const timer = after(ms, end);
+  signal.addEventListener('abort', end);
+  if (!signal.aborted) await over.promise;
+  timer.cancel();
+  signal.removeEventListener('abort', end);
+  signal.throwIfAborted();
+}
+
+function reasonOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  return error.cause instanceof Error ? `${error.message}: ${error.cause.message}` : error.message;
+}

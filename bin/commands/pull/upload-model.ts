@@ -1,0 +1,59 @@
+import { checkModel } from '#actors/model-download/check-model.ts';
+import { gib } from '#bin/terminal/gib.ts';
+import { withProgress } from '#bin/terminal/progress.ts';
+import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
+import { ModelName, type PullModel, type PullReport } from '#contract/inference/models.ts';
+import { MODEL_LIMIT } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { type CutFile, cutFile, uploadParts } from '#sdk/client/upload-parts.ts';
+
+import { followPull } from './follow-pull.ts';
+import { openLocalModel } from './local-model.ts';
+
+/** Uploads a model from this machine and returns its name. Everything that is quick to check is checked before the weights are read. */
+export async function uploadModel(client: GridClient, { source, sha256, ...wanted }: PullModel): Promise<string> {
+  if (wanted.scale !== undefined && wanted.base === undefined) {
+    throw new GridError('BAD_REQUEST', 'a scale applies only to an adapter', {
+      path: '--scale',
+      fix: 'give the adapter’s base model with --base',
+    });
+  }
+  const local = await openLocalModel(source);
+  if (local.file.size > MODEL_LIMIT)
+    throw new GridError('TOO_LARGE', `a model file can be at most ${gib(MODEL_LIMIT)}`, { path: 'source' });
+  const name = checkedName(wanted.name ?? local.name);
+  // Only the grid knows whether an adapter fits its base.
+  if (wanted.base === undefined) await checkModel(local.file);
+  if ((await client.whoami()).role !== 'admin') {
+    throw new GridError('FORBIDDEN', 'adding a model requires an admin key', { fix: 'ask an administrator of the grid' });
+  }
+  const { file, parts } = await sendFile(client, local.file, sha256);
+  const model = { ...wanted, name, file };
+  if (parts.length > 1) return followPull(client, (await client.post('/api/models/parts', { ...model, parts })) as PullReport, 'joining');
+  await client.postLong('/api/models', model);
+  return name;
+}
+
+function checkedName(given: string): string {
+  const name = ModelName.safeParse(given);
+  if (name.success) return name.data;
+  throw new GridError('BAD_REQUEST', `invalid model name: ${name.error.issues[0]?.message}`, {
+    path: '--name',
+    fix: 'choose another name, such as --name Qwen/Qwen3-8B',
+  });
+}
+
+/** Reads the file twice: for its hash, and to upload it. @throws GridError HASH_MISMATCH before anything is sent */
+function sendFile(client: GridClient, file: ByteFile, expected: string | undefined): Promise<CutFile> {
+  return withProgress(async (progress) => {
+    const show = (done: string) => (bytes: number) => progress.update(`${done} ${gib(bytes)} of ${gib(file.size)}`);
+    const cut = await cutFile(file, { onRead: show('read') });
+    const { sha256 } = cut.file;
+    if (expected !== undefined && expected !== sha256) {
+      throw new GridError('HASH_MISMATCH', `the file's SHA-256 is ${sha256}`, { path: '--sha256' });
+    }
+    await uploadParts(client, file, cut, show('uploaded'));
+    return cut;
+  });
+}
