@@ -29,7 +29,7 @@ import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
 import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
 import { SeenEpochs } from './seen-epochs.ts';
 import {
-  canAudit, commandInItsWords, endForItsTenant, GENERATION_2, inItsWords, receiptInItsWords, refusalOf, taskInItsWords, tenantInItsWords,
+  canAudit, commandInItsWords, endForItsTenant, GENERATION_2, inItsWords, lacksTokenizer, receiptInItsWords, refusalOf, taskInItsWords, tenantInItsWords,
 } from './spoken-version.ts'; // prettier-ignore
 import { takeBack } from './stray-leases.ts';
 import { createVoteRelay } from './vote-relay.ts';
@@ -446,6 +446,7 @@ export const deviceActor = defineActor({
         generations.begin(owner, { type: 'generate', generation, model, ...spoken, ...whose, ...kept, ...signed }, command, home);
       },
       compute({ generation, model, task, tenant, owner }) {
+        if (lacksTokenizer(task, features)) return refuseAsTooOld(generation, owner);
         if (task.kind === 'audit' && !canAudit(task.request, features))
           return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
         const whose = tenantInItsWords(tenant, features);

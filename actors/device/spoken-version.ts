@@ -48,6 +48,20 @@ const ADDED_BIASES = 'added-biases';
 /** What agents say that use what they have computed of a prompt again for its tenant only. */
 const TENANT_CACHES = 'tenant-caches';
 
+/** Features for the request fields and tasks of the same names in contract/inference/generation.ts. */
+const REPETITION_PENALTY = 'repetition-penalty';
+const INFILL = 'infill';
+const TOKENIZER = 'tokenizer';
+
+/** The feature reported by agents that accept tool names of more than SHORT_TOOL_NAME characters. */
+const LONG_TOOL_NAMES = 'long-tool-names';
+const SHORT_TOOL_NAME = 64;
+
+function hasLongToolName({ toolUse, messages = [] }: GenerationRequest): boolean {
+  const isLong = ({ name }: { readonly name: string }): boolean => name.length > SHORT_TOOL_NAME;
+  return toolUse?.tools.some(isLong) === true || messages.some(({ toolCalls }) => toolCalls?.some(isLong));
+}
+
 const FIRST_VERSION = new Set(['messages', 'sampling', 'maxTokens', 'temperature', 'topP', 'seed', 'stop']);
 
 /**
@@ -60,6 +74,9 @@ export function inItsWords(request: GenerationRequest, features: ReadonlySet<str
   if (request.sampling.stop.length > FEW_STOPS && !features.has(MANY_STOPS)) return null;
   if (request.sampling.includeStop !== undefined && !features.has(INCLUDED_STOPS)) return null;
   if (request.controlTokens === true && !features.has(CONTROL_TOKENS)) return null;
+  if (request.sampling.repetition !== undefined && !features.has(REPETITION_PENALTY)) return null;
+  if (request.suffix !== undefined && !features.has(INFILL)) return null;
+  if (!features.has(LONG_TOOL_NAMES) && hasLongToolName(request)) return null;
   if (request.thinking !== undefined && !features.has(THOUGHTS)) return null;
   if (!features.has(IMAGES) && hasImages(request)) return null;
   if (features.has(GENERATION_2)) return request;
@@ -112,7 +129,10 @@ export function commandInItsWords(command: RunCommand, features: ReadonlySet<str
  * Whether an agent draws the tokens of a request as auditors do. One that does not still answers it, but neither signs nor audits such answers:
  * honest devices would be struck. Penalties add up to a ban, which makes a difference only under a grammar.
  */
-function drawsAlike({ sampling, grammar }: GenerationRequest, features: ReadonlySet<string>): boolean {
+function drawsAlike({ sampling, grammar, toolUse }: GenerationRequest, features: ReadonlySet<string>): boolean {
+  // An extreme repetition penalty rounds probabilities to 0, and an audit cannot rank those tokens when a grammar allows no others.
+  const { penalty = 1 } = sampling.repetition ?? {};
+  if ((penalty < 0.8 || penalty > 2) && (grammar !== undefined || toolUse !== undefined)) return false;
   const isBiased = sampling.logitBias !== undefined || (grammar !== undefined && (sampling.frequencyPenalty ?? 0) > 0);
   return !isBiased || features.has(ADDED_BIASES);
 }
@@ -127,6 +147,11 @@ export function receiptInItsWords(request: GenerationRequest, features: Readonly
   if (!drawsAlike(request, features)) return {};
   if (features.has(RECEIPTS_2)) return { receipt: 2 };
   return features.has(RECEIPTS) ? { receipt: true } : {};
+}
+
+/** Whether the task is one of the tokenizer that the agent does not know. */
+export function lacksTokenizer({ kind }: ModelTask, features: ReadonlySet<string>): boolean {
+  return (kind === 'tokenize' || kind === 'detokenize') && !features.has(TOKENIZER);
 }
 
 /** A task as an agent can read it: an older auditor looks at the tokens alone. */

@@ -28,6 +28,8 @@ export interface TaskValues {
   readonly from: number;
   readonly vectors?: readonly Uint8Array[] | undefined;
   readonly scores?: readonly number[] | undefined;
+  readonly tokens?: readonly number[] | undefined;
+  readonly text?: string | undefined;
   readonly gaps?: readonly number[] | undefined;
   readonly prompt?: string | undefined;
   readonly texts?: readonly [before: string, own: string] | undefined;

@@ -396,9 +396,9 @@ export const generationActor = defineActor({
         attempt.said.add(text);
         show(tokens, text, logprobs);
       },
-      values({ generation: id, sequence, from, vectors, scores, gaps, prompt: computedPrompt, texts }) {
+      values({ generation: id, sequence, from, vectors, scores, gaps, prompt: computedPrompt, texts, tokens, text }) {
         if (!accepts(attempt, id, sequence)) return;
-        const count = Math.max(vectors?.length ?? 0, scores?.length ?? 0, gaps?.length ?? 0);
+        const count = Math.max(vectors?.length ?? 0, scores?.length ?? 0, gaps?.length ?? 0, (tokens ?? text) === undefined ? 0 : 1);
         if (from + count > mostValues(work)) return tooMuch();
         if (from + count <= attempt.values) return stillAtWork();
         attempt.values = from + count;
@@ -414,6 +414,8 @@ export const generationActor = defineActor({
           gaps: gaps?.slice(skip),
           prompt: computedPrompt,
           texts,
+          tokens,
+          text,
         });
         values = from + count;
       },

@@ -126,6 +126,9 @@ export function mostValues(work: Work): number {
       return task.inputs.length;
     case 'rerank':
       return task.documents.length;
+    case 'tokenize':
+    case 'detokenize':
+      return 1;
     case 'score':
       return task.tokens.length;
     case 'audit':

@@ -14,13 +14,6 @@ export type Filters = Pick<
   'temperature' | 'topP' | 'topK' | 'minP' | 'frequencyPenalty' | 'presencePenalty' | 'logitBias' | 'seed' | 'unsortedDraws' | 'logprobs'
 >;
 
-/** How often each token stands in an answer. */
-export function countsOf(tokens: readonly number[]): Map<number, number> {
-  const counts = new Map<number, number>();
-  for (const token of tokens) counts.set(token, (counts.get(token) ?? 0) + 1);
-  return counts;
-}
-
 /** Whether tokens that stood in the answer before count for less. */
 export function isPenalised({ frequencyPenalty = 0, presencePenalty = 0 }: Filters): boolean {
   return frequencyPenalty !== 0 || presencePenalty !== 0;

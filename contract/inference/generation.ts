@@ -65,6 +65,12 @@ export const SamplingOptions = z.strictObject({
   frequencyPenalty: z.number().min(-2).max(2).optional(),
   presencePenalty: z.number().min(-2).max(2).optional(),
   /**
+   * llama.cpp's repetition penalty: the logit of each token among the last `window` of prompt and completion is divided by `penalty`, or
+   * multiplied if it is negative. The frequency and presence penalties then count in that window too. Only for agents with the feature
+   * `repetition-penalty`.
+   */
+  repetition: z.strictObject({ penalty: z.number().min(0.01).max(100), window: Count.min(1).max(NO_TOKEN_LIMIT) }).optional(),
+  /**
    * Added to logits before anything else; -100 bans a token unless a grammar allows no other, 100 all but forces it. Agents without the feature
    * `added-biases` pass over a bias on an end of the model, and take -100 for minus infinity.
    */
@@ -87,7 +93,12 @@ export const SamplingOptions = z.strictObject({
 });
 export type SamplingOptions = z.infer<typeof SamplingOptions>;
 
-const FunctionName = z.string().regex(/^[A-Za-z0-9_.-]{1,64}$/);
+/** Names of more than 64 characters are only for agents with the feature `long-tool-names`. */
+export const MAX_TOOL_NAME = 200;
+const FunctionName = z
+  .string()
+  .max(MAX_TOOL_NAME)
+  .regex(/^[A-Za-z0-9_.-]+$/);
 const CallId = z.string().min(1).max(100);
 
 /** A call that the assistant made in an earlier turn. `arguments` is JSON text. */
@@ -159,6 +170,8 @@ const requestFields = {
   prompt: z.union([Text, Prompt]).optional(),
   /** Where the text of `prompt` has the name of a control token, that token is meant. Only for agents with the feature `control-tokens`. */
   controlTokens: z.boolean().optional(),
+  /** The text after the completion, which fills the gap between it and a text `prompt`. Only for agents with the feature `infill`. */
+  suffix: Text.optional(),
   sampling: SamplingOptions,
   toolUse: ToolUse.optional(),
   /** GBNF, as llama.cpp reads it; the answer is a word of it. An end of the model counts only where the grammar can end. */
@@ -230,10 +243,22 @@ export const ReattachedMessage = z.strictObject({
 
 const Input = z.union([Text, Prompt]);
 
+/** The maximum number of tokens that a `tokenize` task returns. They fit into one message. */
+export const MAX_TOKENIZED = 500_000;
+
+/** Only for agents with the feature `tokenizer`. Each has one value. */
+const TokenizerTask = z.discriminatedUnion('kind', [
+  /** `addSpecial` adds the begin and end tokens that the model expects around a text. */
+  z.strictObject({ kind: z.literal('tokenize'), text: Text, controlTokens: z.boolean(), addSpecial: z.boolean() }),
+  z.strictObject({ kind: z.literal('detokenize'), tokens: tokenList(0, MAX_TOKENIZED) }),
+]);
+export type TokenizerTask = z.infer<typeof TokenizerTask>;
+
 /** Work on a model whose result is numbers, not an answer. Values come in the order of the inputs, then the end. */
 export const ModelTask = z.discriminatedUnion('kind', [
   /** One vector for each input, of unit length. */
   z.strictObject({ kind: z.literal('embedding'), inputs: z.array(Input).min(1).max(2048) }),
+  ...TokenizerTask.options,
   /** One score for each document, higher is better. */
   z.strictObject({ kind: z.literal('rerank'), query: Text, documents: z.array(Text).min(1).max(2048) }),
   /** Teacher-forced: one prefill over prompt and `tokens`; for each token its log-probability and its gap to the likeliest one. */
@@ -298,6 +323,10 @@ export const ValuesMessage = z.strictObject({
   vectors: z.array(Bytes).max(2048).optional(),
   /** rerank. */
   scores: z.array(z.number()).max(2048).optional(),
+  /** tokenize. */
+  tokens: tokenList(0, MAX_TOKENIZED).optional(),
+  /** detokenize. */
+  text: Text.optional(),
   /** score: log-probability of each token, and max logit minus its logit. */
   logprobs: z.array(z.number()).max(100_000).optional(),
   gaps: z.array(z.number()).max(100_000).optional(),

@@ -62,7 +62,7 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, { task, va
       const { results } = await ask('/rerank', { query: task.query, documents }, Ranks);
       values({ from, scores: inOrder(results, documents.length).map(({ relevance_score: score }) => scoreOf(score)) });
     }
-  } else throw new ServedError('UNSUPPORTED', 'a served engine computes vectors and scores of documents only');
+  } else throw new ServedError('UNSUPPORTED', `the server behind this model does not offer the task '${task.kind}'`);
   return promptTokens;
 }
 

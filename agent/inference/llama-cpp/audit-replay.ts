@@ -2,13 +2,14 @@ import { GgmlType, type Token } from 'node-llama-cpp';
 
 import { type GenerationRequest, type ModelTask, positionSeed } from '#contract/inference/generation.ts';
 
-import type { Place } from '../thoughts.ts';
+import { PenaltyHistory } from '../penalty-history.ts';
 import { type Distribution, uniform } from '../token-sampler.ts';
 import { createAnswerText } from './answer-text.ts';
 import { engineDraw } from './engine-draw.ts';
 import type { LoadedModel } from './engine.ts';
 import type { GrammarState } from './grammar.ts';
 import { distanceBetween } from './last-likelihoods.ts';
+import type { PromptTokens } from './prompt.ts';
 import { type Candidate, candidatesOf, deviationOf, FAR } from './token-deviation.ts';
 
 export type AuditTask = Extract<ModelTask, { kind: 'audit' }>;
@@ -61,13 +62,16 @@ export interface Replay {
   apart(signed: readonly number[], own: readonly number[]): number;
 }
 
-/** @param place where the prompt left the model */
-export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, grammarOf }: ReplayOptions, place: Place): Replay {
+export function createReplay(
+  { request, tokens, outcome }: AuditTask,
+  { loaded, grammarOf }: ReplayOptions,
+  { tokens: prompt, place }: PromptTokens,
+): Replay {
   const { sampling } = request;
   const ofAnswer = grammarOf(request.grammar);
   const text = createAnswerText({ loaded, request, place });
   let grammar = text.thinking ? undefined : ofAnswer;
-  const counts = new Map<number, number>();
+  const history = new PenaltyHistory(sampling, prompt);
   const rounding = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
   // To a grammar an end that only the chat template knows is text: it may have refused the end that was drawn, and allowed another.
   const isAnyEndGood = ofAnswer === undefined || [...loaded.template.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
@@ -95,7 +99,7 @@ export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, 
 
   function gapOf(drawn: number | null, raw: Distribution | undefined, wanted: (token: number) => boolean): number {
     if (raw === undefined) return drawn === null || grammar?.allows(drawn) === false ? FAR : 0;
-    const sorted = candidatesOf(raw, sampling, counts);
+    const sorted = candidatesOf(raw, sampling, history.counts);
     // Several may be as good: a model has more than one end, and behind a whole JSON object nothing else may stand.
     const good = sorted.filter((candidate) => wanted(candidate.token)).slice(0, MOST_ENDS);
     return Math.min(FAR, ...good.map(({ token }) => gapTo(token, drawn, sorted)));
@@ -123,7 +127,7 @@ export function createReplay({ request, tokens, outcome }: AuditTask, { loaded, 
       if (token === undefined) return outcome === 'length' || stopped ? 0 : Math.max(0, gapOf(drawn, raw, text.isEnd) - rounding.place);
       const gap = stopped || text.isEnd(token) ? FAR : gapOf(drawn, raw, (other) => other === token);
       if (gap < FAR) grammar?.accept(token);
-      counts.set(token, (counts.get(token) ?? 0) + 1);
+      history.push(token);
       stopped ||= text.push(token).stopped;
       grammar = text.thinking ? undefined : ofAnswer;
       position += 1;

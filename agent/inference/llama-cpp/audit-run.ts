@@ -1,11 +1,12 @@
 import type { ControlledEvaluateInputItem, LlamaContextSequence, Token } from 'node-llama-cpp';
 
-import { type GenerationRequest, positionSeed } from '#contract/inference/generation.ts';
+import { type GenerationRequest, positionSeed, type SamplingOptions } from '#contract/inference/generation.ts';
 import { textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import type { TaskValues } from '../host-protocol.ts';
-import { countsOf, type Distribution, isPenalised } from '../token-sampler.ts';
+import { PenaltyHistory } from '../penalty-history.ts';
+import { type Distribution, isPenalised } from '../token-sampler.ts';
 import { wholeText } from './answer-text.ts';
 import { type AuditTask, createReplay, type ReplayOptions } from './audit-replay.ts';
 import type { LoadedModel } from './engine.ts';
@@ -14,7 +15,7 @@ import { prefill } from './prefill.ts';
 import type { PromptTokens } from './prompt.ts';
 import type { Turns } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';
-import { samplerOptions } from './token-source.ts';
+import { repetitionOptions, samplerOptions } from './token-source.ts';
 
 export interface AuditOptions extends ReplayOptions {
   readonly pool: SequencePool;
@@ -56,7 +57,8 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
   const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;
   const { tokens: prompt, place } = await options.promptOf({ ...task.request, resume: { tokens: read, textLength: 0 } });
   count(prompt.length + task.tokens.length);
-  const replay = createReplay(task, options, place);
+  const replay = createReplay(task, options, { tokens: prompt, place });
+  const sampler = samplerOf(task, prompt);
   const { sequence, cached } = await pool.acquire(prompt, options.tenant, false);
   try {
     // In the pieces in which a prompt is read before its answer, so that it comes out the same.
@@ -66,11 +68,11 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
     for (const piece of piecesOf(beside, read, distributionsAtOnce(loaded))) {
       if (cancelled.aborted) break;
       const start = sequence.nextTokenIndex;
-      const drawn = await draws(sequence, piece, task, options);
+      const drawn = await draws(sequence, piece, sampler, options);
       const doubtful = drawn.flatMap((token, n) => (token !== null && replay.expects(piece.from + n, token) ? [] : [n]));
       const end = sequence.nextTokenIndex;
       if (doubtful.length > 0 && end > start) await sequence.eraseContextTokenRanges([{ start, end }]);
-      const raw = await distributions(sequence, piece, doubtful, options);
+      const raw = await distributions(sequence, piece, { ...sampler, places: doubtful }, options);
       const gaps = drawn.map((token, n) => replay.gap(token, raw.get(n)));
       values({ from: piece.from, gaps, ...(piece.from === 0 ? digestsOf(task, { tokens: prompt, place }, loaded) : {}) });
     }
@@ -136,19 +138,29 @@ function piecesOf(last: readonly Token[], answer: readonly number[], most: numbe
   return pieces;
 }
 
+/** The state of the completion's sampler at each position. */
+interface Sampler {
+  readonly sampling: SamplingOptions;
+  readonly historyAt: (position: number) => PenaltyHistory;
+}
+
+function samplerOf({ request: { sampling }, tokens }: AuditTask, prompt: readonly number[]): Sampler {
+  const hasPenalty = isPenalised(sampling) || sampling.repetition !== undefined;
+  return { sampling, historyAt: (position) => new PenaltyHistory(sampling, prompt, hasPenalty ? tokens.slice(0, position) : []) };
+}
+
 /** What the engine's sampler draws at each place of a piece; null where its draws are not known. */
 async function draws(
   sequence: LlamaContextSequence,
   { tokens, unread, from }: Piece,
-  { request: { sampling }, tokens: answer }: AuditTask,
+  { sampling, historyAt }: Sampler,
   { loaded, rounds }: AuditOptions,
 ): Promise<(number | null)[]> {
   const read = tokens.slice(unread);
   if (sampling.temperature > 0 && (sampling.logprobs !== undefined || sampling.seedPerPosition !== true)) return read.map(() => null);
   const rows = read.map((token, n): ControlledEvaluateInputItem => {
     const seed = positionSeed(sampling.seed, from + n);
-    const counts = countsOf(isPenalised(sampling) ? answer.slice(0, from + n) : []);
-    const options = samplerOptions({ model: loaded.model, sampling: { ...sampling, seed }, counts });
+    const options = samplerOptions({ model: loaded.model, sampling: { ...sampling, seed }, history: historyAt(from + n) });
     return [token, { generateNext: { token: true, options } }];
   });
   const results = await rounds.take(tokens.length, () => sequence.controlledEvaluate([...tokens.slice(0, unread), ...rows]), true);
@@ -158,13 +170,16 @@ async function draws(
 /** The whole distributions at some places of a piece, which is computed for it. */
 async function distributions(
   sequence: LlamaContextSequence,
-  { tokens, unread }: Piece,
-  places: readonly number[],
+  { tokens, unread, from }: Piece,
+  { sampling, historyAt, places }: Sampler & { readonly places: readonly number[] },
   { rounds }: AuditOptions,
 ): Promise<ReadonlyMap<number, Distribution>> {
   if (places.length === 0) return new Map();
-  const wanted = { generateNext: { probabilities: true, options: { temperature: 1, topK: 0, topP: 1, minP: 0 } } };
-  const rows = tokens.map((token, n): ControlledEvaluateInputItem => (places.includes(n - unread) ? [token, wanted] : token));
+  const rows = tokens.map((token, n): ControlledEvaluateInputItem => {
+    if (!places.includes(n - unread)) return token;
+    const options = { temperature: 1, topK: 0, topP: 1, minP: 0, ...repetitionOptions(sampling, historyAt(from + n - unread)) };
+    return [token, { generateNext: { probabilities: true, options } }];
+  });
   const results = await rounds.take(rows.length, () => sequence.controlledEvaluate(rows), true);
   return new Map(
     places.map((place) => {

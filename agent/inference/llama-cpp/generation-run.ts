@@ -3,9 +3,9 @@ import type { LlamaContextSequence, Token } from 'node-llama-cpp';
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 
 import type { Credit } from '../credit.ts';
+import { PenaltyHistory } from '../penalty-history.ts';
 import type { Place } from '../thoughts.ts';
 import type { TokenBatcher } from '../token-batcher.ts';
-import { countsOf } from '../token-sampler.ts';
 import { createAnswerText } from './answer-text.ts';
 import type { LoadedModel } from './engine.ts';
 import type { GrammarState } from './grammar.ts';
@@ -101,13 +101,13 @@ interface Beginning {
 async function generate(sequence: LlamaContextSequence, beginning: Beginning, options: RunOptions): Promise<Said> {
   const { model } = options.loaded;
   const { sampling } = options.request;
-  const counts = countsOf(beginning.before);
+  const history = new PenaltyHistory(sampling, options.prompt, beginning.before);
   const { grammar } = options;
-  const held = createTokenSource({ model, sequence, sampling, grammar, counts });
+  const held = createTokenSource({ model, sequence, sampling, grammar, history });
   // No grammar is for thoughts.
-  const free = grammar === undefined ? held : createTokenSource({ model, sequence, sampling, grammar: undefined, counts });
+  const free = grammar === undefined ? held : createTokenSource({ model, sequence, sampling, grammar: undefined, history });
   try {
-    return await sample({ held, free }, counts, beginning, options);
+    return await sample({ held, free }, history, beginning, options);
   } finally {
     await free.end();
     await held.end();
@@ -120,7 +120,7 @@ interface Sources {
   readonly free: TokenSource;
 }
 
-async function sample(sources: Sources, counts: Map<number, number>, { last, before }: Beginning, options: RunOptions): Promise<Said> {
+async function sample(sources: Sources, history: PenaltyHistory, { last, before }: Beginning, options: RunOptions): Promise<Said> {
   const { loaded, request, prompt, grammar, credit, batcher, cancelled, rounds } = options;
   const { sampling } = request;
   const text = createText(options);
@@ -159,7 +159,7 @@ async function sample(sources: Sources, counts: Map<number, number>, { last, bef
     // The engine's own sampler moves the grammar on by itself.
     if (raw !== undefined && !thinking) grammar?.accept(token);
     completionTokens += 1;
-    counts.set(token, (counts.get(token) ?? 0) + 1);
+    history.push(token);
     unread = [token];
     said = token;
     const shown = text.push(token);

@@ -1,4 +1,4 @@
-import type { LlamaModel, Token } from 'node-llama-cpp';
+import type { LlamaModel } from 'node-llama-cpp';
 
 import type { SamplingOptions } from '#contract/inference/generation.ts';
 import { tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
@@ -14,11 +14,11 @@ import type { Evaluating } from './evaluating.ts';
 import { Failure } from './failure.ts';
 import { runGeneration } from './generation-run.ts';
 import type { GrammarState } from './grammar.ts';
+import { checkTokens, plainPrompt } from './plain-prompt.ts';
 import { chatPrompt, type PromptRequest, type PromptTokens, type WrittenPrompt } from './prompt.ts';
 import { Rounds } from './rounds.ts';
 import { SequencePool } from './sequence-pool.ts';
 import { runTask } from './task-run.ts';
-import type { PromptPart } from './tokenizer.ts';
 
 /**
  * The generations of one loaded model.
@@ -28,9 +28,6 @@ import type { PromptPart } from './tokenizer.ts';
  * once.
  */
 const WAITING = 1024;
-
-/** More than the name of a control token has. */
-const LONGEST_NAME = 100;
 
 /** A generation, or a task: both take a sequence for as long as they run. */
 type Command = GenerateCommand | ComputeCommand;
@@ -244,13 +241,6 @@ function written(prompt: () => WrittenPrompt): WrittenPrompt {
   }
 }
 
-function plainPrompt(model: LlamaModel, { prompt = '', controlTokens: special = false }: PromptRequest): PromptPart[] {
-  if (typeof prompt !== 'string') return checkTokens(model, prompt).map((token) => ({ token }));
-  const { bos, shouldPrependBosToken } = model.tokens;
-  const isBegun = !shouldPrependBosToken || bos === null || model.tokenize(prompt.slice(0, LONGEST_NAME), special)[0] === bos;
-  return [...(isBegun ? [] : [{ token: bos }]), { text: prompt, special, option: undefined }];
-}
-
 /** Lets whatever else there is have its turn. */
 function turn({ scheduler }: Host): Promise<void> {
   return new Promise((resolve) => scheduler.yieldThen(resolve));
@@ -260,12 +250,4 @@ function turn({ scheduler }: Host): Promise<void> {
 function checkBias(model: LlamaModel, sampling: SamplingOptions): void {
   const problem = biasProblem(sampling, model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0);
   if (problem !== null) throw new Failure('PROMPT', problem);
-}
-
-/** The engine reads behind its tables for a token that the model does not have. */
-function checkTokens(model: LlamaModel, tokens: readonly number[]): Token[] {
-  const count = model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0;
-  const bad = tokens.find((token) => token >= count);
-  if (bad !== undefined) throw new Failure('PROMPT', `The model has ${count} tokens, and ${bad} is not one of them.`);
-  return [...tokens] as Token[];
 }

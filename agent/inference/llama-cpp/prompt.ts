@@ -58,7 +58,7 @@ export interface PromptTokens {
 /** What a prompt depends on. */
 export type PromptRequest = Pick<
   GenerationRequest,
-  'messages' | 'prompt' | 'controlTokens' | 'toolUse' | 'thinking' | 'grammar' | 'resume'
+  'messages' | 'prompt' | 'suffix' | 'controlTokens' | 'toolUse' | 'thinking' | 'grammar' | 'resume'
 >;
 
 /** @throws whatever the template raises about the messages */

@@ -12,6 +12,7 @@ import { prefill } from './prefill.ts';
 import type { PromptRequest, PromptTokens } from './prompt.ts';
 import type { Turns } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';
+import { runTokenizerTask } from './tokenizer-task.ts';
 
 type ScoreTask = Extract<ModelTask, { kind: 'score' }>;
 
@@ -46,6 +47,8 @@ export async function runTask(task: ModelTask, options: TaskOptions): Promise<Ge
   if (task.kind === 'embedding') await embed(task.inputs, counting);
   else if (task.kind === 'rerank') await rank(task, counting);
   else if (task.kind === 'audit') await audit(task, counting);
+  else if (task.kind === 'tokenize' || task.kind === 'detokenize')
+    options.values(await runTokenizerTask(task, options.loaded, options.pause));
   else await score(task, counting);
   return { outcome: options.cancelled.aborted ? 'cancelled' : 'stop', promptTokens, completionTokens: 0 };
 }

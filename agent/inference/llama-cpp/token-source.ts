@@ -1,7 +1,15 @@
-import { type LlamaContextSequence, type LlamaModel, type SequenceEvaluateOptions, type Token, TokenBias } from 'node-llama-cpp';
+import {
+  type LlamaContextSequence,
+  type LlamaContextSequenceRepeatPenalty,
+  type LlamaModel,
+  type SequenceEvaluateOptions,
+  type Token,
+  TokenBias,
+} from 'node-llama-cpp';
 
 import { positionSeed, type SamplingOptions } from '#contract/inference/generation.ts';
 
+import type { PenaltyHistory } from '../penalty-history.ts';
 import { type Distribution, isPenalised, logitChanges, sampleToken } from '../token-sampler.ts';
 import type { GrammarState } from './grammar.ts';
 import { reseed } from './reseeding.ts';
@@ -21,8 +29,8 @@ export interface SourceOptions {
   readonly sequence: LlamaContextSequence;
   readonly sampling: SamplingOptions;
   readonly grammar: GrammarState | undefined;
-  /** How often each token stands in the answer so far; the caller keeps it. */
-  readonly counts: ReadonlyMap<number, number>;
+  /** The caller adds each new token to it. */
+  readonly history: PenaltyHistory;
 }
 
 /** What leaves the model's distribution as it is. The engine would put in a top-k of 40 and a top-p of .95 by itself. */
@@ -37,14 +45,30 @@ export function createTokenSource(options: SourceOptions): TokenSource {
   return options.sampling.seedPerPosition === true ? positionSource(options) : runSource(options);
 }
 
-/** How the engine's sampler chooses a token as the request wants it, `counts` being what they are when it does. */
-export function samplerOptions({ model, sampling, counts }: Pick<SourceOptions, 'model' | 'sampling' | 'counts'>) {
-  const { temperature, topP, minP = 0, seed, unsortedDraws = false } = sampling;
+/** The options with which the engine's sampler draws as the request asks. They read `history` at each draw. */
+export function samplerOptions({ model, sampling, history }: Pick<SourceOptions, 'model' | 'sampling' | 'history'>) {
+  const { temperature, topP, minP = 0, seed, unsortedDraws = false, frequencyPenalty = 0, presencePenalty = 0 } = sampling;
   const topK = unsortedDraws ? sampling.topK || NO_TOP_K : (sampling.topK ?? 0);
+  const { repeatPenalty } = repetitionOptions(sampling, history);
+  // The engine adds biases before the repetition penalty. The other two penalties have to come after it, so the engine applies them too.
+  const added = repeatPenalty === undefined ? sampling : { ...sampling, frequencyPenalty: 0, presencePenalty: 0 };
+  const isBiased = (added.logitBias?.length ?? 0) > 0 || isPenalised(added);
   return {
     temperature, topP, topK, minP, seed,
-    ...(logitChanges(sampling, counts).size === 0 && !isPenalised(sampling) ? {} : { tokenBias: () => biasOf(model, logitChanges(sampling, counts)) }),
+    ...(repeatPenalty && { repeatPenalty: { ...repeatPenalty, frequencyPenalty, presencePenalty } }),
+    ...(isBiased && { tokenBias: () => biasOf(model, logitChanges(added, history.counts)) }),
   }; // prettier-ignore
+}
+
+/**
+ * The repetition penalty alone. It depends on the sign of each logit, which probabilities do not reveal, so the engine also applies it to the
+ * distributions that are sampled or audited here.
+ */
+export function repetitionOptions(
+  { repetition }: SamplingOptions,
+  history: PenaltyHistory,
+): { repeatPenalty?: LlamaContextSequenceRepeatPenalty } {
+  return repetition === undefined ? {} : { repeatPenalty: { penalty: repetition.penalty, punishTokens: () => history.tokens as Token[] } };
 }
 
 function evaluateOptions(options: SourceOptions): SequenceEvaluateOptions {
@@ -100,17 +124,18 @@ function positionSource(options: SourceOptions): TokenSource {
 }
 
 /** Takes the whole distribution from the engine and samples it here, so that it can be reported as the model gave it. */
-function openSource({ sequence, sampling, grammar, counts }: SourceOptions): TokenSource {
+function openSource({ sequence, sampling, grammar, history }: SourceOptions): TokenSource {
   return {
     async next(previous, position) {
       const seed = positionSeed(sampling.seed, position);
       const masked = grammar === undefined ? {} : { grammarEvaluationState: grammar.state.clone() };
-      const run = sequence.evaluateWithMetadata([...previous], { probabilities: true }, { ...UNTOUCHED, ...masked, seed });
+      const options = { ...UNTOUCHED, ...repetitionOptions(sampling, history), ...masked, seed };
+      const run = sequence.evaluateWithMetadata([...previous], { probabilities: true }, options);
       try {
         const { value, done } = await run.next();
         if (done === true || value === undefined) return null;
         const raw: Distribution = value.probabilities;
-        const token = sampleToken(raw, sampling, counts, position) as Token;
+        const token = sampleToken(raw, sampling, history.counts, position) as Token;
         return { token, raw };
       } finally {
         await run.return();

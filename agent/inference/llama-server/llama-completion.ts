@@ -6,7 +6,8 @@ import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contra
 
 import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
-import { llamaPrompt, tokenize } from './llama-prompt.ts';
+import { llamaPrompt } from './llama-prompt.ts';
+import { detokenize, tokenize } from './llama-tokens.ts';
 import { ServerSlots } from './server-slots.ts';
 
 /** llama-server's `/completion`, asked with tokens and answered with tokens, so that an answer can begin or go on elsewhere. */
@@ -28,7 +29,6 @@ const Event = z.object({
   tokens_evaluated: Count.optional(),
   timings: z.object({ cache_n: Count.optional() }).optional(),
 });
-const Detokenized = z.object({ content: z.string() });
 
 /** @throws ServedError for what llama-server cannot do the way the contract means it; an answer may still go on on another device */
 function refuseUnsupported({ deterministic, grammar, resume }: GenerationRequest): void {
@@ -40,7 +40,7 @@ function refuseUnsupported({ deterministic, grammar, resume }: GenerationRequest
 
 type Body = Readonly<Record<string, unknown>> & { readonly prompt: readonly number[] };
 
-function bodyOf({ sampling, grammar, resume }: GenerationRequest, prompt: readonly number[]): Body {
+function bodyOf({ sampling, grammar, resume }: GenerationRequest, prompt: readonly number[], contextSize: number): Body {
   const before = resume?.tokens.length ?? 0;
   return {
     prompt,
@@ -54,9 +54,9 @@ function bodyOf({ sampling, grammar, resume }: GenerationRequest, prompt: readon
     top_k: sampling.topK ?? 0,
     top_p: sampling.topP,
     min_p: sampling.minP ?? 0,
-    repeat_penalty: 1,
-    // It counts what stands in the prompt too: of a long one it would forbid every usual word. So many it looks back by itself.
-    repeat_last_n: 64,
+    repeat_penalty: sampling.repetition?.penalty ?? 1,
+    // The window of all three penalties, which includes the prompt. The server allocates it in full.
+    repeat_last_n: Math.min(sampling.repetition?.window ?? 64, contextSize),
     frequency_penalty: sampling.frequencyPenalty ?? 0,
     presence_penalty: sampling.presencePenalty ?? 0,
     // It has one seed for the run: an answer that goes on here does not repeat the draws of its beginning.
@@ -81,7 +81,7 @@ export interface LlamaManner {
 
 export async function mannerOf(http: HttpClient, template: string, signal: AbortSignal): Promise<LlamaManner> {
   const tokens = await tokenize(http, 'a', { special: false, begin: false }, signal);
-  const { content } = await http.post('/detokenize', { tokens }, Detokenized, signal);
+  const content = await detokenize(http, tokens, signal);
   return { thoughts: thoughtFormOf(template), isSpaced: content.startsWith(' ') };
 }
 
@@ -116,7 +116,7 @@ export async function completeByLlama(
   };
 
   if (before.length > 0) {
-    const { content } = await http.post('/detokenize', { tokens: before }, Detokenized, signal);
+    const content = await detokenize(http, before, signal);
     if (!isWhole(content)) throw new ServedError('NOT_READY', 'llama-server cannot go on inside a character');
     const shown = show(content);
     batcher.addText(shown.text.slice(request.resume?.textLength ?? 0));
@@ -125,7 +125,7 @@ export async function completeByLlama(
   }
   let predicted = 0;
   const body = {
-    ...bodyOf(request, [...prompt, ...before]),
+    ...bodyOf(request, [...prompt, ...before], options.contextSize),
     // Of control tokens it tells no others.
     ...(form === null ? {} : { preserved_tokens: form.marks }),
   };

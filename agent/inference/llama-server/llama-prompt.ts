@@ -7,9 +7,9 @@ import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inferenc
 import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
 import type { HttpClient } from '../http-engine/http-client.ts';
+import { infillPrompt, tokenize } from './llama-tokens.ts';
 
 const Templated = z.object({ prompt: z.string() });
-const Tokenized = z.object({ tokens: z.array(z.number().int().nonnegative()).max(4_000_000) });
 
 /** Letters and digits only, so that no template trims or escapes them. */
 const MARK = /cgx[0-9a-f]{32}x/;
@@ -60,6 +60,8 @@ export async function llamaPrompt(
   form: ThoughtForm | null = null,
 ): Promise<LlamaPrompt> {
   const { messages, prompt, controlTokens: special = false, toolUse, grammar } = request;
+  if (typeof prompt === 'string' && request.suffix !== undefined)
+    return { tokens: await infillPrompt(http, prompt, request.suffix, signal), place: 'free' };
   if (prompt !== undefined) {
     const given = typeof prompt === 'string' ? await tokenize(http, prompt, { special, begin: true }, signal) : [...prompt];
     return { tokens: given, place: 'free' };
@@ -105,14 +107,4 @@ function piecesOf(text: string, marks: ReadonlyMap<string, string>): { piece: st
   }
   pieces.push({ piece: rest, special: true });
   return pieces.filter(({ piece }) => piece !== '');
-}
-
-export async function tokenize(
-  http: HttpClient,
-  content: string,
-  { special, begin }: { special: boolean; begin: boolean },
-  signal: AbortSignal,
-): Promise<number[]> {
-  const body = { content, parse_special: special, add_special: begin };
-  return (await http.post('/tokenize', body, Tokenized, signal)).tokens;
 }

@@ -24,6 +24,7 @@ import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts
 import { computeByHttp } from '../http-engine/served-tasks.ts';
 import { freePort } from './free-port.ts';
 import { completeByLlama, type LlamaManner, mannerOf } from './llama-completion.ts';
+import { runTokenizerTask } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
 import { ServerSlots } from './server-slots.ts';
 
@@ -164,6 +165,10 @@ function createBackend(
     living: async (signal) => http?.get('/health', Healthy, signal),
     async compute(task) {
       if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
+      if (task.task.kind === 'tokenize' || task.task.kind === 'detokenize') {
+        await runTokenizerTask(http, task.task, { size: file.header.vocabularySize, isSpaced: manner?.isSpaced ?? false }, task);
+        return 0;
+      }
       // It hands out what the model's head says, which only these models have brought between 0 and 1 already.
       const scoreOf = file.header.architecture.startsWith('qwen3')
         ? (score: number) => score

@@ -58,6 +58,7 @@ export function unsupportedByUpstream(request: GenerationRequest): string | null
   const asked: [unknown, string][] = [
     [sampling.topK, 'top_k'],
     [sampling.minP, 'min_p'],
+    [sampling.repetition, 'a repetition penalty'],
     [sampling.logprobs, 'log-probabilities'],
     [request.deterministic === true || undefined, 'a deterministic run'],
     [request.resume, 'an answer that began elsewhere'],
@@ -109,12 +110,12 @@ function thinkingOf(thinking: Thinking): object {
 
 /** Where a request goes and what it says there. */
 export function upstreamCall(model: string, request: GenerationRequest): { path: string; body: object } {
-  const { messages = [], prompt, sampling, toolUse, jsonSchema } = request;
+  const { messages = [], prompt, suffix, sampling, toolUse, jsonSchema } = request;
   const common = { model, stream: true, stream_options: { include_usage: true }, ...samplingOf(sampling) };
   const schema = jsonSchema === undefined ? undefined : (JSON.parse(jsonSchema) as unknown);
   if (prompt !== undefined) {
     if (schema !== undefined) throw new ServedError('UNSUPPORTED', 'the upstream that serves this model holds only chats to a schema');
-    return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt } };
+    return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, ...(suffix !== undefined && { suffix }) } };
   }
   // Servers such as vLLM refuse a limit beyond the context. Without one the answer has all the room there is; only completions get 16 tokens then.
   const limit = sampling.maxTokens === NO_TOKEN_LIMIT ? {} : { max_tokens: sampling.maxTokens };

@@ -57,6 +57,13 @@ function gapsOf(model: InferenceHost, { request, tokens, outcome, likelihoods }:
 
 const worst = (gaps: readonly number[]): number => Math.max(...gaps);
 
+const REPETITION = {
+  repetition: { penalty: 1.4, window: 16 },
+  frequencyPenalty: 0.4,
+  presencePenalty: 0.3,
+  logitBias: [{ token: 300, bias: 8 }],
+};
+
 const REQUESTS: Record<string, Partial<GenerationRequest>> = {
   'the likeliest tokens': {},
   'seeded draws': { sampling: sampling({ temperature: 1, seed: 7, seedPerPosition: true }) },
@@ -83,6 +90,14 @@ const REQUESTS: Record<string, Partial<GenerationRequest>> = {
       ],
     }),
   },
+  'a repetition penalty': { sampling: sampling({ repetition: { penalty: 1.5, window: 64 } }) },
+  'a repetition penalty with other penalties and biases': {
+    grammar: 'root ::= [^e]+',
+    sampling: sampling({ ...REPETITION, temperature: 1, seed: 4, seedPerPosition: true, unsortedDraws: true }),
+  },
+  'a repetition penalty with reported draws': {
+    sampling: sampling({ ...REPETITION, temperature: 1, seed: 11, logprobs: 2, seedPerPosition: true }),
+  },
   'a grammar that refuses and allows many': {
     grammar: 'root ::= [^e]+',
     sampling: sampling({ temperature: 1, seed: 4, maxTokens: 60, seedPerPosition: true }),
@@ -98,6 +113,14 @@ describe('audits of answers', () => {
     const gaps = await gapsOf(model, honest);
     expect(gaps).toHaveLength(honest.tokens.length + 2);
     expect(worst(gaps)).toBeLessThan(NEAR);
+  });
+
+  it('finds that a device left out the repetition penalty', async () => {
+    const { model } = await modelOnTrial({ seed: 1 });
+    await model.load();
+    const plain = await answer(model, { prompt: PROMPT, sampling: sampling() });
+    const request = { prompt: PROMPT, sampling: sampling({ repetition: { penalty: 1.5, window: 64 } }) };
+    expect(worst(await gapsOf(model, { ...plain, request }))).toBeGreaterThan(0.1);
   });
 
   it('finds many answers right at once, beside others that are being written', async () => {

@@ -4,6 +4,7 @@ import { getLlama, type LlamaContextSequence, LlamaLogLevel, type Token } from '
 import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { createTokenSource, samplerOptions } from '#agent/inference/llama-cpp/token-source.ts';
+import { PenaltyHistory } from '#agent/inference/penalty-history.ts';
 import { positionSeed } from '#contract/inference/generation.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -24,7 +25,7 @@ it('one run of the engine draws what a run for each token draws, which is what i
     model,
     sampling: sampling({ temperature: 1.5, seed: 7, seedPerPosition: true }),
     grammar: undefined,
-    counts: new Map(),
+    history: new PenaltyHistory(sampling(), PROMPT),
   };
   const runs = vi.spyOn(sequence, 'evaluate');
 

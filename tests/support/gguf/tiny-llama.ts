@@ -2,7 +2,16 @@ import { writeFileSync } from 'node:fs';
 
 import { encodeGguf, type GgufContent, type GgufTensor, type GgufValue } from './gguf-writer.ts';
 import { randomFrom, randomWeights } from './random-weights.ts';
-import { BEGIN_TOKEN, END_TOKEN, FIRST_BYTE_TOKEN, FIRST_PIECE_TOKEN, spell, tinyVocabulary, UNKNOWN_TOKEN } from './tiny-vocabulary.ts';
+import {
+  BEGIN_TOKEN,
+  END_TOKEN,
+  FIRST_BYTE_TOKEN,
+  FIRST_PIECE_TOKEN,
+  spell,
+  tinyVocabulary,
+  UNKNOWN_TOKEN,
+  withInfillTokens,
+} from './tiny-vocabulary.ts';
 
 /**
  * A Llama of half a megabyte with random weights: real enough for the whole way from the GGUF file to streamed text, and the
@@ -27,6 +36,8 @@ export interface TinyLlamaOptions {
   readonly withoutTemplate?: boolean;
   /** One of its own, which has to end the prompt with a newline if it recites. */
   readonly template?: string;
+  /** Turns the last three tokens of the vocabulary into the fill-in-the-middle tokens for prefix, suffix and middle. Default false. */
+  readonly infill?: boolean;
 }
 
 export const WIDTH = 64;
@@ -101,7 +112,7 @@ function layer(index: number, random: () => number, loudness: number): GgufTenso
 }
 
 function metadata(options: TinyLlamaOptions): [string, GgufValue][] {
-  const { tokens, scores, types } = tinyVocabulary();
+  const { tokens, scores, types } = options.infill === true ? withInfillTokens(tinyVocabulary()) : tinyVocabulary();
   const u32 = (value: number): GgufValue => ({ type: 'u32', value });
   const text = (value: string): GgufValue => ({ type: 'string', value });
   const entries: [string, GgufValue][] = [

@@ -51,6 +51,11 @@ export function tinyVocabulary(): Vocabulary {
   return { tokens, scores, types };
 }
 
+export function withInfillTokens({ tokens, scores, types }: Vocabulary): Vocabulary {
+  const names = ['<|fim_prefix|>', '<|fim_suffix|>', '<|fim_middle|>'];
+  return { tokens: [...tokens.slice(0, -3), ...names], scores, types: [...types.slice(0, -3), CONTROL, CONTROL, CONTROL] };
+}
+
 /**
  * The tokens that spell a text: a word of the vocabulary after a space, else a character, else its bytes.
  * Not the tokenizer's own choice, but the same text when written out.

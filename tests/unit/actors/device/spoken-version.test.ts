@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { canAudit, inItsWords, receiptInItsWords, taskInItsWords } from '#actors/device/spoken-version.ts';
-import type { ModelTask } from '#contract/inference/generation.ts';
+import { canAudit, inItsWords, lacksTokenizer, receiptInItsWords, taskInItsWords } from '#actors/device/spoken-version.ts';
+import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 
 const sampling = { maxTokens: 1, temperature: 0, topP: 1, seed: 1, stop: [] };
 const audit: ModelTask = { kind: 'audit', request: { prompt: 'a', sampling }, tokens: [1], outcome: 'length', likelihoods: [-1, -2] };
@@ -84,5 +84,38 @@ describe('likelihoods of answers', () => {
     expect(taskInItsWords(withText, features('receipts', 'receipts-2', 'text-audits'))).toBe(withText);
     const other: ModelTask = { kind: 'embedding', inputs: ['a'] };
     expect(taskInItsWords(other, features())).toBe(other);
+  });
+});
+
+describe('additions for clients', () => {
+  const name = 'x'.repeat(65);
+
+  it.each<[string, GenerationRequest]>([
+    ['repetition-penalty', { prompt: 'a', sampling: { ...sampling, repetition: { penalty: 1.1, window: 64 } } }],
+    ['infill', { prompt: 'a', suffix: 'b', sampling }],
+    ['long-tool-names', { messages: [], sampling, toolUse: { tools: [{ name, parameters: '{}' }], choice: 'auto', parallel: true } }],
+    ['long-tool-names', { messages: [{ role: 'assistant', content: '', toolCalls: [{ id: 'c', name, arguments: '{}' }] }], sampling }],
+  ])('go only to agents with the feature %s', (feature, request) => {
+    expect(inItsWords(request, new Set(['generation-2']))).toBeNull();
+    expect(inItsWords(request, new Set(['generation-2', feature]))).toBe(request);
+  });
+
+  it('include tokenizer tasks', () => {
+    expect(lacksTokenizer({ kind: 'detokenize', tokens: [] }, new Set(['generation-2']))).toBe(true);
+    expect(lacksTokenizer({ kind: 'detokenize', tokens: [] }, new Set(['tokenizer']))).toBe(false);
+  });
+
+  it('are not audited with an extreme repetition penalty under a grammar', () => {
+    const auditor = new Set(['generation-2', 'receipts', 'repetition-penalty']);
+    const request = (penalty: number): GenerationRequest => ({
+      prompt: 'a',
+      sampling: { ...sampling, repetition: { penalty, window: 64 } },
+    });
+    expect([0.5, 1.3, 5].map((penalty) => canAudit({ ...request(penalty), grammar: 'root ::= "a"' }, auditor))).toEqual([
+      false,
+      true,
+      false,
+    ]);
+    expect(canAudit(request(5), auditor)).toBe(true);
   });
 });

@@ -1,0 +1,76 @@
+import { z } from 'zod';
+
+import type { TokenizerTask } from '#contract/inference/generation.ts';
+
+import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import type { ServedTask } from '../http-engine/served-tasks.ts';
+import { sizeProblem } from '../tokenizer-limits.ts';
+
+/** What llama-server's tokenizer endpoints provide: tokens, text, and fill-in-the-middle prompts. */
+
+const Tokenized = z.object({ tokens: z.array(z.number().int().nonnegative()).max(4_000_000) });
+const Detokenized = z.object({ content: z.string() });
+
+/** The server does not report its fill-in-the-middle tokens. These are the names by which llama.cpp finds them: prefix, suffix, middle. */
+const INFILL_NAMES = [
+  ['<|fim_prefix|>', '<|fim_suffix|>', '<|fim_middle|>'],
+  ['<fim_prefix>', '<fim_suffix>', '<fim_middle>'],
+  ['<fim-prefix>', '<fim-suffix>', '<fim-middle>'],
+  ['<｜fim▁begin｜>', '<｜fim▁hole｜>', '<｜fim▁end｜>'],
+  ['<|code_prefix|>', '<|code_suffix|>', '<|code_middle|>'],
+  ['<|prefix|>', '<|suffix|>', '<|middle|>'],
+  ['<PRE>', '<SUF>', '<MID>'],
+] as const;
+
+export async function tokenize(
+  http: HttpClient,
+  content: string,
+  { special, begin }: { special: boolean; begin: boolean },
+  signal: AbortSignal,
+): Promise<number[]> {
+  const body = { content, parse_special: special, add_special: begin };
+  return (await http.post('/tokenize', body, Tokenized, signal)).tokens;
+}
+
+export async function detokenize(http: HttpClient, tokens: readonly number[], signal: AbortSignal): Promise<string> {
+  return (await http.post('/detokenize', { tokens }, Detokenized, signal)).content;
+}
+
+/** @throws ServedError UNSUPPORTED for a model without fill-in-the-middle tokens */
+export async function infillPrompt(http: HttpClient, prefix: string, suffix: string, signal: AbortSignal): Promise<number[]> {
+  const read = (text: string, special: boolean, begin = false): Promise<number[]> => tokenize(http, text, { special, begin }, signal);
+  for (const names of INFILL_NAMES) {
+    const marks = await Promise.all(names.map((name) => read(name, true)));
+    if (marks.some((tokens) => tokens.length !== 1)) continue;
+    const [, between = [], end = []] = marks;
+    return (await Promise.all([read(names[0], true, true), read(prefix, false), between, read(suffix, false), end])).flat();
+  }
+  throw new ServedError('UNSUPPORTED', "it has no fill-in-the-middle tokens, which 'suffix' needs");
+}
+
+interface Vocabulary {
+  readonly size: number;
+  /** The tokenizer puts a space before the text. */
+  readonly isSpaced: boolean;
+}
+
+/** @throws ServedError */
+export async function runTokenizerTask(
+  http: HttpClient,
+  task: TokenizerTask,
+  { size, isSpaced }: Vocabulary,
+  { values, signal }: Pick<ServedTask, 'values' | 'signal'>,
+): Promise<void> {
+  let result: { tokens: number[] } | { text: string };
+  if (task.kind === 'tokenize') {
+    result = { tokens: await tokenize(http, task.text, { special: task.controlTokens, begin: task.addSpecial }, signal) };
+  } else {
+    const unknown = task.tokens.find((token) => token >= size);
+    if (unknown !== undefined) throw new ServedError('PROMPT', `The model has ${size} tokens, and ${unknown} is not one of them.`);
+    const text = await detokenize(http, task.tokens, signal);
+    result = { text: isSpaced && text.startsWith(' ') ? text.slice(1) : text };
+  }
+  const problem = sizeProblem(result);
+  if (problem !== null) throw new ServedError('PROMPT', problem);
+  values({ from: 0, ...result });
+}
