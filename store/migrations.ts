@@ -27,6 +27,7 @@ import { ListedJobs } from './migrations/2026-12-22-listed-jobs.ts';
 import { CommandJobs } from './migrations/2026-12-26-command-jobs.ts';
 import { SealedAttempts } from './migrations/2026-12-26-sealed-attempts.ts';
 import { ObjectOwners } from './migrations/2026-12-26-object-owners.ts';
+import { Projectors } from './migrations/2026-12-26-projectors.ts';
 
 /** Steps from an empty database to `entities`, oldest first. A name is never changed: databases remember it. */
 export const migrations = [
@@ -59,4 +60,5 @@ export const migrations = [
   { name: '2026-12-26-sealed-attempts', class: SealedAttempts },
   { name: '2026-12-26-object-owners', class: ObjectOwners },
   { name: '2026-12-26-command-jobs', class: CommandJobs },
+  { name: '2026-12-26-projectors', class: Projectors },
 ];

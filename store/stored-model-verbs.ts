@@ -7,6 +7,13 @@ export interface StoredAdapter extends AdapterPart {
   readonly chunks: string;
 }
 
+/** A projector in the object store: the file with which a model reads images. */
+export interface StoredProjector {
+  readonly sha256: string;
+  readonly size: number;
+  readonly chunks: string;
+}
+
 /** A model file in the object store, and the adapter that changes it: a model has its own hold on both, whatever else is called so. */
 export interface StoredModelRow {
   readonly name: string;
@@ -16,6 +23,8 @@ export interface StoredModelRow {
   readonly chunks: string;
   readonly header: GgufHeader;
   readonly adapter: StoredAdapter | null;
+  /** It does not change the model's text completions, so it is no part of its identity. Storing a row without one keeps the old one. */
+  readonly projector?: StoredProjector | undefined;
   /** Tokens of each generation, as somebody wanted it; null: the usual. */
   readonly contextSize: number | null;
   /** Where it came from, for people. */

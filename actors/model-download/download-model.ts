@@ -15,7 +15,7 @@ export interface ModelDownload {
   /** The expected hash of the file; for a multi-part model, of the joined file. */
   readonly sha256: string | undefined;
   /** Only a model is checked completely here. The other checks need the base model. */
-  readonly kind: 'model' | 'adapter';
+  readonly kind: 'model' | 'adapter' | 'projector';
   /** Where the part with this index is downloaded to. */
   readonly partOf: (index: number) => string;
   /** These two count the bytes of all parts. */

@@ -1,6 +1,7 @@
 import { checkAdapter } from '#contract/gguf/gguf-adapter.ts';
 import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import { checkProjector } from '#contract/gguf/gguf-projector.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
@@ -26,6 +27,13 @@ export async function inspectStoredModel(objects: Objects, ref: ObjectRef): Prom
 export async function inspectStoredAdapter(objects: Objects, ref: ObjectRef, base: ObjectRef): Promise<{ chunks: Uint8Array }> {
   const model = await readHeader(objectFile(objects, base), readGgufFrame);
   await readHeader(objectFile(objects, ref), (source) => checkAdapter(readGgufFrame(source), model));
+  return { chunks: await chunksOf(objects, ref) };
+}
+
+/** The same for a projector, which must fit its model. */
+export async function inspectStoredProjector(objects: Objects, ref: ObjectRef, model: ObjectRef): Promise<{ chunks: Uint8Array }> {
+  const frame = await readHeader(objectFile(objects, model), readGgufFrame);
+  await readHeader(objectFile(objects, ref), (source) => checkProjector(readGgufFrame(source), frame));
   return { chunks: await chunksOf(objects, ref) };
 }
 

@@ -17,7 +17,7 @@ import { missingRoom } from './disk-room.ts';
 import { downloadModel } from './download-model.ts';
 import type { HttpSession } from './http-session.ts';
 import { resolveSource } from './hub-repository.ts';
-import { inspectStoredAdapter, inspectStoredModel } from './inspect-object.ts';
+import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from './inspect-object.ts';
 import { ModelDownloadProtocol, type Uploader } from './model-download.protocol.ts';
 import { hubOf, type ModelSource, parseModelSource } from './model-source.ts';
 import { deletePartialFiles, partialFile, sweepPartialFiles } from './partial-files.ts';
@@ -103,7 +103,7 @@ export const modelDownloadActor = defineActor({
       const file = await downloadModel(session, {
         url,
         sha256,
-        kind: base === undefined ? 'model' : 'adapter',
+        kind: wanted.asProjector === true ? 'projector' : base === undefined ? 'model' : 'adapter',
         partOf: (index) => partialFile(folder, name, index),
         missingRoom: (received, size) => missingFor(id, received, size),
         onProgress: (received, size) => void update(id, { received, size }),
@@ -129,7 +129,9 @@ export const modelDownloadActor = defineActor({
     async function uploadedFile(tenant: string, file: ObjectRef): Promise<ObjectRef | null> {
       const claimed = (await claimObjects(services, { tenant }, [file], context.clock.wall())).get(file.sha256);
       if (claimed !== undefined) return claimed;
-      const isModel = (await store.listStoredModels()).some(({ sha256, adapter }) => [sha256, adapter?.sha256].includes(file.sha256));
+      const isModel = (await store.listStoredModels()).some(({ sha256, adapter, projector }) =>
+        [sha256, adapter?.sha256, projector?.sha256].includes(file.sha256),
+      );
       return isModel ? wantObject(services, file, context.clock.wall()) : null;
     }
 
@@ -178,7 +180,8 @@ export const modelDownloadActor = defineActor({
       }
       // Before an hour of downloading, and again after it.
       const base = await baseOf(wanted);
-      const known = await storedModel(name);
+      if (wanted.asProjector === true) await modelOfProjector(wanted);
+      const known = wanted.asProjector === true ? undefined : await storedModel(name);
       if (known !== undefined && !isWanted(known, wanted, base)) throw taken(name);
       if (known !== undefined && (wanted.contextSize ?? known.contextSize) !== known.contextSize)
         await register({ ...known, contextSize: wanted.contextSize ?? null });
@@ -196,14 +199,46 @@ export const modelDownloadActor = defineActor({
       return report;
     }
 
-    async function keep({ name, file, base: of, scale, contextSize }: AddModel, source: string): Promise<StoredModelRow> {
+    async function keep(wanted: AddModel, source: string): Promise<StoredModelRow> {
+      if (wanted.asProjector === true) return keepProjector(wanted);
+      const { name, file, base: of, scale, contextSize } = wanted;
       const base = await baseOf({ base: of, scale });
       const files = base === null ? await modelOf(file) : await adapted(base, file, scale ?? 1);
       const known = await storedModel(name);
-      const row = { name, ...files, contextSize: contextSize ?? known?.contextSize ?? null, source, createdAt: context.clock.wall() };
+      const projector = known?.projector ?? base?.projector;
+      const row = {
+        name,
+        ...files,
+        ...(projector && { projector }),
+        contextSize: contextSize ?? known?.contextSize ?? null,
+        source,
+        createdAt: context.clock.wall(),
+      };
       await register(row);
       log.info({ model: name, bytes: file.size, source, base: of }, 'model stored');
       return row;
+    }
+
+    async function keepProjector(wanted: AddModel): Promise<StoredModelRow> {
+      const { file } = wanted;
+      const { chunks } = await inspectStoredProjector(objects, file, await modelOfProjector(wanted));
+      const hashes = await keepBytes(services, chunks, context.clock.wall());
+      // Read again: the model may have changed or been removed while the file was read.
+      const row = { ...(await modelOfProjector(wanted)), projector: { sha256: file.sha256, size: file.size, chunks: hashes.sha256 } };
+      await register(row);
+      log.info({ model: row.name, bytes: file.size }, 'projector stored');
+      return row;
+    }
+
+    async function modelOfProjector({ name, base, contextSize }: Pick<AddModel, 'name' | 'base' | 'contextSize'>): Promise<StoredModelRow> {
+      if (base !== undefined || contextSize !== undefined)
+        throw new GridError('BAD_REQUEST', 'a projector has no base and no context size', {
+          path: 'asProjector',
+          fix: 'set them on its model',
+        });
+      const model = await storedModel(name);
+      if (model !== undefined) return model;
+      throw new GridError('NOT_FOUND', `the grid stores no model ${name} for the projector`, { path: 'name', fix: 'add the model first' });
     }
 
     async function register(row: StoredModelRow): Promise<void> {
@@ -258,14 +293,19 @@ export const modelDownloadActor = defineActor({
         const source = parseModelSource(given.source, hub.url);
         const wanted = { ...given, name: given.name ?? source.name };
         // Many owners publish a repository of the same name, so the name alone does not show that the model is already stored.
-        if ('repository' in source && ((await storedModel(wanted.name))?.source ?? given.source) !== given.source) throw taken(wanted.name);
+        if (
+          'repository' in source &&
+          given.asProjector !== true &&
+          ((await storedModel(wanted.name))?.source ?? given.source) !== given.source
+        )
+          throw taken(wanted.name);
         return start(wanted, (id) => fetchModel(id, wanted, source));
       },
       join(wanted) {
-        const { name, file, base, scale, contextSize } = wanted;
+        const { name, file, base, scale, contextSize, asProjector } = wanted;
         // One upload is told from another by what comes.
         const source = `${UPLOADED} (${file.sha256.slice(0, 8)})`;
-        return start({ source, name, sha256: file.sha256, base, scale, contextSize }, (id) => joinParts(id, wanted));
+        return start({ source, name, sha256: file.sha256, base, scale, contextSize, asProjector }, (id) => joinParts(id, wanted));
       },
       pulls: () => [...pulls.values()],
       // Its every byte is read: the others do not wait for that.
@@ -278,7 +318,7 @@ export const modelDownloadActor = defineActor({
         const row = await refuseWhileAway(() => store.removeStoredModel(name));
         if (row === null) return hadRest;
         models().removed(name);
-        const files = [row, ...(row.adapter === null ? [] : [row.adapter])];
+        const files = [row, row.adapter, row.projector].filter((file) => file != null);
         await letGo(
           files.flatMap(({ sha256, chunks }) => [sha256, chunks]),
           row.createdAt,

@@ -54,8 +54,9 @@ function sayModels(models: readonly ModelReport[]): void {
     ['MODEL', 'KIND', 'FILE', 'NEEDS', 'CONTEXT', 'READY', 'FITS ON'],
     models.map((m) => [
       m.name,
-      m.facts && `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'})`,
-      gib(m.size + (m.adapter?.size ?? 0)),
+      m.facts &&
+        `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`,
+      gib(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
       m.needsBytes === null ? null : gib(m.needsBytes),
       contextOf(m),
       `${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`,

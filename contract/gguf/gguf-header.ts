@@ -49,6 +49,8 @@ function checkVocabulary({ entries }: GgufFrame): number {
 }
 
 function checkKind(frame: GgufFrame): void {
+  if (architectureOf(frame) === 'clip')
+    throw new BadGguf('metadata.general.architecture', 'the file is a projector: pull its model and give this file with --projector');
   const kind = textOf(frame, 'general.type') ?? 'model';
   if (kind === 'model') return;
   const why = kind === 'adapter' ? 'the file is an adapter: give its base model with --base' : 'the file is not a model by itself';

@@ -18,6 +18,9 @@ export const ContextSize = z.number().int().min(64).max(1_048_576);
 /** Of an adapter: the stored model that it changes, and how much. */
 const Adapting = { base: ModelName.optional(), scale: AdapterScale.optional() };
 
+/** The file is no model: it becomes the projector of the stored model `name`, in place of any earlier one. */
+const AsProjector = { asProjector: z.boolean().optional() };
+
 export const PullModel = z.strictObject({
   /** `hf:OWNER/REPOSITORY[:QUANT][@REVISION]`, `hf:OWNER/REPOSITORY/FILE.gguf[@REVISION]` or an http(s) address. */
   source: z.string().min(1).max(2_000),
@@ -25,11 +28,18 @@ export const PullModel = z.strictObject({
   sha256: Sha256.optional(),
   contextSize: ContextSize.optional(),
   ...Adapting,
+  ...AsProjector,
 });
 export type PullModel = z.infer<typeof PullModel>;
 
 /** A file that was uploaded to the object store before. */
-export const AddModel = z.strictObject({ name: ModelName, file: ObjectRef, contextSize: ContextSize.optional(), ...Adapting });
+export const AddModel = z.strictObject({
+  name: ModelName,
+  file: ObjectRef,
+  contextSize: ContextSize.optional(),
+  ...Adapting,
+  ...AsProjector,
+});
 export type AddModel = z.infer<typeof AddModel>;
 
 /** A file that was uploaded in parts, as it is larger than an object that everybody may upload. */
@@ -78,6 +88,8 @@ export interface ModelReport {
   readonly sha256: string;
   readonly size: number;
   readonly adapter: { readonly sha256: string; readonly size: number; readonly scale: number } | null;
+  /** The stored file with which the model reads images. */
+  readonly projector: { readonly sha256: string; readonly size: number } | null;
   /** True when the grid has the file and can bring it to devices. */
   readonly stored: boolean;
   readonly source: string | null;

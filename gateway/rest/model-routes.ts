@@ -109,12 +109,13 @@ function unknown(name: string): GridError {
 function modelReport({ model, stored, fitsOn, fitsGpusOf, needsBytes, replicas }: PoolReport): ModelReport {
   const { name } = model;
   const { sha256, size } = stored ?? model;
-  const { header, adapter } = stored ?? {};
+  const { header, adapter, projector } = stored ?? {};
   return {
     name,
     sha256,
     size,
     adapter: adapter ? { sha256: adapter.sha256, size: adapter.size, scale: adapter.scale } : null,
+    projector: projector ? { sha256: projector.sha256, size: projector.size } : null,
     stored: stored !== null,
     source: stored?.source ?? null,
     createdAt: stored?.createdAt ?? null,

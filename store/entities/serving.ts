@@ -26,6 +26,8 @@ export const StoredModel = defineEntity({
     header: p.json(),
     /** An adapter's file, its chunks and its scale. */
     adapter: p.json().nullable(),
+    /** A projector's file and its chunks. */
+    projector: p.json().nullable(),
     contextSize: p.integer().nullable(),
     source: p.text(),
     createdAt: p.bigint('number'),

@@ -17,7 +17,9 @@ export function modelVerbs(connection: Connection, tables: Tables): Models {
         tx.put(
           tables.storedModels,
           model.name,
-          known === undefined ? { ...model } : { ...known, source: model.source, contextSize: model.contextSize },
+          known === undefined
+            ? { ...model }
+            : { ...known, ...(model.projector && { projector: model.projector }), source: model.source, contextSize: model.contextSize },
         );
         return true;
       }),

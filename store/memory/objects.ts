@@ -29,8 +29,8 @@ export function wanted(tables: Tables): ReadonlySet<string> {
   }
   for (const checkpoint of tables.checkpoints.values())
     if (checkpoint !== null && isOpen(tables, checkpoint.job)) all.add(checkpoint.object.sha256);
-  for (const { adapter, ...model } of tables.storedModels.values())
-    for (const part of adapter === null ? [model] : [model, adapter]) all.add(part.sha256).add(part.chunks);
+  for (const { adapter, projector, ...model } of tables.storedModels.values())
+    for (const part of [model, adapter, projector]) if (part) all.add(part.sha256).add(part.chunks);
   for (const file of tables.files.values()) if (file !== null) all.add(file.sha256);
   return all;
 }

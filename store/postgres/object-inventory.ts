@@ -12,7 +12,8 @@ const USERS = sql`
   union all select sha256, 'job ' || job_id from shard_attempts where state = 'voted' and bytes is null
   union all select sha256, 'job ' || job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256, 'job ' || job_id from checkpoints
-  union all select unnest(array[sha256, chunks, adapter->>'sha256', adapter->>'chunks']), 'model ' || name from stored_models
+  union all select unnest(array[sha256, chunks, adapter->>'sha256', adapter->>'chunks', projector->>'sha256', projector->>'chunks']),
+    'model ' || name from stored_models
   union all select sha256, 'file ' || id from api_files
 `;
 

@@ -38,6 +38,7 @@ export const WANTED = sql`
   union all select sha256 from stored_models
   union all select chunks from stored_models
   union all select unnest(array[adapter->>'sha256', adapter->>'chunks']) from stored_models where adapter is not null
+  union all select unnest(array[projector->>'sha256', projector->>'chunks']) from stored_models where projector is not null
   union all select sha256 from api_files
 `;
 

@@ -10,12 +10,14 @@ import type { Database } from './transaction.ts';
 /** The row that comes first stays; whoever comes later learns whether it is about the same files. */
 export async function storeModel(db: Database, m: StoredModelRow): Promise<boolean> {
   const { rows } = await sql`
-    insert into stored_models (name, sha256, size, chunks, header, adapter, context_size, source, created_at)
+    insert into stored_models (name, sha256, size, chunks, header, adapter, projector, context_size, source, created_at)
     values (
       ${m.name}, ${m.sha256}, ${m.size}, ${m.chunks}, ${JSON.stringify(m.header)}::jsonb,
-      ${m.adapter && JSON.stringify(m.adapter)}::jsonb, ${m.contextSize}, ${m.source}, ${m.createdAt}
+      ${m.adapter && JSON.stringify(m.adapter)}::jsonb, ${m.projector ? JSON.stringify(m.projector) : null}::jsonb,
+      ${m.contextSize}, ${m.source}, ${m.createdAt}
     )
-    on conflict (name) do update set source = excluded.source, context_size = excluded.context_size
+    on conflict (name) do update set
+      projector = coalesce(excluded.projector, stored_models.projector), source = excluded.source, context_size = excluded.context_size
     where stored_models.sha256 = excluded.sha256 and stored_models.adapter is not distinct from excluded.adapter
     returning name
   `.execute(db);
@@ -42,9 +44,21 @@ function rowOf({
   chunks,
   header,
   adapter,
+  projector,
   contextSize,
   source,
   createdAt,
 }: Record<keyof StoredModelRow, unknown>): StoredModelRow {
-  return { name, sha256, size, chunks, header: header as GgufHeader, adapter, contextSize, source, createdAt } as StoredModelRow;
+  return {
+    name,
+    sha256,
+    size,
+    chunks,
+    header: header as GgufHeader,
+    adapter,
+    ...(projector == null ? {} : { projector }),
+    contextSize,
+    source,
+    createdAt,
+  } as StoredModelRow;
 }

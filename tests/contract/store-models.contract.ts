@@ -63,6 +63,17 @@ export function storeModelsContract(open: OpenStore): void {
       expect(await store.removeStoredModel('a')).toEqual(adapted);
     });
 
+    it('adds and replaces the projector of a model, and keeps it when the model comes again without one', async () => {
+      const { store } = await Scene.open(open);
+      await store.storeModel(model('a'));
+      for (const file of ['first', 'second']) {
+        const projector = { ...object(file), chunks: object(`${file} chunks`).sha256 };
+        expect(await store.storeModel({ ...model('a'), projector })).toBe(true);
+        expect(await store.storeModel(model('a'))).toBe(true);
+        expect(await store.listStoredModels()).toEqual([{ ...model('a'), projector }]);
+      }
+    });
+
     it('removes one once', async () => {
       const { store } = await Scene.open(open);
       await store.storeModel(model('a'));

@@ -135,7 +135,9 @@ export function storeObjectsContract(open: OpenStore): void {
       const model = { ...object('model'), chunks: hash('chunks'), header, contextSize: null, source: 'here', createdAt: 1 };
       await store.storeModel({ name: 'tiny', ...model, adapter: null });
       const adapter = { ...object('adapter'), chunks: hash('adapter’s chunks'), scale: 1 };
-      await store.storeModel({ name: 'taught', ...model, adapter });
+      const projector = { ...object('projector'), chunks: hash('projector’s chunks') };
+      await store.recordObjects([object('projector'), object('projector’s chunks')], 1);
+      await store.storeModel({ name: 'taught', ...model, adapter, projector });
       await store.saveFile({ id: 'f', tenant: 'acme', purpose: 'batch', filename: 'f', ...object('file'), createdAt: 1 });
       expect(await swept(scene)).toEqual([hash('inline'), hash('refused'), hash('nobody’s')].sort());
 
@@ -150,7 +152,9 @@ export function storeObjectsContract(open: OpenStore): void {
       await store.deleteFile('f');
       expect(await swept(scene)).toEqual([hash('file')]);
       await store.removeStoredModel('taught');
-      expect(await swept(scene)).toEqual(['chunks', 'model', 'adapter', 'adapter’s chunks'].map(hash).sort());
+      expect(await swept(scene)).toEqual(
+        ['chunks', 'model', 'adapter', 'adapter’s chunks', 'projector', 'projector’s chunks'].map(hash).sort(),
+      );
     });
 
     it('that are wanted while they are swept wait, and are seen to be gone', async () => {

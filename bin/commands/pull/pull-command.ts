@@ -2,8 +2,9 @@ import type { Command } from 'commander';
 
 import { sayJson } from '#bin/terminal/print.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
-import type { ModelReport, PullReport } from '#contract/inference/models.ts';
+import type { ModelReport, PullModel, PullReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from '../job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
@@ -15,6 +16,7 @@ interface PullOptions extends GridOptions {
   readonly base?: string;
   readonly scale?: number;
   readonly context?: string;
+  readonly projector?: string;
 }
 
 const SOURCES =
@@ -31,6 +33,7 @@ export function pullCommand(models: Command, sayModels: (models: readonly ModelR
     )
     .option('--base <model>', 'add the file as a LoRA adapter for this base model')
     .option('--scale <number>', 'scale of the adapter (default: 1)', parseScale)
+    .option('--projector <source>', 'the projector (mmproj) file with which the model reads images: a file, an address or an hf: path')
     .action(async (source: string, options: PullOptions) => {
       const model = await pull(source, options);
       if (options.json) sayJson(model);
@@ -43,12 +46,18 @@ async function pull(source: string, options: PullOptions): Promise<ModelReport> 
   const contextSize = options.context === undefined ? undefined : parseWhole(options.context, '--context', 64, 1_048_576);
   // Undefined fields are not sent.
   const wanted = { source, name: options.name, sha256: options.sha256, contextSize, base: options.base, scale: options.scale };
-  const name = /^(hf|https?):/i.test(source)
-    ? await followPull(client, (await client.post('/api/models/pull', wanted)) as PullReport, 'downloading')
-    : await (await import('./upload-model.ts')).uploadModel(client, wanted);
+  const name = await addFile(client, wanted);
+  if (options.projector !== undefined) await addFile(client, { source: options.projector, name, asProjector: true });
   const model = ((await client.get('/api/models')) as ModelReport[]).find((m) => m.name === name);
   if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
   return model;
+}
+
+/** Returns the model's name. */
+async function addFile(client: GridClient, wanted: PullModel): Promise<string> {
+  return /^(hf|https?):/i.test(wanted.source)
+    ? followPull(client, (await client.post('/api/models/pull', wanted)) as PullReport, 'downloading')
+    : (await import('./upload-model.ts')).uploadModel(client, wanted);
 }
 
 function parseScale(text: string): number {

@@ -23,8 +23,8 @@ export async function uploadModel(client: GridClient, { source, sha256, ...wante
   if (local.file.size > MODEL_LIMIT)
     throw new GridError('TOO_LARGE', `a model file can be at most ${gib(MODEL_LIMIT)}`, { path: 'source' });
   const name = checkedName(wanted.name ?? local.name);
-  // Only the grid knows whether an adapter fits its base.
-  if (wanted.base === undefined) await checkModel(local.file);
+  // Only the grid knows whether an adapter or a projector fits its model.
+  if (wanted.base === undefined && wanted.asProjector !== true) await checkModel(local.file);
   if ((await client.whoami()).role !== 'admin') {
     throw new GridError('FORBIDDEN', 'adding a model requires an admin key', { fix: 'ask an administrator of the grid' });
   }

@@ -19,6 +19,7 @@ import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 import { serveFile } from '#tests/support/file-server.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { tinyProjector } from '#tests/support/gguf/tiny-projector.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -78,6 +79,22 @@ describe('the hub', () => {
       code: 'BAD_REQUEST',
       path: 'contextSize',
     });
+  });
+
+  it('stores a projector with its model, and refuses one that does not fit', async () => {
+    const { hub, objects, told } = await setUp();
+    const model = { tenant: 'default', name: 'tiny', file: objects.keep(encodeGguf(tinyLlama())) };
+    const projector = { ...model, file: objects.keep(encodeGguf(tinyProjector())), asProjector: true };
+    await expect(hub.add(projector, ASK)).rejects.toMatchObject({ code: 'NOT_FOUND', path: 'name' });
+    await expect(hub.add({ ...projector, asProjector: false }, ASK)).rejects.toThrow('--projector');
+    await hub.add(model, ASK);
+    await expect(hub.add({ ...model, asProjector: true }, ASK)).rejects.toThrow('not a projector');
+    const wider = objects.keep(encodeGguf(tinyProjector({ width: 128 })));
+    await expect(hub.add({ ...projector, file: wider }, ASK)).rejects.toThrow('width 128, and this model has 64');
+    await hub.add(projector, ASK);
+    await hub.add(model, ASK);
+    expect(told.map((row) => row.projector?.sha256)).toEqual([undefined, projector.file.sha256, projector.file.sha256]);
+    expect(told.at(-1)).toMatchObject(model.file);
   });
 
   it('puts a file together that came in parts, and lets the parts go', async () => {

@@ -81,8 +81,8 @@
           <tr aria-current={model === chosen ? 'true' : undefined} title={model.fitsOn.length === 0 ? undefined : `Fits on ${model.fitsOn.join(', ')}`}>
             <td class="opens"><a href={hrefOf({ page: 'models', model: model.name })}>{model.name}</a></td>
             <td><Cell kind={standing.kind} />{standing.text}</td>
-            <td class="desk">{#if model.facts}{kindOf(model.facts)} <span>{model.facts.architecture}{model.adapter === null ? '' : ' + adapter'}</span>{:else}{DASH}{/if}</td>
-            <td class="n desk">{bytes(model.size + (model.adapter?.size ?? 0))}</td>
+            <td class="desk">{#if model.facts}{kindOf(model.facts)} <span>{model.facts.architecture}{model.adapter === null ? '' : ' + adapter'}{model.projector ? ' + projector' : ''}</span>{:else}{DASH}{/if}</td>
+            <td class="n desk">{bytes(model.size + (model.adapter?.size ?? 0) + (model.projector?.size ?? 0))}</td>
             <td class="n desk">{bytes(model.needsBytes)}</td>
             <td class="n desk">{count(model.contextSize)} <span>tokens</span></td>
             <td class="desk">{model.stored ? model.fitsOn.join(', ') || DASH : 'where the file lies'}</td>
