@@ -101,9 +101,12 @@ const rules = [
   },
   {
     name: 'ui-is-browser-safe',
-    comment: 'Of runtime/ and sdk/, the UI may import only signature verification and sdk/client.',
+    comment: 'Of runtime/ and sdk/, the UI may import only signature verification and the client’s routes.',
     from: { path: '^ui/src/' },
-    to: { path: '^(runtime|sdk)/', pathNot: ['^sdk/client/', '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$'] },
+    to: {
+      path: '^(runtime|sdk)/',
+      pathNot: ['^sdk/client/grid-api\\.ts$', '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$'],
+    },
   },
   {
     name: 'product-needs-no-development-package',

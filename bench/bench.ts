@@ -5,6 +5,7 @@ import { array } from './array.ts';
 import { audit } from './audit.ts';
 import { type Benchmark, type BenchmarkOptions, type Findings, missedOf, partOf } from './benchmark.ts';
 import { bridge } from './bridge.ts';
+import { cli } from './cli.ts';
 import { commands } from './commands.ts';
 import { dispatch } from './dispatch.ts';
 import { failover } from './failover.ts';
@@ -30,6 +31,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   array,
   audit,
   bridge,
+  cli,
   commands,
   dispatch,
   failover,

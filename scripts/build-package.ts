@@ -5,10 +5,12 @@ import { buildUi } from '#bin/launcher/build-ui.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
 import { compileModules } from './package/compile.ts';
+import { emitDeclarations } from './package/declarations.ts';
 
 /** `npm run build:package` writes `dist/`, the content of the npm package (docs/decisions/0036-the-npm-package.md). */
 
 const output = path.join(ROOT, 'dist');
 rmSync(output, { recursive: true, force: true });
 compileModules(output);
+emitDeclarations(output);
 await buildUi(ROOT, path.join(output, 'ui', 'dist'));

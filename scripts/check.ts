@@ -30,6 +30,7 @@ const CHECKS: readonly Check[] = [
   { name: 'format', run: () => tool('oxfmt', ['--check', '.']) },
   { name: 'lint', run: () => tool('oxlint', ['--type-aware', '--quiet'], /on [1-9]\d* files/) },
   { name: 'types', run: () => tool('tsc', ['--noEmit', '-p', 'tsconfig.json']) },
+  { name: 'SDK under Node 20', run: () => tool('tsc', ['-p', 'scripts/package/tsconfig.sdk.json']) },
   {
     name: 'types of the UI',
     run: () =>

@@ -23,7 +23,7 @@ const TOOLS: readonly Tool[] = [
     command: 'bwrap',
     args: ['--version'],
     without: 'the sandbox of attempts (tests/unit/agent)',
-    files: ['tests/integration/commands.test.ts', 'tests/integration/commands.slow.test.ts'],
+    files: ['commands', 'commands.slow', 'sdk.slow', 'package.slow'].map((name) => `tests/integration/${name}.test.ts`),
   },
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
   {

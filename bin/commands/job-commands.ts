@@ -12,9 +12,7 @@ import { GridError } from '#runtime/errors.ts';
 import { CONTROLLED, findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
 import { whyWaiting } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
-import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
 
-import { download, finishRun } from './finish-run.ts';
 import { interruptible } from './interruptible.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
@@ -34,6 +32,7 @@ function sayWhy({ pending, text, reasons, eligible, devices }: WhyPending, shard
 
 /** Describes a job that a command has submitted or followed, with its failed shards and the way to its results. */
 export async function sayOutcome(client: GridClient, job: JobSummary): Promise<void> {
+  const { shardReportsOf } = await import('#sdk/client/results/fetch-results.ts');
   sayJob(job);
   for (const line of await failureLines(job, shardReportsOf(client, job))) say(line);
   const hasSome = job.state === 'failed' && job.counts.provisional > 0;
@@ -65,7 +64,7 @@ export function jobCommands(program: Command): void {
       }
       const jobs = await client.jobs(parseWhole(options.limit, '--limit', 1, 1_000));
       if (options.json) return sayJson(jobs);
-      if (jobs.length === 0) return say('no jobs yet; try: corpgrid submit examples/render/job.yaml');
+      if (jobs.length === 0) return say('no jobs yet; try: corpgrid run --no-workdir -- echo hello');
       sayTable(
         ['ID', 'NAME', 'STATE', 'AGREED', 'SHARDS', 'QUORUM', 'SUBMITTED BY'],
         jobs.map((j) => [j.id, j.name, j.state, j.counts.sealed + j.counts.provisional, j.shards, j.quorum, j.submittedBy]),
@@ -83,6 +82,7 @@ export function jobCommands(program: Command): void {
     .action(async (id: string, options: GridOptions & { out: string; partial?: boolean }) => {
       const client = clientOf(options);
       const job = await findJob(client, id, options.partial === true ? newestCutShort : newestDone);
+      const { download } = await import('./finish-run.ts');
       await interruptible(async (signal) => {
         const written = await download(client, { id: job }, path.resolve(options.out), signal, options.partial === true);
         if (options.json) sayJson(written);
@@ -98,7 +98,7 @@ export function jobCommands(program: Command): void {
     .action(async (id: string, options: GridOptions & { wait: boolean; failed?: boolean; out?: string }) => {
       const client = clientOf(options);
       const submitted = await client.retry(await findJob(client, id, newestCutShort), randomUUID(), options.failed);
-      if (options.out !== undefined) return finishRun(client, submitted, options);
+      if (options.out !== undefined) return (await import('./finish-run.ts')).finishRun(client, submitted, options);
       const job = options.wait ? await showJobProgress(client, submitted.id) : submitted;
       if (options.json) sayJson(job);
       else await sayOutcome(client, job);

@@ -1,14 +1,13 @@
 import { GridError } from '#runtime/errors.ts';
-import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log.ts';
+import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log-levels.ts';
 import { IS_CLONE } from '#runtime/programs/locations.js';
-import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
+import { createGridClient, DEFAULT_URL, type GridClient } from '#sdk/client/grid-client.ts';
 
 export { DATA_FOLDER, ROOT, STATE_FOLDER, version } from '#runtime/programs/locations.js';
+export { DEFAULT_PORT, DEFAULT_URL } from '#sdk/client/grid-client.ts';
 
 /** How the user calls the CLI, for hints. */
 export const CLI = IS_CLONE ? 'npm run corpgrid --' : 'corpgrid';
-export const DEFAULT_PORT = 7070;
-export const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
 
 /** Options that every client command takes. */
 export interface GridOptions {

@@ -1,4 +1,5 @@
-import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { GridError } from '#runtime/errors.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';

@@ -1,4 +1,5 @@
-import { type JobSummary, restsOnTrusted } from '#contract/api/live.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 

@@ -1,4 +1,5 @@
-import { createLog, LOG_LEVELS, type Log, type LogLevel } from '#runtime/observe/log.ts';
+import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log-levels.ts';
+import { createLog, type Log } from '#runtime/observe/log.ts';
 
 /** Fields that are never logged. */
 const SECRET = new Set(['key', 'token', 'authorization']);

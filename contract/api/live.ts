@@ -69,21 +69,6 @@ export const JobsBefore = z.strictObject({ submittedAt: z.number().int(), id: Jo
 export type JobsBefore = z.infer<typeof JobsBefore>;
 
 /**
- * Some of what is settled has fewer equal votes than the quorum: where no other devices could vote, one that the grid trusts decided. Until the job
- * is sealed only the number of all votes tells.
- */
-export function restsOnTrusted({
-  counts,
-  votes,
-  byTrusted = 0,
-  quorum,
-  maxError,
-  inherited,
-}: Pick<JobSummary, 'counts' | 'votes' | 'byTrusted' | 'quorum' | 'maxError' | 'inherited'>): boolean {
-  return maxError === undefined && (byTrusted > 0 || votes < quorum * (counts.provisional + counts.sealed - (inherited?.shards ?? 0)));
-}
-
-/**
  * Who counts the changes of a job: each life of its actor begins anew, and so does the count. Null: read from the store, where nobody counts,
  * or of an older coordinator, which does not say it.
  */

@@ -127,6 +127,9 @@ const Work = {
   view: View.optional(),
 };
 
+/** The fields of a job as users write them, before defaults. */
+export type JobFields = z.input<z.ZodObject<typeof Work>>;
+
 const Version = z.literal(1, {
   error: ({ input }) => (input === '1' ? 'expected 1 without quotes' : 'expected 1, the only version of job files'),
 });

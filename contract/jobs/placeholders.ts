@@ -1,3 +1,5 @@
+import { groupBy } from '../group-by.ts';
+
 /** `{name}` placeholders in the arguments, variables and output patterns of a job. */
 
 /** Returns the defined name that the text between two braces refers to, or undefined. */
@@ -9,7 +11,7 @@ const PLACEHOLDER = /(?<!\$)\{([^{}\n]{1,200})\}/g;
 /** Letter case matters only if the names differ in nothing else: spreadsheets often capitalise their headers. */
 export function resolverOf(names: readonly string[]): Resolve {
   const exact = new Set(names);
-  const folded = Map.groupBy(exact, (name) => name.toLowerCase());
+  const folded = groupBy(exact, (name) => name.toLowerCase());
   return (written) => {
     if (exact.has(written)) return written;
     const [only, ...others] = folded.get(written.toLowerCase()) ?? [];

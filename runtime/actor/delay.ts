@@ -23,15 +23,17 @@ export class Delay extends WheelTimer {
 
 /** Waits for the work for at most `ms`, and returns whether it settled in time. Errors of the work are ignored. */
 export async function withinTime(wheel: TimerWheel, ms: number, work: Promise<unknown>): Promise<boolean> {
-  const { promise: late, resolve } = Promise.withResolvers<boolean>();
-  const delay = new Delay(wheel, ms, () => {
-    resolve(false);
+  let delay: Delay | undefined;
+  const late = new Promise<boolean>((resolve) => {
+    delay = new Delay(wheel, ms, () => {
+      resolve(false);
+    });
   });
   const inTime = work.then(
     () => true,
     () => true,
   );
   const answer = await Promise.race([inTime, late]);
-  delay.cancel();
+  delay?.cancel();
   return answer;
 }

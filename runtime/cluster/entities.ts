@@ -161,24 +161,22 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
     async activate(epochs) {
       entities.activate(epochs);
     },
-    async deactivate(partitions, why) {
-      const { promise, resolve } = Promise.withResolvers<void>();
-      const admission = entities.deactivate({ partitions, handleMs: why === 'lost' ? 0 : HANDLE_MS, done: resolve });
-      // The entities are still running, so another node must not start yet.
-      if (admission === 'full' && why === 'handed-off') throw new MailboxFull(`the entities of ${kind}`, 'deactivate');
-      if (admission !== 'accepted') resolve();
-      await promise;
-    },
+    deactivate: (partitions, why) =>
+      new Promise((resolve, reject) => {
+        const admission = entities.deactivate({ partitions, handleMs: why === 'lost' ? 0 : HANDLE_MS, done: resolve });
+        // The entities are still running, so another node must not start yet.
+        if (admission === 'full' && why === 'handed-off') reject(new MailboxFull(`the entities of ${kind}`, 'deactivate'));
+        else if (admission !== 'accepted') resolve();
+      }),
     tell(id, name, payload) {
       checkName(actor.protocol, name, 'tell');
       return entities.deliver({ id, name, payload });
     },
-    ask(id, name, payload, timeoutMs) {
-      const { promise, resolve, reject } = Promise.withResolvers<unknown>();
-      const admission = entities.deliver({ id, name, payload, ask: { timeoutMs, resolve, reject } });
-      if (admission !== 'accepted') reject(new ActorClosed(`${kind} ${id}`, name));
-      return promise;
-    },
+    ask: (id, name, payload, timeoutMs) =>
+      new Promise((resolve, reject) => {
+        const admission = entities.deliver({ id, name, payload, ask: { timeoutMs, resolve, reject } });
+        if (admission !== 'accepted') reject(new ActorClosed(`${kind} ${id}`, name));
+      }),
   };
 }
 

@@ -1,5 +1,7 @@
 import { pino } from 'pino';
 
+import type { LogLevel } from './log-levels.ts';
+
 /** A logger: the object's fields first, then a sentence. Keys, tokens and request bodies never go into a log. */
 export interface Log {
   debug(fields: object, text: string): void;
@@ -8,9 +10,6 @@ export interface Log {
   error(fields: object, text: string): void;
   child(fields: object): Log;
 }
-
-export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;
-export type LogLevel = (typeof LOG_LEVELS)[number];
 
 /** Writes one JSON object per line to stderr, so that stdout has only a command's output. */
 export function createLog(name: string, level: LogLevel): Log {

@@ -1,11 +1,13 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
-import { DeviceId, JobId } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from './grid-client.ts';
 
 /** People name things by what they see: the beginning of an id, or a name that only one has. */
+
+/** Loaded on demand, because commands that only list things need no zod. */
+const idSchemas = () => import('#contract/primitives.ts');
 
 interface Named {
   readonly id: string;
@@ -42,7 +44,7 @@ export const CONTROLLED = {
  * @throws GridError NOT_FOUND, BAD_REQUEST when several could be meant
  */
 export async function findJob(client: GridClient, given: string, meaning?: Meaning): Promise<string> {
-  if (JobId.safeParse(given).success) return given;
+  if ((await idSchemas()).JobId.safeParse(given).success) return given;
   const jobs = await client.jobs(RECENT);
   return chooseJob(given, jobs, meaning) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
 }
@@ -60,7 +62,7 @@ function aboutJob({ state, submittedAt }: JobSummary): string {
 
 /** The same for a device. */
 export async function findDevice(client: GridClient, given: string): Promise<string> {
-  if (DeviceId.safeParse(given).success) return given;
+  if ((await idSchemas()).DeviceId.safeParse(given).success) return given;
   return findOne(given, await client.devices(), { what: 'device', list: 'corpgrid devices' });
 }
 

@@ -7,7 +7,7 @@ import type { GridClient } from './grid-client.ts';
 const EXPLAIN_AFTER_MS = 2_000;
 const EXPLAIN_EVERY_MS = 1_000;
 /** The end of a short job is noticed this soon. */
-const POLL_MS = 200;
+export const JOB_POLL_MS = 200;
 
 export interface JobProgress {
   readonly job: JobSummary;
@@ -48,5 +48,5 @@ export async function followJob(
       explained = { why: await whyWaiting(client, job), at: Date.now() };
     return { job, why: explained?.why ?? null };
   };
-  return (await follow(poll, ({ job }) => isOver(job), listener, { longestPollMs: POLL_MS, signal })).job;
+  return (await follow(poll, ({ job }) => isOver(job), listener, { longestPollMs: JOB_POLL_MS, signal })).job;
 }

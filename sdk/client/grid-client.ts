@@ -1,70 +1,40 @@
 import { openAsBlob } from 'node:fs';
 import { ReadableStream } from 'node:stream/web';
 
-import { z } from 'zod';
-
-import type { ClusterReport } from '#contract/api/cluster-report.ts';
-import type { DeviceSummary, JobSummary, ShardDetail } from '#contract/api/live.ts';
-import type { ShardReport } from '#contract/api/shard-reports.ts';
-import type { Submission } from '#contract/jobs/job-spec.ts';
-import type { WhyPending } from '#contract/jobs/why-pending.ts';
-import { SignedRequest, type ObjectRef } from '#contract/primitives.ts';
-import type { Receipt } from '#contract/receipts/receipt.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { ERRORS, GridError, type ErrorCode } from '#runtime/errors.ts';
+import { GridError } from '#runtime/errors.ts';
 import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 import { realHost } from '#runtime/host.ts';
 
+import { createGridApi, type GridApi } from './grid-api.ts';
 import { patientFetch } from './patient-fetch.ts';
+import { problemOf, textAt } from './problem.ts';
 
-const Problem = z.object({ code: z.string(), message: z.string(), path: z.string().optional(), fix: z.string().optional() });
-/** What is asked by its OpenAI-compatible API answers in that one's form. */
-const OpenAiProblem = z.object({ error: z.object({ message: z.string(), code: z.unknown().optional() }) });
-const OPENAI_CODES: Readonly<Record<number, ErrorCode>> = {
-  401: 'UNAUTHENTICATED',
-  404: 'NOT_FOUND',
-  429: 'BUSY',
-  500: 'INTERNAL',
-  503: 'UNREACHABLE',
-};
-const Offer = z.union([z.object({ state: z.literal('present') }), z.object({ state: z.literal('missing'), put: SignedRequest })]);
+export const DEFAULT_PORT = 7070;
+export const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
 
 /** How long an answer may take to begin. Once it has, it may take as long as it likes, and ends after five minutes of silence. */
 const PATIENCE_MS = 60_000;
 /** For what the grid does first, or has to be sent first. */
 const LONG_PATIENCE_MS = 3_600_000;
-/** What `fetch` says when nothing came for five minutes. */
-const Silence = z.object({ cause: z.object({ code: z.enum(['UND_ERR_HEADERS_TIMEOUT', 'UND_ERR_BODY_TIMEOUT']) }) });
+
+/** Whether `fetch` failed because it received nothing for five minutes. */
+function isSilence(error: unknown): boolean {
+  return ['UND_ERR_HEADERS_TIMEOUT', 'UND_ERR_BODY_TIMEOUT'].includes(textAt(error, 'cause', 'code') ?? '');
+}
 
 /** A source of bytes that can be opened when it is needed, and again when an upload is repeated. */
 export type ObjectSource = { readonly bytes: Uint8Array } | { readonly file: string } | { readonly open: () => AsyncIterable<Uint8Array> };
 
-/** The HTTP API of one grid, as a client sees it. Every failure is a GridError with a way out. */
-export interface GridClient {
+/** The API of one grid over Node's transport, with uploads and failover between coordinators. Every failure is a GridError. */
+export interface GridClient extends GridApi {
   /** The address that is asked now. */
   readonly url: string;
-  whoami(): Promise<{ name: string; tenant: string; role: string; gridKey: string }>;
   /** Makes sure that the grid has the object; answers whether it had to be sent. `signal` breaks it off. */
   upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal): Promise<boolean>;
-  submit(submission: Submission): Promise<JobSummary>;
-  /** Runs a job that failed or was cancelled again, as the job `again`. With `failedOnly` it keeps the accepted shards. */
-  retry(id: string, again: string, failedOnly?: boolean): Promise<JobSummary>;
-  jobs(limit?: number): Promise<JobSummary[]>;
-  job(id: string): Promise<JobSummary>;
-  shard(id: string, index: number): Promise<ShardDetail>;
-  why(id: string, index?: number): Promise<WhyPending>;
-  control(id: string, action: 'pause' | 'resume' | 'cancel'): Promise<JobSummary>;
-  outputs(id: string): Promise<{ index: number; ref: ObjectRef }[]>;
-  /** One page of reports, starting at the shard `from`. */
-  shardReports(id: string, from: number): Promise<ShardReport[]>;
-  output(id: string, index: number): Promise<Response>;
-  receipts(id: string): Promise<Receipt[]>;
-  devices(): Promise<DeviceSummary[]>;
-  cluster(): Promise<ClusterReport>;
-  device(id: string): Promise<DeviceSummary>;
-  deviceAction(id: string, action: 'drain' | 'undrain' | 'revoke'): Promise<DeviceSummary>;
   get(path: string): Promise<unknown>;
   post(path: string, body?: unknown): Promise<unknown>;
   /** The same for work that may take the grid up to an hour, and is answered when it is done. */
@@ -73,7 +43,7 @@ export interface GridClient {
   /** A request whose response is read as it arrives, until `signal` aborts it. */
   postStream(path: string, body: unknown, signal: AbortSignal): Promise<Response>;
   /** An answer that may be long. */
-  open(path: string): Promise<Response>;
+  open(path: string, signal?: AbortSignal): Promise<Response>;
   put(path: string, body: unknown): Promise<unknown>;
   remove(path: string): Promise<unknown>;
 }
@@ -107,30 +77,8 @@ function isForOthers(error: unknown, { method = 'GET', body }: RequestInit): boo
   return !(body instanceof ReadableStream) && code !== undefined && UNHEARD.has(String((code as NodeJS.ErrnoException).code));
 }
 
-function isCode(code: string): code is ErrorCode {
-  return code in ERRORS;
-}
-
-async function problemOf(response: Response, url: string): Promise<GridError> {
-  const body: unknown = await response.json().catch(() => null);
-  const openAi = OpenAiProblem.safeParse(body);
-  if (openAi.data?.error.code === 'model_failed') return new GridError('MODEL_FAILED', openAi.data.error.message);
-  if (openAi.success) return new GridError(OPENAI_CODES[response.status] ?? 'BAD_REQUEST', openAi.data.error.message);
-  const problem = Problem.safeParse(body);
-  if (!problem.success)
-    return new GridError('UNREACHABLE', `the server at this URL is not a grid (HTTP ${response.status})`, { path: '--url' });
-  const { code, message, path, fix } = problem.data;
-  // A key is good for one grid: whoever has several wants to know which one refused it.
-  const said = code === 'UNAUTHENTICATED' ? `${message}, says the grid at ${url}` : message;
-  return new GridError(isCode(code) ? code : 'INTERNAL', said, {
-    ...(path === undefined ? {} : { path }),
-    ...(fix === undefined ? {} : { fix }),
-  });
-}
-
 function brokenOff(cause: unknown): GridError {
-  const isSilent = Silence.safeParse(cause).success;
-  const what = isSilent ? 'the grid sent nothing for five minutes' : 'the connection broke before the response was complete';
+  const what = isSilence(cause) ? 'the grid sent nothing for five minutes' : 'the connection broke before the response was complete';
   return new GridError('UNREACHABLE', what, { fix: 'run the command again', cause });
 }
 
@@ -213,10 +161,10 @@ export function createGridClient({ url: given, key, pin, scheduler = realHost().
     const response = await asked.catch((error: unknown): GridError => {
       const late: unknown = patience.signal.reason;
       if (late instanceof GridError) return late;
-      if (Silence.safeParse(error).success) throw brokenOff(error);
+      if (isSilence(error)) throw brokenOff(error);
       // A body that could not be read to its end is the caller's failure and not the grid's.
       if (error instanceof Error && error.cause instanceof GridError) throw error.cause;
-      const fix = 'check the address, including http or https, and that `npm start` runs there';
+      const fix = 'check the address, including http or https, and that `corpgrid up` or `npm start` runs there';
       return (
         tlsProblem(error, url) ??
         new GridError('UNREACHABLE', `no grid answers at ${urls.join(' or ')}`, { path: '--url', fix, cause: error })
@@ -235,15 +183,17 @@ export function createGridClient({ url: given, key, pin, scheduler = realHost().
     return jsonOf(await send(path, init));
   }
 
+  const open = (path: string, signal?: AbortSignal): Promise<Response> => send(path, signal === undefined ? {} : { signal });
+
   return {
+    ...createGridApi({ get, post, open }),
     get url() {
       return url;
     },
-    whoami: () => get('/api/whoami'),
     async upload(ref, source, signal) {
-      const offer = Offer.parse(await post('/api/objects', ref, signal));
+      const offer = await post<{ state: unknown; put: unknown }>('/api/objects', ref, signal);
       if (offer.state === 'present') return false;
-      const { put } = offer;
+      const put = (await import('#contract/primitives.ts')).SignedRequest.parse(offer.put);
       const init = {
         method: put.method,
         headers: { ...put.headers, ...('open' in source ? { 'content-length': String(ref.size) } : {}) },
@@ -255,29 +205,13 @@ export function createGridClient({ url: given, key, pin, scheduler = realHost().
       await response.body?.cancel();
       return true;
     },
-    submit: (submission) => post('/api/jobs', submission),
-    retry: (id, again, failedOnly = false) =>
-      post(`/api/jobs/${encodeURIComponent(id)}/retry`, { id: again, ...(failedOnly && { failed: true }) }),
-    jobs: (limit = 100) => get(`/api/jobs?limit=${limit}`),
-    job: (id) => get(`/api/jobs/${encodeURIComponent(id)}`),
-    shard: (id, index) => get(`/api/jobs/${encodeURIComponent(id)}/shards/${index}`),
-    why: (id, index) => get(`/api/jobs/${encodeURIComponent(id)}/${index === undefined ? '' : `shards/${index}/`}why`),
-    control: (id, action) => post(`/api/jobs/${encodeURIComponent(id)}/${action}`),
-    outputs: (id) => get(`/api/jobs/${encodeURIComponent(id)}/outputs`),
-    shardReports: (id, from) => get(`/api/jobs/${encodeURIComponent(id)}/shards?from=${from}`),
-    output: (id, index) => send(`/api/jobs/${encodeURIComponent(id)}/shards/${index}/output`),
-    receipts: (id) => get(`/api/jobs/${encodeURIComponent(id)}/receipts`),
-    devices: () => get('/api/devices'),
-    cluster: () => get('/api/cluster'),
-    device: (id) => get(`/api/devices/${encodeURIComponent(id)}`),
-    deviceAction: (id, action) => post(`/api/devices/${encodeURIComponent(id)}/${action}`),
     get,
     post: (path, body) => post(path, body),
     postLong: async (path, body) =>
       jsonOf(await send(path, { method: 'POST', body: JSON.stringify(body) }, LONG_PATIENCE_MS, patientFetch)),
     postForm: async (path, form) => jsonOf(await send(path, { method: 'POST', body: form }, LONG_PATIENCE_MS)),
     postStream: (path, body, signal) => send(path, { method: 'POST', body: JSON.stringify(body), signal }),
-    open: (path) => send(path),
+    open,
     put: async (path, body) => jsonOf(await send(path, { method: 'PUT', body: JSON.stringify(body) })),
     remove: async (path) => jsonOf(await send(path, { method: 'DELETE' })),
   };

@@ -1,5 +1,5 @@
 import { realpathSync } from 'node:fs';
-import { open } from 'node:fs/promises';
+import { open, stat } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { z } from 'zod';
@@ -97,6 +97,21 @@ export async function packJobs(
 /** Packs one job that did not come from a file. Its paths are relative to `folder`. Throws like `packJobs`. */
 export function packJob(job: JobFile, folder: string, id: string, options: PackOptions = {}): Promise<PackedJob> {
   return packWork(job, { folder, id, idOf: jobIdAt, overrides: {}, options, warnings: [] });
+}
+
+/** The same for a program's job, which is not validated yet and may leave out `version` and `name`. */
+export async function packDefinition(job: unknown, folder: string, id: string): Promise<PackedJob> {
+  if (!JobId.safeParse(id).success) throw new GridError('BAD_REQUEST', 'expected a UUID', { path: 'id', fix: 'use crypto.randomUUID()' });
+  if (typeof job !== 'object' || job === null) {
+    throw new GridError('BAD_SPEC', 'expected a job as an object', {
+      fix: "pass one such as { run: ['echo', 'hello'] }, or call runFile(path)",
+    });
+  }
+  if ((await stat(folder).catch(() => null))?.isDirectory() !== true) {
+    throw new GridError('NOT_FOUND', `${folder} is not a folder`, { path: 'cwd', fix: 'check the path' });
+  }
+  const file = checked(JobFile, { version: 1, name: 'job', ...job });
+  return packJob(file, folder, JobId.parse(id), { outFolders: [path.resolve(folder, 'results')] });
 }
 
 /** A name that is not in the file must be the id of an existing job. */

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
+import { connect } from '#sdk/index.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
@@ -63,4 +64,11 @@ it('runs a script on each file, delivers the good shards of a failed job with re
     code: 0,
     stdout: expect.stringContaining('no receipt covers 1 of the files in this folder: "top/added"'),
   });
+});
+
+it('runs a command for a program that uses the SDK', async () => {
+  const client = await connect({ url: grid.url, key: grid.adminKey, transport: 'socket.io' });
+  const job = await client.run({ run: ['echo', 'hello'], workdir: false });
+  expect(await (await job.results())[0]?.text()).toBe('hello\n');
+  expect(await job.verify()).toMatchObject({ ok: true });
 });

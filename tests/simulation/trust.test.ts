@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { REFUSALS_KEPT } from '#actors/quorum/refusal-quota.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
-import { restsOnTrusted } from '#contract/api/live.ts';
+import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { type KeyList, keyListBytes } from '#contract/receipts/former-keys.ts';
 import { verifyReceipt } from '#contract/receipts/receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';

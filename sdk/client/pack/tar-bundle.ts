@@ -64,9 +64,13 @@ export async function packArchive(packing: Packing, location: string, name: stri
 }
 
 async function inspect(location: string): Promise<{ readonly size: number; readonly isGzip: boolean }> {
-  await using handle = await open(location);
-  const { buffer } = await handle.read(Buffer.alloc(2), { position: 0 });
-  return { size: (await handle.stat()).size, isGzip: buffer.toString('hex') === '1f8b' };
+  const handle = await open(location);
+  try {
+    const { buffer } = await handle.read(Buffer.alloc(2), { position: 0 });
+    return { size: (await handle.stat()).size, isGzip: buffer.toString('hex') === '1f8b' };
+  } finally {
+    await handle.close();
+  }
 }
 
 /** The entries of an archive, validated as its uncompressed bytes are written. */

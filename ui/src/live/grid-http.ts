@@ -1,6 +1,7 @@
 import type { ProblemJson } from '#contract/api/live.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
+import { createGridApi } from '#sdk/client/grid-api.ts';
 
 import { asProblem, GridProblem, UNREACHABLE } from './problem.ts';
 
@@ -14,7 +15,7 @@ export interface Download {
 export type JobAction = 'pause' | 'resume' | 'cancel';
 export type DeviceAction = 'drain' | 'undrain';
 
-/** The grid's HTTP API, as far as the pages use it. Every method rejects with GridProblem. */
+/** What the pages need of the shared client, over the browser's transport. Every method rejects with GridProblem. */
 export interface GridHttp {
   act(job: string, action: JobAction): Promise<void>;
   /** Runs a job that failed or was cancelled again; answers the id of the new one. */
@@ -66,43 +67,34 @@ export function createGridHttp(options: { base: string; key: string; fetch: Fetc
   }
   const bytesOf = async (answer: Response): Promise<Uint8Array<ArrayBuffer>> => new Uint8Array(await answer.arrayBuffer());
 
+  const jsonOf = async (answer: Promise<Response>): Promise<unknown> => (await answer).json();
+  const api = createGridApi({
+    get: (path) => jsonOf(call(path)),
+    post: (path, body) => jsonOf(call(path, { method: 'POST', ...(body !== undefined && { body: JSON.stringify(body) }) })),
+    open: (path, signal) => call(path, signal ? { signal } : {}),
+  });
+
   return {
-    async act(job, action) {
-      await call(`/api/jobs/${job}/${action}`, { method: 'POST' });
-    },
-    async retry(job) {
-      return ((await (await call(`/api/jobs/${job}/retry`, { method: 'POST' })).json()) as { id: string }).id;
-    },
-    async actOnDevice(device, action) {
-      await call(`/api/devices/${device}/${action}`, { method: 'POST' });
-    },
-    async trust(device) {
-      return (await (await call(`/api/devices/${device}/trust`)).json()) as unknown;
-    },
-    async whoami() {
-      return (await (await call('/api/whoami')).json()) as { readonly role: string };
-    },
+    act: async (job, action) => void (await api.control(job, action)),
+    retry: async (job) => (await api.retry(job)).id,
+    actOnDevice: async (device, action) => void (await api.deviceAction(device, action)),
+    trust: (device) => api.deviceTrust(device),
+    whoami: () => api.whoami(),
     async result(job, fallbackName) {
-      const answer = await call(`/api/jobs/${job}/result`);
+      const answer = await api.result(job);
       return {
         name: nameFromDisposition(answer.headers.get('content-disposition')) ?? fallbackName,
         bytes: await bytesOf(answer),
         type: answer.headers.get('content-type') ?? 'application/octet-stream',
       };
     },
-    async output(job, shard, signal) {
-      return bytesOf(await call(`/api/jobs/${job}/shards/${shard}/output`, signal ? { signal } : {}));
-    },
-    async models() {
-      return (await (await call('/api/models')).json()) as readonly ModelReport[];
-    },
-    async usage({ from, to }) {
-      return (await (await call(`/api/usage?from=${from}&to=${to}`)).json()) as readonly UsageReport[];
-    },
+    output: async (job, shard, signal) => bytesOf(await api.output(job, shard, signal)),
+    models: () => api.models(),
+    usage: (span) => api.usage(span),
     stream: (path, body, signal) => call(path, { method: 'POST', body: JSON.stringify(body), signal }),
     async receipt(job, shard) {
       try {
-        return (await (await call(`/api/jobs/${job}/shards/${shard}/receipt`)).json()) as unknown;
+        return await api.receipt(job, shard);
       } catch (error) {
         if (error instanceof GridProblem && error.problem.code === 'NOT_FOUND') return null;
         throw error;

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { restsOnTrusted, type AttemptDetail, type ShardDetail } from '#contract/api/live.ts';
+import type { AttemptDetail, ShardDetail } from '#contract/api/live.ts';
+import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import { detailOf, inventDevice, inventJob } from '#tests/support/invented-jobs.ts';
 

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { restsOnTrusted, type JobSummary } from '#contract/api/live.ts';
+  import type { JobSummary } from '#contract/api/live.ts';
+  import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 
   import { useNow } from '../../app/context.ts';
   import { isStopped, labelsOf } from '../../charts/cell-kinds.ts';

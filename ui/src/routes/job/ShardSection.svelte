@@ -1,6 +1,6 @@
 <script lang="ts">
   import { SHARD_STATES } from '#contract/jobs/job-states.ts';
-  import { restsOnTrusted } from '#contract/api/live.ts';
+  import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 
   import CellGrid from '../../charts/CellGrid.svelte';
   import { type CellKind, isStopped, kindOfState, labelsOf } from '../../charts/cell-kinds.ts';

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { restsOnTrusted, type JobSummary } from '#contract/api/live.ts';
+  import type { JobSummary } from '#contract/api/live.ts';
+  import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 
   import { useNow, useRouter, useSession } from '../../app/context.ts';
   import { DEVICES, hrefOf, JOB_FILTERS, type JobFilter } from '../../app/routes.ts';

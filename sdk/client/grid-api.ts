@@ -1,0 +1,83 @@
+import type { ClusterReport } from '#contract/api/cluster-report.ts';
+import type { DeviceSummary, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import type { UsageReport } from '#contract/api/usage.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
+import type { Submission } from '#contract/jobs/job-spec.ts';
+import type { WhyPending } from '#contract/jobs/why-pending.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
+
+/**
+ * The typed routes of the REST API, shared by the SDK, the CLI and the web UI. This file imports only types, so it runs in a browser.
+ * Responses are not validated: a newer coordinator may add fields.
+ */
+
+/** Sends authenticated requests, and rejects for a status other than 2xx. `grid-client.ts` has Node's, and the web UI has the browser's. */
+export interface Transport {
+  get(path: string): Promise<unknown>;
+  post(path: string, body?: unknown): Promise<unknown>;
+  /** A GET whose body the caller reads. */
+  open(path: string, signal?: AbortSignal): Promise<Response>;
+}
+
+export interface GridApi {
+  whoami(): Promise<{ name: string; tenant: string; role: string; gridKey: string }>;
+  submit(submission: Submission): Promise<JobSummary>;
+  /** Runs a job that failed or was cancelled again, with the id `again` or a new one. With `failedOnly` it keeps the accepted shards. */
+  retry(id: string, again?: string, failedOnly?: boolean): Promise<JobSummary>;
+  jobs(limit?: number): Promise<JobSummary[]>;
+  job(id: string): Promise<JobSummary>;
+  shard(id: string, index: number): Promise<ShardDetail>;
+  why(id: string, index?: number): Promise<WhyPending>;
+  control(id: string, action: 'pause' | 'resume' | 'cancel'): Promise<JobSummary>;
+  outputs(id: string): Promise<{ index: number; ref: ObjectRef }[]>;
+  /** One page of reports, starting at the shard `from`. */
+  shardReports(id: string, from: number): Promise<ShardReport[]>;
+  output(id: string, index: number, signal?: AbortSignal): Promise<Response>;
+  /** The job's result as one file. */
+  result(id: string): Promise<Response>;
+  receipt(id: string, index: number): Promise<Receipt>;
+  receipts(id: string): Promise<Receipt[]>;
+  devices(): Promise<DeviceSummary[]>;
+  cluster(): Promise<ClusterReport>;
+  device(id: string): Promise<DeviceSummary>;
+  deviceTrust(id: string): Promise<unknown>;
+  deviceAction(id: string, action: 'drain' | 'undrain' | 'revoke'): Promise<DeviceSummary>;
+  models(): Promise<ModelReport[]>;
+  modelAction(name: string, action: 'load' | 'unload', options?: { readonly device?: string }): Promise<ModelReport>;
+  /** From `from` to before `to`, in milliseconds since 1970. */
+  usage(span: { readonly from: number; readonly to: number }): Promise<UsageReport[]>;
+}
+
+export function createGridApi(transport: Transport): GridApi {
+  const get = <T>(path: string): Promise<T> => transport.get(path) as Promise<T>;
+  const post = <T>(path: string, body?: unknown): Promise<T> => transport.post(path, body) as Promise<T>;
+  const job = (id: string): string => `/api/jobs/${encodeURIComponent(id)}`;
+  const device = (id: string): string => `/api/devices/${encodeURIComponent(id)}`;
+  return {
+    whoami: () => get('/api/whoami'),
+    submit: (submission) => post('/api/jobs', submission),
+    retry: (id, again, failedOnly = false) =>
+      post(`${job(id)}/retry`, again === undefined && !failedOnly ? undefined : { id: again, ...(failedOnly && { failed: true }) }),
+    jobs: (limit = 100) => get(`/api/jobs?limit=${limit}`),
+    job: (id) => get(job(id)),
+    shard: (id, index) => get(`${job(id)}/shards/${index}`),
+    why: (id, index) => get(`${job(id)}/${index === undefined ? '' : `shards/${index}/`}why`),
+    control: (id, action) => post(`${job(id)}/${action}`),
+    outputs: (id) => get(`${job(id)}/outputs`),
+    shardReports: (id, from) => get(`${job(id)}/shards?from=${from}`),
+    output: (id, index, signal) => transport.open(`${job(id)}/shards/${index}/output`, signal),
+    result: (id) => transport.open(`${job(id)}/result`),
+    receipt: (id, index) => get(`${job(id)}/shards/${index}/receipt`),
+    receipts: (id) => get(`${job(id)}/receipts`),
+    devices: () => get('/api/devices'),
+    cluster: () => get('/api/cluster'),
+    device: (id) => get(device(id)),
+    deviceTrust: (id) => get(`${device(id)}/trust`),
+    deviceAction: (id, action) => post(`${device(id)}/${action}`),
+    models: () => get('/api/models'),
+    modelAction: (name, action, options = {}) => post(`/api/models/${encodeURIComponent(name)}/${action}`, options),
+    usage: ({ from, to }) => get(`/api/usage?from=${from}&to=${to}`),
+  };
+}

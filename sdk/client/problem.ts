@@ -1,0 +1,45 @@
+import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
+
+/** Reads the errors that a grid returns. It uses no schema, because loading zod would take a third of a short command's time. */
+
+/** The OpenAI-compatible API has its own error format and codes. */
+const OPENAI_CODES: Readonly<Record<number, ErrorCode>> = {
+  401: 'UNAUTHENTICATED',
+  404: 'NOT_FOUND',
+  429: 'BUSY',
+  500: 'INTERNAL',
+  503: 'UNREACHABLE',
+};
+
+/** The string at a path of properties; undefined if there is anything else. */
+export function textAt(value: unknown, ...path: readonly string[]): string | undefined {
+  const found = path.reduce(
+    (inner, name): unknown => (typeof inner === 'object' && inner !== null ? Reflect.get(inner, name) : undefined),
+    value,
+  );
+  return typeof found === 'string' ? found : undefined;
+}
+
+function isCode(code: string): code is ErrorCode {
+  return Object.hasOwn(ERRORS, code);
+}
+
+/** The error for a problem document of the grid at `url`; null if it is not one. */
+export function errorOfProblem(problem: unknown, url: string): GridError | null {
+  const [code, message, path, fix] = ['code', 'message', 'path', 'fix'].map((name) => textAt(problem, name));
+  if (code === undefined || message === undefined) return null;
+  // A user with several grids needs to know which one refused the key.
+  const text = code === 'UNAUTHENTICATED' ? `${message}, says the grid at ${url}` : message;
+  return new GridError(isCode(code) ? code : 'INTERNAL', text, { ...(path !== undefined && { path }), ...(fix !== undefined && { fix }) });
+}
+
+export async function problemOf(response: Response, url: string): Promise<GridError> {
+  const body: unknown = await response.json().catch(() => null);
+  const openAi = textAt(body, 'error', 'message');
+  if (openAi !== undefined && textAt(body, 'error', 'code') === 'model_failed') return new GridError('MODEL_FAILED', openAi);
+  if (openAi !== undefined) return new GridError(OPENAI_CODES[response.status] ?? 'BAD_REQUEST', openAi);
+  return (
+    errorOfProblem(body, url) ??
+    new GridError('UNREACHABLE', `the server at this URL is not a grid (HTTP ${response.status})`, { path: '--url' })
+  );
+}

@@ -1,0 +1,138 @@
+import { randomUUID } from 'node:crypto';
+
+import type { JobSummary } from '#contract/api/live.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { findJob, newest } from './client/find-one.ts';
+import { createGridClient, DEFAULT_URL } from './client/grid-client.ts';
+import type { PackedJob } from './client/pack-job.ts';
+import { submitOverSocket } from './client/submit-over-socket.ts';
+import type { JobDefinition } from './job-definition.ts';
+import { jobHandle } from './job-handle.ts';
+import type { Job } from './job.ts';
+
+export interface ConnectOptions {
+  /** The grid's URL, or those of several coordinators separated by commas. Default: `CORPGRID_URL`, or else `http://127.0.0.1:7070`. */
+  readonly url?: string | undefined;
+  /** An API key. Default: `CORPGRID_KEY`. */
+  readonly key?: string | undefined;
+  /** The pin of the grid's TLS certificate, as `corpgrid up` prints it. It applies to all clients of these URLs in this process. Default: `CORPGRID_PIN`. */
+  readonly pin?: string | undefined;
+  /** How jobs are submitted. Files and all other requests use HTTP. Default: `http`. */
+  readonly transport?: 'http' | 'socket.io' | undefined;
+}
+
+export interface RunOptions {
+  /** The folder that the job's paths are relative to, and the default `workdir` of a command. Default: the current directory. */
+  readonly cwd?: string;
+  /** The job's id, a UUID. Submitting the same job with the same id again returns the existing job, so a retry is safe. */
+  readonly id?: string;
+}
+
+/** A client of one grid. It holds no connection open, so it needs no closing. Expected failures are `GridError`s. */
+export interface Client {
+  /** Whose key this is, and the grid's public key in hex as the coordinator reports it. */
+  readonly identity: { readonly name: string; readonly tenant: string; readonly role: string; readonly gridKey: string };
+  /**
+   * Packs the job's files, uploads those that the grid lacks, and submits the job. It does not wait for the job.
+   *
+   * @throws GridError BAD_SPEC with the field in `path`, BAD_BUNDLE, NOT_FOUND, TOO_LARGE
+   */
+  run(job: JobDefinition, options?: RunOptions): Promise<Job>;
+  /** The same for the jobs of a job file. Each job comes after those that it needs. */
+  runFile(file: string): Promise<Job[]>;
+  readonly jobs: {
+    /** Newest first. `limit` is 100 by default and at most 1,000. */
+    list(options?: { readonly limit?: number }): Promise<JobSummary[]>;
+    /** By id, id prefix or name; a name selects the newest job that has it. @throws GridError NOT_FOUND */
+    get(id: string): Promise<Job>;
+  };
+  /** Completions go through the OpenAI-compatible API at `URL/v1`. */
+  readonly models: {
+    list(): Promise<ModelReport[]>;
+    /** Starts to load a model before its first request. It needs an admin key, as does `unload`. */
+    load(name: string): Promise<ModelReport>;
+    unload(name: string): Promise<ModelReport>;
+  };
+}
+
+/**
+ * Checks the URL and the key with one request, and returns a client.
+ *
+ * @throws GridError BAD_URL, BAD_CONFIGURATION, UNREACHABLE, UNAUTHENTICATED
+ */
+export async function connect(options: ConnectOptions = {}): Promise<Client> {
+  const { url, key, pin, transport } = settingsOf(options);
+  const reach = async () => {
+    const client = createGridClient({ url, key, pin });
+    return { client, ...(await client.whoami()) };
+  };
+  const { client, name, tenant, role, gridKey } = await reach().catch((error: unknown) => {
+    throw namingOption(error);
+  });
+  const submit: typeof client.submit = (submission) =>
+    transport === 'http' ? client.submit(submission) : submitOverSocket(client.url, key, submission);
+
+  async function start(job: PackedJob): Promise<Job> {
+    const { submitPacked } = await import('./client/submit-job.ts');
+    await submitPacked({ ...client, submit }, [job]);
+    return jobHandle(client, gridKey, job.id, [...job.leftOut.map(({ path, reason }) => `left out: ${path} ${reason}`), ...job.warnings]);
+  }
+
+  return {
+    identity: { name, tenant, role, gridKey },
+    async run(job, { cwd = '.', id = randomUUID() } = {}) {
+      const { packDefinition } = await import('./client/pack-job.ts');
+      return start(await packDefinition(job, cwd, id));
+    },
+    async runFile(file) {
+      const { packJobs } = await import('./client/pack-job.ts');
+      const packed = await packJobs(file, randomUUID);
+      const handles: Job[] = [];
+      try {
+        for (const job of packed) handles.push(await start(job));
+      } finally {
+        // `start` has closed the others, including one that failed.
+        for (const job of packed.slice(handles.length + 1)) job.close();
+      }
+      return handles;
+    },
+    jobs: {
+      list: ({ limit } = {}) => client.jobs(limit),
+      get: async (given) => jobHandle(client, gridKey, (await client.job(await findJob(client, given, newest))).id),
+    },
+    models: {
+      list: () => client.models(),
+      load: (model) => client.modelAction(model, 'load'),
+      unload: (model) => client.modelAction(model, 'unload'),
+    },
+  };
+}
+
+function settingsOf(options: ConnectOptions): { url: string; key: string; pin: string | undefined; transport: 'http' | 'socket.io' } {
+  const fix = "call connect({ url: 'http://127.0.0.1:7070', key: 'cg_…' })";
+  if (typeof options !== 'object' || options === null) throw new GridError('BAD_CONFIGURATION', 'connect takes an object', { fix });
+  const { url = process.env['CORPGRID_URL'] ?? DEFAULT_URL, key = process.env['CORPGRID_KEY'], transport = 'http' } = options;
+  if (typeof url !== 'string') throw new GridError('BAD_URL', 'expected the URL as a string', { path: 'url', fix });
+  if (typeof key !== 'string')
+    throw new GridError('UNAUTHENTICATED', 'no key was given', { path: 'key', fix: `${fix}, or set CORPGRID_KEY` });
+  if (transport !== 'http' && transport !== 'socket.io') {
+    throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(transport)} is not a transport`, {
+      path: 'transport',
+      fix: "use 'http' or 'socket.io'",
+    });
+  }
+  const pin = String(options.pin ?? process.env['CORPGRID_PIN'] ?? '');
+  return { url, key, pin: pin === '' || pin === 'none' ? undefined : pin, transport };
+}
+
+/** The transport names the CLI's flags, such as `--url`. */
+function namingOption(error: unknown): unknown {
+  if (!(error instanceof GridError) || error.path?.startsWith('--') !== true) return error;
+  return new GridError(error.code, error.message, {
+    path: error.path.slice(2),
+    cause: error.cause,
+    ...(error.fix !== undefined && { fix: error.fix }),
+  });
+}

@@ -1,0 +1,121 @@
+import { deserialize, serialize } from 'node:v8';
+
+import { type ActorDefinition, defineActor } from '#runtime/actor/actor.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { type Protocol, protocol } from '#runtime/actor/protocol.ts';
+import type { Ref } from '#runtime/actor/ref.ts';
+import type { System } from '#runtime/actor/system.ts';
+import { checkName } from '#runtime/cluster/call.ts';
+import { type EntityArgs, hostEntities } from '#runtime/cluster/entities.ts';
+import type { EntityHost } from '#runtime/cluster/entity-host.ts';
+import { createMemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
+import { runTimers } from '#runtime/cluster/timers.ts';
+
+/** The cluster's entities and timers on a single node with one partition, stored in memory. */
+
+/** The argument of an entity's `start`. Its saved state and its timers outlive passivation and crashes, but not the process. */
+export interface Entity<State> {
+  readonly id: string;
+  /** A copy of what was last saved before this start; undefined at first. */
+  readonly state: State | undefined;
+  /** Stores a structured clone of the state. */
+  save(state: State): Promise<void>;
+  /**
+   * Sets or replaces the timer of this name. When it is due, the entity is started if necessary and gets the ask `timerDue`, at most 100 ms
+   * late. The ask is repeated until its handler succeeds.
+   *
+   * @throws {RangeError} if the protocol lacks `timerDue: ask<TimerDue>()`
+   */
+  setTimer(name: string, inMs: number): Promise<void>;
+  cancelTimer(name: string): Promise<void>;
+}
+
+export interface TimerDue {
+  /** The name given to `setTimer`. */
+  readonly timer: string;
+}
+
+export interface EntityOptions<P extends Protocol, State> {
+  /** The name of its protocol names the kind, and must be unique among the entities of a system. */
+  readonly actor: ActorDefinition<P, Entity<State>>;
+  /** An entity that gets no message for this long is stopped. Default: 60,000. */
+  readonly idleMs?: number;
+}
+
+export interface Entities<P extends Protocol> {
+  /** The messages of the entity with this id, which may be any text. This call starts nothing. */
+  get(id: string): Pick<Ref<P>, keyof P['messages']>;
+}
+
+const TIMER_POLL_MS = 100;
+const NO_PAYLOAD = new Uint8Array();
+const TimersProtocol = protocol('entity-timers', {});
+
+export async function startEntities<P extends Protocol, State>(
+  system: System,
+  host: Host,
+  { actor, idleMs = 60_000 }: EntityOptions<P, State>,
+): Promise<Entities<P>> {
+  if (!(idleMs > 0 && Number.isFinite(idleMs))) throw new RangeError(`idleMs must be a finite number above 0, not ${idleMs}`);
+  const { name: kind, kinds, Ref } = actor.protocol;
+  const memory = createMemoryCluster(host.clock, 1);
+  const node = await memory.store.join({ id: kind, address: kind, host: kind, publicKey: '', weight: 1 }, Number.POSITIVE_INFINITY);
+  const epochs = await memory.store.takeOver(node, [0]);
+  const entities = hostEntities({
+    system,
+    kind,
+    actor: withEntity(actor),
+    store: memory.entities,
+    timersOf: (key, epoch) => timers.of(key, epoch),
+    partitions: 1,
+    idleMs,
+  });
+  const hosts = new Map<string, EntityHost>([[kind, entities]]);
+  // A handler that crashes is reported by its supervisor.
+  const timers = runTimers({ host, store: memory.timers, hosts, owned: () => epochs, onFailure: () => {}, pollMs: TIMER_POLL_MS });
+  system.spawn({
+    id: `timers-${kind}`,
+    restart: 'permanent',
+    actor: defineActor({
+      protocol: TimersProtocol,
+      start(context) {
+        context.onStop(() => timers.stop());
+        return {};
+      },
+    }),
+  });
+  await entities.activate(epochs);
+  return {
+    get: (id) =>
+      new Ref({
+        path: `${kind}/${id}`,
+        tell: (message, payload) => entities.tell(id, kinds[message] ?? '', payload),
+        ask: (message, payload, timeoutMs) => entities.ask(id, kinds[message] ?? '', payload, timeoutMs),
+      }) as Ref<P>,
+  };
+}
+
+function withEntity<P extends Protocol, State>(actor: ActorDefinition<P, Entity<State>>): ActorDefinition<P, EntityArgs> {
+  return defineActor({
+    ...actor,
+    async start(context, { key, epoch, store, timers }) {
+      const stored = await store.claim(key, epoch);
+      let version = stored?.version ?? 0;
+      return actor.start(context, {
+        id: key.id,
+        state: stored?.state ? (deserialize(stored.state) as State) : undefined,
+        async save(state) {
+          const bytes = serialize(state);
+          if (!(await store.write(key, { epoch, version: version++ }, bytes)))
+            throw new Error(`a later start of ${key.kind} ${key.id} has saved its state`);
+        },
+        async setTimer(name, inMs) {
+          checkName(actor.protocol, 'timerDue', 'ask');
+          if (!Number.isFinite(inMs)) throw new RangeError(`the timer '${name}' needs a finite delay, not ${inMs}`);
+          await timers.set(name, inMs, NO_PAYLOAD);
+        },
+        cancelTimer: async (name) => void (await timers.cancel(name)),
+      });
+    },
+  });
+}

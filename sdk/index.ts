@@ -1,0 +1,19 @@
+/**
+ * The client of a CorpGrid grid (docs/sdk.md). It runs under Node 20 and newer.
+ *
+ * @example
+ * const grid = await connect({ url: 'http://127.0.0.1:7070', key: 'cg_…' });
+ * const job = await grid.run({ run: ['echo', 'shard {index}'], shards: { array: '0-3' }, workdir: false });
+ * for (const result of await job.results()) console.log(await result.text());
+ * @module
+ */
+
+export type { JobSummary } from '#contract/api/live.ts';
+export type { ModelReport } from '#contract/inference/models.ts';
+export type { Receipt, ReceiptVerdict } from '#contract/receipts/receipt.ts';
+export { type ErrorCode, GridError } from '#runtime/errors.ts';
+
+export { type Client, connect, type ConnectOptions, type RunOptions } from './connect.ts';
+export type { JobDefinition } from './job-definition.ts';
+export type { Job, LogChunk, ShardResult } from './job.ts';
+export { verifyReceipt } from './verify.ts';

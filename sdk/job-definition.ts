@@ -1,0 +1,33 @@
+import type { z } from 'zod';
+
+import type { FileShards, JobFields } from '#contract/jobs/job-file.ts';
+
+type Scalar = string | number | boolean;
+type OneOrMore = string | readonly string[];
+
+/** The fields that the schema coerces, and whose input type is therefore `unknown` there. */
+interface CoercedFields {
+  readonly version?: 1;
+  /** Default: `job`. */
+  readonly name?: string;
+  /** The command and its arguments, with placeholders such as `{file}`. No shell interprets them. */
+  readonly run?: readonly Scalar[];
+  /** Files and folders that all shards share, read-only. */
+  readonly inputs?: OneOrMore;
+  /** Globs of the files to collect from each shard. Without them, a shard's result is its standard output. */
+  readonly outputs?: OneOrMore;
+  readonly env?: Readonly<Record<string, Scalar>>;
+  /** Default: one shard. */
+  readonly shards?:
+    | { readonly count: number }
+    | { readonly each: OneOrMore }
+    | { readonly csv: string }
+    | { readonly jsonl: string }
+    | { readonly array: OneOrMore }
+    | { readonly grid: Readonly<Record<string, readonly Scalar[]>> }
+    | { readonly files: z.input<typeof FileShards> }
+    | { readonly outputsOf: string };
+}
+
+/** A job with the fields of a job file (docs/job-spec.md). It needs `run` or `module`. */
+export type JobDefinition = CoercedFields & Omit<JobFields, keyof CoercedFields>;

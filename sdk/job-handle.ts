@@ -1,0 +1,138 @@
+import path from 'node:path';
+import { buffer } from 'node:stream/consumers';
+
+import type { JobSummary } from '#contract/api/live.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { Receipt } from '#contract/receipts/receipt.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { isOver, JOB_POLL_MS } from './client/follow-job.ts';
+import { follow } from './client/follow.ts';
+import type { GridClient } from './client/grid-client.ts';
+import { followLogs, readLogs } from './client/read-logs.ts';
+import { fetchResults, outputOpener, shardReportsOf } from './client/results/fetch-results.ts';
+import { isAccepted, outputBytes } from './client/results/shard-output.ts';
+import type { Job, LogChunk, ShardResult } from './job.ts';
+import { verifyReceipt } from './verify.ts';
+
+/** @param reportedKey the grid's key as the coordinator reported it */
+export function jobHandle(client: GridClient, reportedKey: string, id: string, warnings: readonly string[] = []): Job {
+  const untilOver = (poll: () => Promise<JobSummary>, signal: AbortSignal | undefined): Promise<JobSummary> =>
+    follow(poll, isOver, {}, { longestPollMs: JOB_POLL_MS, signal });
+  const status = (): Promise<JobSummary> => client.job(id);
+
+  async function finalReports(signal: AbortSignal | undefined): Promise<ShardReport[]> {
+    const reports: ShardReport[] = [];
+    for await (const page of shardReportsOf(client, await untilOver(status, signal))) {
+      signal?.throwIfAborted();
+      reports.push(...page);
+    }
+    return reports;
+  }
+
+  return {
+    id,
+    warnings,
+    status,
+    wait: ({ signal } = {}) => untilOver(status, signal),
+    progress: (options = {}) =>
+      iterate<JobSummary>(options.signal, (emit, signal) => {
+        let last = '';
+        return untilOver(async () => {
+          const job = await status();
+          const text = JSON.stringify(job);
+          if (text !== last) await emit(job);
+          last = text;
+          return job;
+        }, signal);
+      }),
+    logs: (options = {}) =>
+      iterate<LogChunk>(options.signal, (emit, signal) =>
+        (options.follow === true ? followLogs : readLogs)(client, id, { ...options, signal }, ({ shard, attempt, stream, base64 }) => {
+          signal.throwIfAborted();
+          return emit({ shard, attempt, stream, bytes: Buffer.from(base64, 'base64') });
+        }),
+      ),
+    results: async ({ signal } = {}) => (await finalReports(signal)).map((report) => resultOf(client, id, report)),
+    async download(given, { signal } = {}) {
+      await untilOver(status, signal);
+      const {
+        folder,
+        outputs,
+        missing = 0,
+      } = await fetchResults(client, id, path.resolve(given), { partial: true, ...(signal && { signal }) });
+      return { folder, outputs, missing };
+    },
+    async receipts({ signal } = {}) {
+      await untilOver(status, signal);
+      return client.receipts(id);
+    },
+    async verify({ signal, gridKey = reportedKey } = {}) {
+      const reports = await finalReports(signal);
+      return verifyOutputs(id, reports, await client.receipts(id), gridKey);
+    },
+    cancel: () => client.control(id, 'cancel'),
+  };
+}
+
+function resultOf(client: GridClient, job: string, report: ShardReport): ShardResult {
+  const { shard, input, exitCode } = report;
+  const error = isAccepted(report) ? null : (report.reason ?? `the job ended while the shard was ${report.state}`);
+  async function bytes(): Promise<Buffer> {
+    if (!isAccepted(report)) throw new GridError('CONFLICT', `shard ${shard} has no output: ${error}`, { fix: 'check `ok` first' });
+    if (report.outputPatterns !== undefined) {
+      throw new GridError('BAD_REQUEST', `the result of shard ${shard} is a set of files`, { fix: 'call job.download(folder)' });
+    }
+    return buffer(outputBytes(report, outputOpener(client, job)));
+  }
+  return { shard, input, ok: error === null, exitCode, error, bytes, text: async () => (await bytes()).toString() };
+}
+
+/** A valid receipt counts only for the job, the shard and the output that it names. */
+export function verifyOutputs(
+  job: string,
+  reports: readonly Pick<ShardReport, 'shard' | 'output'>[],
+  receipts: readonly unknown[],
+  gridKey: string,
+): Awaited<ReturnType<Job['verify']>> {
+  const byShard = new Map(receipts.flatMap((each) => Receipt.safeParse(each).data ?? []).map((receipt) => [receipt.leaf.shard, receipt]));
+  const problems: string[] = [];
+  const warnings = new Set<string>();
+  const accepted = reports.filter(({ output }) => output !== null);
+  for (const { shard, output } of accepted) {
+    const receipt = byShard.get(shard);
+    if (receipt?.manifest.job !== job || receipt.leaf.output.sha256 !== output?.sha256) {
+      problems.push(`shard ${shard}: no receipt covers its output`);
+      continue;
+    }
+    const verdict = verifyReceipt(receipt, { gridKey });
+    for (const { ok, name, detail } of verdict.checks) if (!ok) problems.push(`shard ${shard}: ${name}: ${detail}`);
+    for (const warning of verdict.warnings) warnings.add(warning);
+    if (receipt.manifest.shards > accepted.length)
+      warnings.add(`only ${accepted.length} of ${receipt.manifest.shards} shards have an output`);
+  }
+  if (accepted.length === 0) problems.push('the job has no outputs');
+  return { ok: problems.length === 0, problems, warnings: [...warnings] };
+}
+
+/** Yields what `produce` emits. It waits for the consumer, and its signal is aborted when the consumer leaves the loop. */
+async function* iterate<T>(
+  signal: AbortSignal | undefined,
+  produce: (emit: (value: T) => Promise<void>, signal: AbortSignal) => Promise<unknown>,
+): AsyncGenerator<T> {
+  const left = new AbortController();
+  const { readable, writable } = new TransformStream<T, T>();
+  const writer = writable.getWriter();
+  produce((value) => writer.write(value), signal === undefined ? left.signal : AbortSignal.any([signal, left.signal]))
+    .then(
+      () => writer.close(),
+      (error: unknown) => writer.abort(error),
+    )
+    // Both fail if the consumer has left.
+    .catch(() => {});
+  try {
+    yield* readable;
+  } finally {
+    left.abort();
+  }
+}

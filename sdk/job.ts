@@ -1,0 +1,68 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import type { ShardInput } from '#contract/api/shard-reports.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
+
+/** Aborting stops the call, which then throws the signal's reason. The job keeps running. */
+interface Abortable {
+  readonly signal?: AbortSignal;
+}
+
+/** A part of what a shard's program wrote. */
+export interface LogChunk {
+  readonly shard: number;
+  /** Later attempts have higher numbers. */
+  readonly attempt: number;
+  readonly stream: 'stdout' | 'stderr';
+  /** It may end within a line or a character. */
+  readonly bytes: Uint8Array;
+}
+
+export interface ShardResult {
+  readonly shard: number;
+  /** The file, row or parameters that it worked on. */
+  readonly input: ShardInput;
+  /** Whether it has an accepted output. */
+  readonly ok: boolean;
+  readonly exitCode: number | null;
+  /** Why it has no output; null if `ok`. */
+  readonly error: string | null;
+  /**
+   * Its standard output, checked against the accepted SHA-256.
+   *
+   * @throws GridError CONFLICT unless `ok`; BAD_REQUEST if the job declares `outputs`, which `Job.download` fetches; HASH_MISMATCH
+   */
+  bytes(): Promise<Uint8Array>;
+  /** The same as UTF-8. */
+  text(): Promise<string>;
+}
+
+/** A handle of a submitted job. Calls that wait continue through an outage of the grid of up to a minute. */
+export interface Job {
+  readonly id: string;
+  /** Files that were left out and likely mistakes, found while the job was packed. Empty for a handle from `jobs.get`. */
+  readonly warnings: readonly string[];
+  status(): Promise<JobSummary>;
+  /** Yields the summary now and whenever it has changed. The last one is that of the ended job. */
+  progress(options?: Abortable): AsyncIterable<JobSummary>;
+  /** Resolves when the job has ended, whether its `state` is `done`, `failed` or `cancelled`. */
+  wait(options?: Abortable): Promise<JobSummary>;
+  /** What the programs have written so far, by shard. With `follow`, in the order of arrival until the job has ended. */
+  logs(
+    options?: Abortable & { readonly shard?: number; readonly stream?: 'stdout' | 'stderr'; readonly follow?: boolean },
+  ): AsyncIterable<LogChunk>;
+  /** Waits for the end, and returns one result for each shard in order, including failed shards. */
+  results(options?: Abortable): Promise<ShardResult[]>;
+  /** Waits for the end, and writes the outputs and receipts to a folder as `corpgrid results --partial` does. It counts shards. */
+  download(folder: string, options?: Abortable): Promise<{ readonly folder: string; readonly outputs: number; readonly missing: number }>;
+  /** Waits for the end. @throws GridError NOT_FOUND if the job was cancelled or stopped by a failure, and so has none */
+  receipts(options?: Abortable): Promise<Receipt[]>;
+  /**
+   * Waits for the end, and checks that each output of `results` has a valid receipt of this job. Throws like `receipts`.
+   *
+   * @param options.gridKey the grid's public key from a source that you trust. Default: the key that the coordinator reported.
+   */
+  verify(
+    options?: Abortable & { readonly gridKey?: string },
+  ): Promise<{ readonly ok: boolean; readonly problems: readonly string[]; readonly warnings: readonly string[] }>;
+  cancel(): Promise<JobSummary>;
+}

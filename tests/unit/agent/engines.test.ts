@@ -1,0 +1,48 @@
+import { spawnSync } from 'node:child_process';
+import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { describe, expect, it } from 'vitest';
+
+import { ROOT } from '#runtime/programs/locations.js';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+const WORKING_NPM = '#!/bin/sh\necho "$*" >> "$CALLS"\n[ -e package-lock.json ] && /bin/mkdir -p node_modules/node-llama-cpp\n';
+const FAILING_NPM = '#!/bin/sh\n/bin/mkdir node_modules\necho "npm error code ENOTFOUND" >&2\nexit 1\n';
+const FILES = [
+  'package.json',
+  'runtime/errors.ts',
+  'runtime/actor/errors.ts',
+  'runtime/programs',
+  'agent/engines/engines.ts',
+  'agent/engines/cpu',
+];
+
+/** Installs the `cpu` engine twice at once, in a tree that is no clone because it has no lockfile. */
+async function install(npm: string) {
+  const root = await temporaryFolder('engines');
+  const file = (name: string): string => path.join(root, name);
+  for (const name of FILES) await cp(path.join(ROOT, name), file(name), { recursive: true });
+  await mkdir(file('tools'));
+  await writeFile(file('tools/npm'), npm, { mode: 0o755 });
+  const program = `import { engineFolder, installEngine, isEngineInstalled } from '#agent/engines/engines.ts';
+    const errors = await Promise.all([1, 2].map(() => installEngine('cpu').then(() => null, (error) => error.message)));
+    console.log(JSON.stringify({ errors, installed: isEngineInstalled('cpu'), folder: engineFolder('cpu') }));`;
+  const env = { PATH: file('tools'), CALLS: file('calls'), CORPGRID_CACHE_DIR: file('cache') };
+  const { stdout } = spawnSync(process.execPath, ['--input-type=module', '--eval', program], { cwd: root, env, encoding: 'utf8' });
+  return { file, ...(JSON.parse(stdout) as { errors: unknown[]; installed: boolean; folder: string }) };
+}
+
+describe.runIf(process.platform !== 'win32')('an engine of the installed package', () => {
+  it('is installed into the cache without install scripts, also by two callers at once', async () => {
+    const { file, errors, installed, folder } = await install(WORKING_NPM);
+    expect([errors, installed, path.dirname(folder)]).toEqual([[null, null], true, file('cache/engines')]);
+    expect(await readdir(folder)).toEqual(['node_modules']);
+    expect(await readFile(file('calls'), 'utf8')).toMatch(/^ci --ignore-scripts/);
+  });
+
+  it('leaves nothing behind when npm fails, and reports the reason', async () => {
+    const { errors, installed, folder } = await install(FAILING_NPM);
+    expect([errors[0], installed, await readdir(folder)]).toEqual([expect.stringContaining('ENOTFOUND'), false, []]);
+  });
+});

@@ -1,0 +1,68 @@
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { describe, expect, it } from 'vitest';
+
+import { ROOT } from '#runtime/programs/locations.js';
+import * as actors from '#sdk/actors.ts';
+import * as client from '#sdk/index.ts';
+
+/** The exported names, types included. */
+function exportsOf(file: string): string[] {
+  const source = readFileSync(path.join(ROOT, file), 'utf8');
+  const lists = Array.from(source.matchAll(/^export (?:type )?\{([^}]*)\}/gm), ([, names = '']) => names);
+  expect(source.match(/^export /gm)).toHaveLength(lists.length);
+  return lists.flatMap((names) => names.match(/\w+(?=\s*(,|$))/g) ?? []).sort();
+}
+
+/** The npm packages, and the top-level folders of CorpGrid, that Node loads for a program. */
+function loadedBy(...args: string[]): string[] {
+  const hook = `import { registerHooks } from 'node:module'; import { writeSync } from 'node:fs';
+    registerHooks({ resolve(...all) { const found = all[2](all[0], all[1]); writeSync(3, found.url + '\\n'); return found; } });`;
+  const flags = ['--conditions=corpgrid-source', '--import', `data:text/javascript,${encodeURIComponent(hook)}`];
+  const { output, status, stderr } = spawnSync(process.execPath, [...flags, ...args], {
+    cwd: ROOT,
+    stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
+  });
+  expect(status, stderr.toString()).toBe(0);
+  const files = String(output[3])
+    .split('\n')
+    .filter((url) => url.startsWith('file:'));
+  const names = files.map((url) => /node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(url)?.[1] ?? path.relative(ROOT, new URL(url).pathname));
+  return [
+    ...new Set(
+      names.map((name) => (name.startsWith('@') ? name : (/^(runtime\/(database|objects|presence)|[^/]+)/.exec(name)?.[0] ?? ''))),
+    ),
+  ].sort();
+}
+
+// These names are promises to programs. Add to the lists; never remove or rename.
+describe('the exports of the package', () => {
+  it('corpgrid', () => {
+    expect(Object.keys(client).sort()).toEqual(['GridError', 'connect', 'verifyReceipt']);
+    expect(exportsOf('sdk/index.ts').join(' ')).toBe(
+      'Client ConnectOptions ErrorCode GridError Job JobDefinition JobSummary LogChunk ModelReport Receipt ReceiptVerdict RunOptions ShardResult ' +
+        'connect verifyReceipt',
+    );
+  });
+
+  it('corpgrid/actors', () => {
+    expect(Object.keys(actors).sort()).toEqual(['Refusal', 'ask', 'createSystem', 'defineActor', 'protocol', 'tell', 'virtualHost']);
+    expect(exportsOf('sdk/actors.ts').join(' ')).toBe(
+      'ActorDefinition Context CrashReport Entities Entity Ref Refusal System SystemOptions TimerDue VirtualHost ' +
+        'ask createSystem defineActor protocol tell virtualHost',
+    );
+  });
+});
+
+describe('what is loaded', () => {
+  it('by the SDK has no database, S3 or inference code', () => {
+    const program = "import 'corpgrid'; import 'corpgrid/actors';";
+    expect(loadedBy('--input-type=module', '--eval', program)).toEqual(['contract', 'runtime', 'sdk', 'zod']);
+  });
+
+  it('by `corpgrid jobs` has no package but commander', () => {
+    expect(loadedBy('bin/corpgrid.ts', 'jobs', '--help')).toEqual(['bin', 'commander', 'contract', 'runtime', 'sdk']);
+  });
+});
