@@ -86,9 +86,9 @@ async function useGrid(installation: string, corpgrid: string): Promise<Record<s
   const env = { CORPGRID_URL: url, CORPGRID_KEY: adminKey, CORPGRID_PIN: pin };
 
   const page = await (await pinnedFetch(url, { headers: { accept: 'text/html' } })).text();
-  expect((await pinnedFetch(new URL(/src="([^"]*assets[^"]+\.js)"/.exec(page)?.[1] ?? 'missing.js', url))).headers.get('content-type')).toContain(
-    'javascript',
-  );
+  expect(
+    (await pinnedFetch(new URL(/src="([^"]*assets[^"]+\.js)"/.exec(page)?.[1] ?? 'missing.js', url))).headers.get('content-type'),
+  ).toContain('javascript');
   expect(await user.run([corpgrid, 'run', '--array', '1-2', '--no-workdir', '--', 'echo', 'shard {index}'], { env })).toBe(
     'shard 1\nshard 2\n',
   );

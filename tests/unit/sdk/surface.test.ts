@@ -59,7 +59,14 @@ describe('the exports of the package', () => {
 describe('what is loaded', () => {
   it('by the SDK has no database, S3 or inference code', () => {
     const program = "import 'corpgrid'; import 'corpgrid/actors';";
-    expect(loadedBy('--input-type=module', '--eval', program)).toEqual(['contract', 'runtime', 'sdk', 'zod']);
+    expect(loadedBy('--input-type=module', '--eval', program)).toEqual([
+      '@noble/ed25519',
+      '@noble/hashes',
+      'contract',
+      'runtime',
+      'sdk',
+      'zod',
+    ]);
   });
 
   it('by `corpgrid jobs` has no package but commander', () => {
