@@ -3,6 +3,7 @@ import { access, constants, readdir, stat } from 'node:fs/promises';
 import { hostname, loadavg } from 'node:os';
 import path from 'node:path';
 
+import { DEFAULT_SEQUENCES, defaultUseOf } from '#contract/gguf/default-context.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
@@ -87,8 +88,10 @@ export interface AgentOptions {
   readonly modelsDiskBytes: number;
   /** Disk space for cached bundles of jobs. */
   readonly bundlesDiskBytes?: number | undefined;
-  readonly contextSize: number;
-  readonly sequences: number;
+  /** Of `models`; undefined: what fits this machine. */
+  readonly contextSize: number | undefined;
+  /** Undefined: `DEFAULT_SEQUENCES`, or fewer for a model whose default context would not fit otherwise. */
+  readonly sequences: number | undefined;
   /** Of the processor, for each model; undefined: the usual. */
   readonly threads?: number | undefined;
   readonly version: string;
@@ -96,6 +99,8 @@ export interface AgentOptions {
   readonly newKey?: boolean;
   /** Take work also while somebody uses this machine. */
   readonly whileInUse?: boolean;
+  /** The machine is there for the grid: implies `whileInUse`, and models run at normal priority. */
+  readonly dedicated?: boolean;
   readonly log: Log;
   /** Whose time it lives in; default: the real one. */
   readonly host?: Host;
@@ -121,7 +126,7 @@ const MAX_PAYLOAD = largestFrame();
 
 /** The composition root of one machine's side. */
 export async function startAgent(options: AgentOptions): Promise<Agent> {
-  const { log, host = realHost() } = options;
+  const { log, host = realHost(), sequences = DEFAULT_SEQUENCES } = options;
   const folder = await openStateFolder(options.stateFolder);
   const { platform } = process;
   const searching = findGpus({ platform, root: options.systemRoot });
@@ -137,7 +142,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const modelFolder = path.join(folder.root, 'models');
     const fetched = new ModelFiles({ folder: modelFolder, quotaBytes: 0, inUse: () => new Set() });
     const own = await readModels(options);
-    const models = [...own, ...(await fetched.list()), ...(await readUpstreams(options, host))];
+    const others = [...(await fetched.list()), ...(await readUpstreams(options, host))];
     const membership = await join(folder.root, key, options);
     joined = true;
     const found = await searching;
@@ -156,6 +161,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       environment: process.env,
       tryEngine: (engine) => (options.llamaServer === undefined ? tryOwnEngine(engine) : tryLlamaServer(options.llamaServer, engine)),
     });
+    const usableGpus = gpuCapabilities(found.gpus, plan, memoryBytes());
+    const models = [...own.map((model) => sized(model, usableGpus, options)), ...others];
     const confinement = await confining;
     if (confinement !== undefined) logSandbox(confinement, log);
     const drivers = createDrivers({
@@ -170,8 +177,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       slots: options.slots,
       models,
       takesModels: options.modelsDiskBytes > 0,
-      sequences: options.sequences,
-      gpus: gpuCapabilities(found.gpus, plan, memoryBytes()),
+      sequences,
+      gpus: usableGpus,
       site: options.site,
       kinds: runner.kinds,
       sandbox: confinement?.sandbox.grade,
@@ -180,7 +187,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const watch = gpus;
     const readGpus = (): ReturnType<GpuWatch['read']> => watch.read();
     windows = platform === 'win32' ? watchWindows(host.clock) : undefined;
-    const owner = options.whileInUse === true ? undefined : watchOwner({ clock: host.clock, platform, root: options.systemRoot, windows });
+    const watchesOwner = options.whileInUse !== true && options.dedicated !== true;
+    const owner = watchesOwner ? watchOwner({ clock: host.clock, platform, root: options.systemRoot, windows }) : undefined;
     let memoryFreeBytes = 0;
     const readMachine = async (): Promise<Omit<Vitals, 'owner'>> => {
       memoryFreeBytes = await readFreeMemory({ platform, root: options.systemRoot });
@@ -250,8 +258,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
             new ModelFiles({ folder: modelFolder, quotaBytes: options.modelsDiskBytes, inUse, own: own.map(({ file }) => file) }),
           gridUrl: () => addresses.current(),
           signatory: { device: membership.device, key },
-          sequences: options.sequences,
+          sequences,
           threads: options.threads,
+          isDedicated: options.dedicated,
           log,
         },
         openLink: (events, hello) =>
@@ -358,14 +367,23 @@ async function join(folder: string, key: KeyPair, { url, more = [], pin: givenPi
   return enrol({ url, more, pin, token, name: name ?? hostname(), key, folder });
 }
 
-async function readModels({ models, contextSize, log }: AgentOptions): Promise<OfferedModel[]> {
-  const offered: OfferedModel[] = [];
+type UnsizedModel = Omit<OfferedModel, 'contextSize' | 'sequences'>;
+
+/** Gives a model of this machine the context of the options, or one that fits the machine. */
+function sized(model: UnsizedModel, gpus: Capabilities['gpus'], { contextSize, sequences }: AgentOptions): OfferedModel {
+  if (contextSize !== undefined) return { ...model, contextSize };
+  const gpuBytes = gpus.reduce((sum, gpu) => sum + (gpu.engine === undefined || gpu.unified === true ? 0 : gpu.memoryBytes), 0);
+  return { ...model, ...defaultUseOf(model.file.header, [{ memoryBytes: memoryBytes(), gpuBytes }], { sequences }) };
+}
+
+async function readModels({ models, log }: AgentOptions): Promise<UnsizedModel[]> {
+  const offered: UnsizedModel[] = [];
   for (const given of models) {
     for (const file of await ggufFiles(given)) {
       const inspected = await inspectModelFile(file);
       const name = path.basename(file, '.gguf');
       log.info({ model: name, bytes: inspected.size }, 'model offered');
-      offered.push({ name, file: inspected, contextSize });
+      offered.push({ name, file: inspected });
     }
   }
   return offered;
@@ -373,8 +391,10 @@ async function readModels({ models, contextSize, log }: AgentOptions): Promise<O
 
 /** How long an upstream may take to say what it has. */
 const UPSTREAM_MS = 10_000;
+/** Listed for an upstream that does not report its context. The upstream enforces its own limit. */
+const UPSTREAM_CONTEXT = 32_768;
 
-async function readUpstreams({ upstreams = [], upstreamKey, contextSize, log }: AgentOptions, host: Host): Promise<OfferedUpstream[]> {
+async function readUpstreams({ upstreams = [], upstreamKey, contextSize = UPSTREAM_CONTEXT, log }: AgentOptions, host: Host): Promise<OfferedUpstream[]> {
   const offered: OfferedUpstream[] = [];
   for (const url of upstreams) {
     const ids = await upstreamModels(url, upstreamKey, AbortSignal.timeout(UPSTREAM_MS)).catch((cause: unknown) => {
@@ -401,7 +421,7 @@ function messageOf(error: unknown): string {
 
 /** Undefined: files are computed by the engine that the agent brings. */
 async function engineOf(
-  { llamaServer: program }: AgentOptions,
+  { llamaServer: program, dedicated: isDedicated = false }: AgentOptions,
   host: Host,
   mayBeUsed: boolean,
 ): Promise<((file: ModelFile) => StartEngine) | undefined> {
@@ -412,7 +432,7 @@ async function engineOf(
       fix: 'give the path of a llama-server, or leave the option out',
     });
   });
-  return (file) => llamaServer({ host, program, file, mayBeUsed });
+  return (file) => llamaServer({ host, program, file, isDedicated, mayBeUsed });
 }
 
 async function ggufFiles(given: string): Promise<string[]> {

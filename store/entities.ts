@@ -20,7 +20,7 @@ import {
   VoteSignature,
 } from './entities/jobs.ts';
 import { Audit, DeviceReputation } from './entities/trust.ts';
-import { Answer, ApiFile, ApiKeyLimits, Batch, BatchResult, Model, StoredModel, Usage } from './entities/serving.ts';
+import { Answer, ApiFile, ApiKeyLimits, Batch, BatchResult, Model, ModelSetting, StoredModel, Usage } from './entities/serving.ts';
 
 /**
  * Every table of the grid, as MikroORM knows it. Times are bigint milliseconds since 1970, given by the caller.
@@ -57,6 +57,7 @@ export const entities = [
   ManifestLogEntry,
   Model,
   StoredModel,
+  ModelSetting,
   Usage,
   Answer,
   ApiKeyLimits,

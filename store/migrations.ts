@@ -1,3 +1,4 @@
+import { ModelSettings } from './migrations/2026-12-26-model-settings.ts';
 import { FirstLight } from './migrations/2026-11-23-first-light.ts';
 import { Serving } from './migrations/2026-11-24-serving.ts';
 import { StoredModels } from './migrations/2026-11-24-stored-models.ts';
@@ -61,4 +62,5 @@ export const migrations = [
   { name: '2026-12-26-object-owners', class: ObjectOwners },
   { name: '2026-12-26-command-jobs', class: CommandJobs },
   { name: '2026-12-26-projectors', class: Projectors },
+  { name: '2026-12-26-model-settings', class: ModelSettings },
 ];

@@ -1,5 +1,6 @@
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import type { AdapterPart } from '#contract/inference/adapted-model.ts';
+import type { ModelSettings } from '#contract/inference/model-settings.ts';
 
 /** An adapter in the object store, as a part of a model. */
 export interface StoredAdapter extends AdapterPart {
@@ -25,11 +26,16 @@ export interface StoredModelRow {
   readonly adapter: StoredAdapter | null;
   /** It does not change the model's text completions, so it is no part of its identity. Storing a row without one keeps the old one. */
   readonly projector?: StoredProjector | undefined;
-  /** Tokens of each generation, as somebody wanted it; null: the usual. */
+  /** Tokens of each generation, as given or chosen at the pull. Null in rows of older versions: 4,096, or the trained length if shorter. */
   readonly contextSize: number | null;
   /** Where it came from, for people. */
   readonly source: string;
   readonly createdAt: number;
+}
+
+export interface ModelSettingsRow {
+  readonly name: string;
+  readonly settings: ModelSettings;
 }
 
 /** Verbs about the models that the grid keeps. */
@@ -37,6 +43,14 @@ export interface StoredModelVerbs {
   /** Keeps the model under its name. False when the name stands for other files already; the same again changes context and source. */
   storeModel(model: StoredModelRow): Promise<boolean>;
   listStoredModels(): Promise<readonly StoredModelRow[]>;
-  /** The row that was removed, null when there was none. Its objects are not touched. */
+  /** Returns the changed row, or null if the name no longer belongs to this file. */
+  updateStoredModel(
+    model: Pick<StoredModelRow, 'name' | 'sha256'>,
+    change: { readonly header?: GgufHeader; readonly contextSize?: number },
+  ): Promise<StoredModelRow | null>;
+  listModelSettings(): Promise<readonly ModelSettingsRow[]>;
+  /** Stores what `change` returns for the current settings of all models. Changes are serialized; if `change` throws, nothing is written. */
+  changeModelSettings(name: string, change: (all: readonly ModelSettingsRow[]) => ModelSettings): Promise<ModelSettings>;
+  /** Removes the model and its settings, but not its objects. Returns the row, or null if there was none. */
   removeStoredModel(name: string): Promise<StoredModelRow | null>;
 }

@@ -1,3 +1,4 @@
+import { traitsOf } from '#contract/inference/model-settings.ts';
 import type { GenerationArgs } from '#actors/generation/generation-args.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { auditCoin } from '#actors/quorum/audit-coin.ts';
@@ -12,7 +13,7 @@ import type { DeviceRow } from '#store/rows.ts';
 
 import { falsehoodOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';
-import { disputed, engineOf, judge, toleranceBetween, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
+import { disputed, engineOf, judge, toleranceBetween, UNLIKE, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
 import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
 
 /**
@@ -232,11 +233,14 @@ export const answersActor = defineActor({
       const gpus = (await deviceOf(seen.device, true))?.capabilities?.gpus ?? [];
       const engine = engineOf(receipt.statement.engine, gpus);
       const { replicas } = await pool.report(undefined, ASK);
-      const unlike = replicas.filter((replica) => replica.state !== 'ready' || replica.engine !== engine).map(({ device }) => device);
+      const unlike = replicas.filter((replica) => replica.state !== 'ready' || replica.engine !== engine || replica.cpuBytes !== undefined).map(({ device }) => device);
       // By what has computed it, which may have been loaded for that.
       const tolerance = async (auditor: string): Promise<Tolerance> => {
         const now = await pool.report(undefined, ASK);
-        return toleranceBetween(engine, now.replicas.find(({ device, state }) => device === auditor && state === 'ready')?.engine);
+        const replica = now.replicas.find(({ device, state }) => device === auditor && state === 'ready');
+        // A model that a GPU and the CPU share computes like no other replica.
+        const isOffloaded = replica?.cpuBytes !== undefined || (engine !== null && traitsOf(receipt.statement.engine).isOffloaded);
+        return isOffloaded ? UNLIKE : toleranceBetween(engine, replica?.engine);
       };
       const closely = unlike.length === 0 ? null : await compute(answer, { notOn: [...notOn, ...unlike], readyOnly: true }, tolerance);
       return closely ?? compute(answer, { notOn, readyOnly: answer.quorum === undefined }, tolerance);

@@ -1,3 +1,4 @@
+import { traitsOf } from '#contract/inference/model-settings.ts';
 import type { ModelTask } from '#contract/inference/generation.ts';
 import { type AnswerStatement, textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -17,9 +18,10 @@ export interface Recomputed {
 }
 
 /** What an auditor is asked for. */
-export function auditTaskOf(seen: SeenAnswer, { likelihoods }: AnswerStatement): ModelTask {
+export function auditTaskOf(seen: SeenAnswer, { likelihoods, engine }: AnswerStatement): ModelTask {
+  const { kvCache } = traitsOf(engine);
   const { resume: _resume, priority: _priority, deterministic: _deterministic, ...request } = seen.request;
-  return { kind: 'audit', request, tokens: [...seen.tokens], outcome: seen.outcome, likelihoods, textFrom: seen.textFrom };
+  return { kind: 'audit', request, tokens: [...seen.tokens], outcome: seen.outcome, likelihoods, textFrom: seen.textFrom, ...(kvCache !== 'f16' && { kvCache }) };
 }
 
 /**

@@ -3,9 +3,12 @@ import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
+import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { LoadOrder } from './device.protocol.ts';
+import { type Grant, MIN_GPU_SHARE } from './load-choices.ts';
+import { type PlannedLoad, planLoad } from './load-plan.ts';
 import { freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
 import { ModelMemory } from './model-memory.ts';
 import { ADAPTERS } from './spoken-version.ts';
@@ -15,8 +18,12 @@ type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;
 interface Served {
   readonly pool: ModelPoolRef;
   readonly order: LoadCommand;
+  readonly planFor: PlannedLoad['planFor'];
   state: DeviceSummary['models'][number];
 }
+
+/** A reload with other settings waits this long for running completions. Those that remain resume on the new replica. */
+const RELOAD_WAIT_MS = 120_000;
 
 export interface DeviceModelsArgs {
   readonly device: string;
@@ -36,6 +43,10 @@ export interface DeviceModelsArgs {
 /** The models of one device: between its agent, the ledger of its memory and their pools. */
 export class DeviceModels {
   readonly #device: string;
+  readonly #capabilities: Capabilities;
+  readonly #now: () => number;
+  /** Orders that wait for the completions on the replica that they replace. */
+  readonly #reloads = new Map<string, { readonly order: LoadOrder; readonly since: number }>();
   readonly #gpus: Capabilities['gpus'];
   readonly #takesAdapters: boolean;
   readonly #command: DeviceModelsArgs['command'];
@@ -51,6 +62,8 @@ export class DeviceModels {
   constructor({ device, capabilities, vitals, command, found, taken, now }: DeviceModelsArgs) {
     this.#vitals = vitals;
     this.#device = device;
+    this.#capabilities = capabilities;
+    this.#now = now;
     this.#gpus = capabilities.gpus;
     this.#takesAdapters = capabilities.features?.includes(ADAPTERS) === true;
     this.#keepsAccounts = capabilities.kinds.includes('inference') || capabilities.gpus.length > 0;
@@ -60,7 +73,7 @@ export class DeviceModels {
     this.#memory = new ModelMemory(
       this.#memories,
       {
-        load: (model, gpus) => this.#order(model, gpus),
+        load: (model, gpus, grant) => this.#order(model, gpus, grant),
         askToGo: (model) => {
           const pool = this.#served.get(model)?.pool;
           // Loaded for an earlier session and not requested since, or no requester is left.
@@ -89,18 +102,39 @@ export class DeviceModels {
     return gpuBytesOf(this.#memories);
   }
 
-  load({ model, sha256, pool, needsBytes, layers, file }: LoadOrder): void {
+  /** The largest model that can run partly on the GPUs; 0 if the agent cannot divide one. */
+  get offloadBytes(): number {
+    const { features = [], memoryBytes } = this.#capabilities;
+    return features.includes(LOAD_PLANS) ? Math.min(this.gpuBytes / MIN_GPU_SHARE, this.gpuBytes + memoryBytes) : 0;
+  }
+
+  load(order: LoadOrder): void {
+    const { model, sha256, pool } = order;
+    const served = this.#served.get(model);
+    const isReload = served !== undefined && served.pool !== pool && served.order.sha256 === sha256;
+    if (isReload && this.#memory.isBusy(model)) this.#reloads.set(model, { order, since: this.#reloads.get(model)?.since ?? this.#now() });
+    else this.#start(order);
+  }
+
+  #start(given: LoadOrder): void {
+    const { model, sha256, pool, file } = given;
+    const { need, planFor } = planLoad(given, this.#capabilities);
+    this.#reloads.delete(model);
     // Another file has the name now, or the same one another context: the room for it is reckoned without the first.
     if ((this.#served.get(model)?.pool ?? pool) !== pool) this.unload(model);
     const order = { type: 'loadModel', model, sha256, ...(file === undefined ? {} : { file }) } as const;
-    this.#served.set(model, { pool, order, state: { name: model, state: 'loading', memoryBytes: 0 } });
+    this.#served.set(model, { pool, order, planFor, state: { name: model, state: 'loading', memoryBytes: 0 } });
     if (file?.adapter !== undefined && !this.#takesAdapters)
       return this.notLoaded(model, 'its agent is too old for models with an adapter');
-    this.#memory.want(model, { bytes: needsBytes, layers });
+    this.#memory.want(model, need);
   }
 
   /** @param by nothing happens when the name belongs to another pool than this one */
   unload(model: string, by?: ModelPoolRef): void {
+    if (by !== undefined && this.#reloads.get(model)?.order.pool === by) {
+      this.#reloads.delete(model);
+      return void by.state({ device: this.#device, state: 'unloaded', memoryBytes: 0 });
+    }
     if (by !== undefined && (this.#served.get(model)?.pool ?? by) !== by) return;
     if (this.#memory.leaves(model)) this.#command({ type: 'unloadModel', model });
     else this.#served.get(model)?.pool.state({ device: this.#device, state: 'unloaded', memoryBytes: 0 });
@@ -121,6 +155,12 @@ export class DeviceModels {
   /** A generation of the model begins, or ends. */
   use(model: string, by: 1 | -1): void {
     this.#memory.use(model, by);
+    this.#startReloads();
+  }
+
+  #startReloads(): void {
+    for (const [model, { order, since }] of this.#reloads)
+      if (!this.#memory.isBusy(model) || this.#now() - since >= RELOAD_WAIT_MS) this.#start(order);
   }
 
   /** All that jobs were promised. */
@@ -130,18 +170,19 @@ export class DeviceModels {
 
   beat(message: Extract<FromAgent, { type: 'beat' }>): void {
     if (!this.#keepsAccounts) return;
+    this.#startReloads();
     this.#vitals = message.vitals ?? this.#vitals;
     this.#memory.reading(freeInPools(this.#memories, { memoryFreeBytes: message.memoryFreeBytes, vitals: this.#vitals }));
   }
 
-  state({ model, state, memoryBytes, reason, gpus, receivedBytes }: Extract<FromAgent, { type: 'modelState' }>): void {
+  state({ model, state, memoryBytes, reason, gpus, receivedBytes, sequences, cpuBytes }: Extract<FromAgent, { type: 'modelState' }>): void {
     const served = this.#served.get(model);
-    const isNews = this.#memory.state(model, state, memoryBytes, gpus);
+    const isNews = this.#memory.state(model, state, memoryBytes, gpus, cpuBytes);
     if (served === undefined) return state === 'ready' ? this.#found(model) : undefined;
     served.state = { name: model, state, memoryBytes, ...(gpus === undefined ? {} : { gpus }) };
     if (!isNews) return;
     const engine = this.#gpus[gpus?.[0] ?? -1]?.engine ?? null;
-    served.pool.state({ device: this.#device, state, memoryBytes, engine, receivedBytes, ...(reason === undefined ? {} : { reason }) });
+    served.pool.state({ device: this.#device, state, memoryBytes, engine, receivedBytes, sequences, cpuBytes, ...(reason === undefined ? {} : { reason }) });
   }
 
   /** Bytes of one GPU that are debited to models. */
@@ -149,9 +190,11 @@ export class DeviceModels {
     return this.#memory.onGpu(gpu);
   }
 
-  #order(model: string, gpus: readonly number[]): void {
-    const order = this.#served.get(model)?.order;
-    if (order === undefined) return;
+  #order(model: string, gpus: readonly number[], grant: Omit<Grant, 'debit'>): void {
+    const served = this.#served.get(model);
+    if (served === undefined) return;
+    const plan = served.planFor(grant);
+    const order = { ...served.order, ...(plan && { plan }) };
     const sent = this.#command(this.#memories.length > 1 ? { ...order, gpus: [...gpus] } : order);
     if (!sent) this.notLoaded(model, 'the device is not reachable');
   }

@@ -171,6 +171,7 @@ export const deviceActor = defineActor({
         ref: context.self,
         memoryBytes,
         gpuBytes: models.gpuBytes,
+        offloadBytes: models.offloadBytes,
         capacity: sequences,
         draining: condition.takesNothing,
         avoided: condition.wantedBack,
@@ -447,7 +448,7 @@ export const deviceActor = defineActor({
       },
       compute({ generation, model, task, tenant, owner }) {
         if (lacksTokenizer(task, features)) return refuseAsTooOld(generation, owner);
-        if (task.kind === 'audit' && !canAudit(task.request, features))
+        if (task.kind === 'audit' && !canAudit(task.request, features, task.kvCache))
           return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
         const whose = tenantInItsWords(tenant, features);
         generations.begin(owner, { type: 'compute', generation, model, task: taskInItsWords(task, features), ...whose }, command);

@@ -1,3 +1,4 @@
+import type { ModelSizing } from '#actors/model-pool/model-need.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
@@ -17,6 +18,8 @@ export interface LoadOrder {
   readonly needsBytes: number;
   /** How finely it can be split over GPUs, where that is known. */
   readonly layers?: number | undefined;
+  /** How `needsBytes` depends on the settings. Only for a stored model. */
+  readonly sizing?: ModelSizing | undefined;
   readonly file?: ModelDelivery;
 }
 

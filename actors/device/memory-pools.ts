@@ -28,7 +28,7 @@ export interface ModelNeed {
 export type Debit = readonly number[];
 
 /** Low enough that a model with an unknown layer count is not assumed to be easier to split than it is. */
-const USUAL_LAYERS = 24;
+export const USUAL_LAYERS = 24;
 
 export function poolsOf({ gpus, memoryBytes }: Pick<Capabilities, 'gpus' | 'memoryBytes'>): MemoryPool[] {
   const own = gpus.flatMap(({ engine, unified, memoryBytes: totalBytes }, gpu) =>

@@ -1,5 +1,6 @@
 import { ForeignUse } from './foreign-use.ts';
-import { type Debit, groupsOf, type MemoryPool, type ModelNeed, placeModel } from './memory-pools.ts';
+import { type Grant, type LoadChoice, loadChoicesOf, type LoadNeed } from './load-choices.ts';
+import type { Debit, MemoryPool } from './memory-pools.ts';
 
 /**
  * The ledger of one device's memory: what models take beside jobs and beside programs that are none of ours, for each GPU and for the
@@ -12,8 +13,8 @@ import { type Debit, groupsOf, type MemoryPool, type ModelNeed, placeModel } fro
  *
  * A model is debited with an estimate when its load begins and with the engine's own figure once it is there. When one does not fit,
  * idle models are asked to go, the one used longest ago first; whether it is idle only its pool can say. Nobody is asked unless
- * all who might go would make room enough. A model goes to GPUs where it fits there, or will once idle ones are gone, and else to the
- * machine's own memory. How the engine splits one over several GPUs depends on what is free there when it loads: meanwhile nothing else
+ * all who might go would make room enough. A model gets the first of its choices (load-choices.ts) that fits now, or will once idle
+ * models are gone. How the engine splits one over several GPUs depends on what is free there when it loads: meanwhile nothing else
  * is loaded on them.
  *
  * Jobs get their memory from placement, which says here what it has promised and hears from here what else is taken.
@@ -21,7 +22,7 @@ import { type Debit, groupsOf, type MemoryPool, type ModelNeed, placeModel } fro
 
 export interface ModelMemoryEvents {
   /** There is enough memory: the load may start on these GPUs, or on the CPU if the list is empty. */
-  load(model: string, gpus: readonly number[]): void;
+  load(model: string, gpus: readonly number[], grant: Omit<Grant, 'debit'>): void;
   /** Frees memory unless the model is busy: answered by `keeps`, or later by the state `unloaded`. */
   askToGo(model: string): void;
   refuse(model: string, reason: string): void;
@@ -31,6 +32,7 @@ export interface ModelMemoryEvents {
 
 interface Held {
   debit: Debit;
+  readonly grant: Omit<Grant, 'debit'>;
   state: 'loading' | 'ready' | 'yielding' | 'leaving';
   /** Generations that run. */
   busy: number;
@@ -47,11 +49,10 @@ const MOST_HELD = 1_024;
 
 export class ModelMemory {
   readonly #pools: readonly MemoryPool[];
-  readonly #groups: readonly (readonly number[])[];
   readonly #events: ModelMemoryEvents;
   readonly #held = new Map<string, Held>();
   /** In the order in which they came. */
-  readonly #wanted = new Map<string, ModelNeed>();
+  readonly #wanted = new Map<string, LoadNeed>();
   readonly #foreign: readonly ForeignUse[];
   readonly #now: () => number;
   #jobs: Debit = [];
@@ -63,7 +64,6 @@ export class ModelMemory {
     this.#now = now;
     this.#foreign = pools.map(() => new ForeignUse());
     this.#pools = pools;
-    this.#groups = groupsOf(pools);
     this.#events = events;
   }
 
@@ -89,12 +89,17 @@ export class ModelMemory {
   }
 
   /** A second wish for a model that is on its way changes nothing. */
-  want(model: string, need: ModelNeed): void {
+  want(model: string, need: LoadNeed): void {
     const held = this.#held.get(model);
     // Known here already: the device answers by its state.
-    if (held !== undefined && held.state !== 'leaving') return this.#events.load(model, this.#gpusOf(held.debit));
+    if (held !== undefined && held.state !== 'leaving') return this.#events.load(model, this.#gpusOf(held.debit), held.grant);
     this.#wanted.set(model, need);
     this.#settle();
+  }
+
+  /** Whether generations of the model are running. */
+  isBusy(model: string): boolean {
+    return (this.#held.get(model)?.busy ?? 0) > 0;
   }
 
   /** The pool of the model has not let it go: it is busy. */
@@ -119,12 +124,14 @@ export class ModelMemory {
   /**
    * What the device says. False: the model is wanted again already, and nobody needs to hear that it is gone.
    * @param gpus where it lies, when the device says so
+   * @param cpuBytes what a model on GPUs takes of main memory besides `bytes`
    */
   state(
     model: string,
     state: 'downloading' | 'loading' | 'ready' | 'unloaded' | 'failed',
     bytes: number,
     gpus?: readonly number[],
+    cpuBytes?: number,
   ): boolean {
     const held = this.#held.get(model);
     if (state === 'unloaded' || state === 'failed') {
@@ -135,10 +142,10 @@ export class ModelMemory {
     }
     if (state === 'ready') {
       if (held === undefined && this.#held.size >= MOST_HELD) return true;
-      const debit = this.#corrected(held?.debit, bytes, gpus);
+      const debit = this.#corrected(held?.debit, bytes, gpus, cpuBytes);
       // A model that was not requested was loaded for an earlier session.
       if (held === undefined) {
-        const found: Held = { debit, state: 'ready', busy: 0, used: 0, stays: false, isLoaded: true };
+        const found: Held = { debit, grant: {}, state: 'ready', busy: 0, used: 0, stays: false, isLoaded: true };
         this.#held.set(model, found);
         for (const [at, foreign] of this.#foreign.entries()) foreign.recognise(this.#takenBy(found, at));
       } else {
@@ -216,13 +223,16 @@ export class ModelMemory {
   }
 
   /** The bytes that it takes in truth, spread as the estimate was; or over the GPUs where it is said to lie. */
-  #corrected(debit: Debit | undefined, bytes: number, told: readonly number[] | undefined): Debit {
+  #corrected(debit: Debit | undefined, bytes: number, told: readonly number[] | undefined, cpuBytes?: number): Debit {
     // A GPU without a memory of its own works in the machine's.
     const gpus = (told ?? []).filter((gpu) => this.#pools.some((pool) => pool.gpu === gpu));
     const known = debit !== undefined && (told === undefined || gpus.join() === this.#gpusOf(debit).join());
     const lies = (pool: MemoryPool): boolean => (pool.gpu === null ? gpus.length === 0 : gpus.includes(pool.gpu));
     const parts = known && sum(debit) > 0 ? debit : this.#pools.map((pool) => (lies(pool) ? pool.totalBytes : 0));
-    return parts.map((part) => Math.ceil((bytes * part) / Math.max(1, sum(parts))));
+    // `bytes` does not include what a model on GPUs has in main memory.
+    const beside = this.#gpusOf(parts).length === 0 ? -1 : this.#pools.findIndex(({ gpu }) => gpu === null);
+    const shared = Math.max(1, sum(parts) - (parts[beside] ?? 0));
+    return parts.map((part, at) => (at === beside ? (cpuBytes ?? part) : Math.ceil((bytes * part) / shared)));
   }
 
   #changed(): void {
@@ -239,26 +249,24 @@ export class ModelMemory {
       if (room === 'is being made') return;
       this.#wanted.delete(model);
       if (room === null) {
-        this.#events.refuse(model, `it needs about ${gib(need.bytes)} GiB of memory, and ${this.#whatIsFree()}`);
+        this.#events.refuse(model, `it needs about ${gib((need.fewer?.at(-1) ?? need).bytes)} GiB of memory, and ${this.#whatIsFree()}`);
         continue;
       }
-      this.#held.set(model, { debit: room, state: 'loading', busy: 0, used: ++this.#uses, stays: false, isLoaded: false });
+      const { debit, ...grant } = room;
+      this.#held.set(model, { debit, grant, state: 'loading', busy: 0, used: ++this.#uses, stays: false, isLoaded: false });
       this.#account();
-      this.#events.load(model, this.#gpusOf(room));
+      this.#events.load(model, this.#gpusOf(debit), grant);
     }
   }
 
-  #roomFor(need: ModelNeed): Debit | 'is being made' | null {
-    for (const group of this.#groups) {
-      const debit = this.#place(need, this.free, group);
-      if (debit !== null) return this.#disturbs(debit) ? 'is being made' : debit;
-      if (this.#makesRoom(need, group)) return 'is being made';
+  #roomFor(need: LoadNeed): Grant | 'is being made' | null {
+    const mayHaveMore = (at: number): boolean => (this.#jobs[at] ?? 0) > 0 || this.#foreign[at]?.isInDoubt === true;
+    for (const choice of loadChoicesOf(need, this.#pools, mayHaveMore)) {
+      const grant = choice(this.free);
+      if (grant !== null) return this.#disturbs(grant.debit) ? 'is being made' : grant;
+      if (this.#makesRoom(choice)) return 'is being made';
     }
     return null;
-  }
-
-  #place(need: ModelNeed, free: readonly number[], group: readonly number[]): Debit | null {
-    return placeModel(need, free, group, (at) => (this.#jobs[at] ?? 0) > 0 || this.#foreign[at]?.isInDoubt === true);
   }
 
   /** Whether a load that is split would see another one, or be seen by it. */
@@ -273,7 +281,7 @@ export class ModelMemory {
   }
 
   /** False when all who might go would not be enough. */
-  #makesRoom(need: ModelNeed, group: readonly number[]): boolean {
+  #makesRoom(choice: LoadChoice): boolean {
     const room = this.#room();
     const idle: [string, Held][] = [];
     const coming: Held[] = [];
@@ -290,7 +298,7 @@ export class ModelMemory {
           all.reduce((sum, held) => sum + this.#takenBy(held, at), bytes),
         ),
       );
-      return this.#place(need, then, group) !== null;
+      return choice(then) !== null;
     };
     if (!fitsWithout(idle)) return false;
     idle.sort(([, a], [, b]) => b.used - a.used);

@@ -1,3 +1,5 @@
+import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
+import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import type { FromAgent, RunCommand } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
@@ -138,7 +140,8 @@ function drawsAlike({ sampling, grammar, toolUse }: GenerationRequest, features:
 }
 
 /** Whether an agent can judge an answer to this request. */
-export function canAudit(request: GenerationRequest, features: ReadonlySet<string>): boolean {
+export function canAudit(request: GenerationRequest, features: ReadonlySet<string>, kvCache?: KvCacheType): boolean {
+  if (kvCache !== undefined && !features.has(LOAD_PLANS)) return false;
   return features.has(RECEIPTS) && drawsAlike(request, features) && inItsWords(request, features) !== null;
 }
 

@@ -43,7 +43,7 @@ async function chunksOf(objects: Objects, { sha256 }: ObjectRef): Promise<Uint8A
   return hashes.digest();
 }
 
-function objectFile(objects: Objects, { sha256, size }: ObjectRef): ByteFile {
+export function objectFile(objects: Objects, { sha256, size }: ObjectRef): ByteFile {
   return { size, read: (first, end) => openObject(objects, sha256, { first, last: end - 1 }) };
 }
 

@@ -1,3 +1,4 @@
+import { defaultUseOf } from '#contract/gguf/default-context.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/ownership/claim-objects.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
@@ -19,6 +20,7 @@ import type { HttpSession } from './http-session.ts';
 import { resolveSource } from './hub-repository.ts';
 import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from './inspect-object.ts';
 import { ModelDownloadProtocol, type Uploader } from './model-download.protocol.ts';
+import { refreshHeaders } from './refresh-headers.ts';
 import { hubOf, type ModelSource, parseModelSource } from './model-source.ts';
 import { deletePartialFiles, partialFile, sweepPartialFiles } from './partial-files.ts';
 
@@ -43,6 +45,8 @@ const KEPT = 50;
 /** What a pull received that then failed waits so long for the next one. */
 const REST_KEPT_MS = 24 * 3_600_000;
 const SWEEP_EVERY_MS = 60_000;
+const REFRESH_RETRY_MS = 300_000;
+const ASK = { timeoutMs: 10_000 };
 
 /**
  * A pull is downloading → checking → done, or failed. A failed one keeps what it received: the next pull of the same source goes
@@ -63,6 +67,24 @@ export const modelDownloadActor = defineActor({
         log.warn({ error }, 'the leftovers of failed pulls were not deleted'),
       );
     });
+
+    refresh();
+
+    function refresh(): void {
+      context.pipe(
+        refreshHeaders(services, (row) => void models().stored(row)),
+        (result) => {
+          if (!result.ok || !result.value) context.after(REFRESH_RETRY_MS, refresh);
+        },
+      );
+    }
+
+    /** The default context of a new model. It is no shorter than the one with which agents already serve the same file. */
+    async function defaultContext(name: string, { header, sha256 }: ModelParts): Promise<number> {
+      const [machines, served] = await Promise.all([models().machines(undefined, ASK), models().find(name, ASK)]);
+      const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;
+      return Math.max(defaultUseOf(header, machines).contextSize, offered);
+    }
 
     function runningPull(name: string): PullReport | undefined {
       return [...pulls.values()].find((p) => p.name === name && isRunning(p));
@@ -210,7 +232,7 @@ export const modelDownloadActor = defineActor({
         name,
         ...files,
         ...(projector && { projector }),
-        contextSize: contextSize ?? known?.contextSize ?? null,
+        contextSize: contextSize ?? (known === undefined ? await defaultContext(name, files) : known.contextSize),
         source,
         createdAt: context.clock.wall(),
       };

@@ -13,6 +13,11 @@ export class FoundModels {
     return known !== undefined && now - known.at < FRESH_MS ? known.found : undefined;
   }
 
+  /** Drops a model under all its names. */
+  forget(model: string): void {
+    for (const [name, { found }] of this.#lately) if (found.model.name === model) this.#lately.delete(name);
+  }
+
   /** @param at when it was asked for; `found` null: nobody has it */
   remember(name: string, found: FoundModel | null, at: number): void {
     if (found === null) this.#lately.delete(name);

@@ -1,21 +1,40 @@
-import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
+import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
+import { estimateModelMemory, type KvCacheType } from '#contract/gguf/memory-estimate.ts';
+import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
-/** Generations at once that the memory estimate reckons with; agents load models for so many unless they are told otherwise. */
-const USUAL_SEQUENCES = 4;
+/** The settings that determine a stored model's memory, and the bytes that depend on them. */
+export interface ModelSizing extends Pick<ModelSettings, 'sequences' | 'kvCache'> {
+  /** The part of `needsBytes` that grows with the number of sequences. */
+  readonly cacheBytes: number;
+  /** Of one sequence, with the model's cache type and with `f16`. */
+  readonly sequenceBytes: number;
+  readonly f16SequenceBytes: number;
+}
 
 /** Estimates of what a model takes where it is loaded. */
 export interface ModelNeed {
   readonly needsBytes: number;
   /** How finely it can be split over GPUs, where that is known. */
   readonly layers?: number | undefined;
+  readonly sizing?: ModelSizing | undefined;
+}
+
+/** What a model takes with the fewest sequences that its settings allow. */
+export function minBytesOf({ needsBytes, sizing }: ModelNeed): number {
+  return sizing?.sequences === null ? needsBytes - sizing.cacheBytes + sizing.sequenceBytes : needsBytes;
 }
 
 /** By the header of the grid's file, else by what the device said that offers its own; an older agent says no more than the file's size. */
-export function needOf({ size, contextSize }: ModelRow, stored: StoredModelRow | null, offered: ModelNeed | undefined): ModelNeed {
+export function needOf({ size, contextSize }: ModelRow, stored: StoredModelRow | null, offered: ModelNeed | undefined, { sequences, kvCache }: ModelSettings): ModelNeed {
   if (stored === null) return offered ?? { needsBytes: size };
   const { header, adapter } = stored;
-  const needsBytes = estimateModelMemory(header, { contextSize, sequences: USUAL_SEQUENCES }) + (adapter?.size ?? 0);
-  return { needsBytes, layers: header.attention?.layers };
+  const bytesOf = (count: number, type: KvCacheType): number => estimateModelMemory(header, { contextSize, sequences: count, kvCache: type });
+  const perSequence = (type: KvCacheType): number => bytesOf(2, type) - bytesOf(1, type);
+  const count = sequences ?? DEFAULT_SEQUENCES;
+  const sequenceBytes = perSequence(kvCache);
+  const sizing = { sequences, kvCache, cacheBytes: count * sequenceBytes, sequenceBytes, f16SequenceBytes: perSequence('f16') };
+  const needsBytes = bytesOf(count, kvCache) + (adapter?.size ?? 0);
+  return { needsBytes, layers: header.layout?.layers.length ?? header.attention?.layers, sizing };
 }

@@ -1,3 +1,4 @@
+import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -19,6 +20,7 @@ const MAX_WAITING = 4_096;
 export interface KnownModel {
   /** The file that the grid keeps; null: it keeps none. */
   readonly stored: StoredModelRow | null;
+  readonly settings?: ModelSettings;
   /** Of connected devices that have the file themselves. */
   readonly offers: readonly Parameters<ModelPoolRef['offered']>[0][];
 }
@@ -55,8 +57,8 @@ export const modelPoolActor = defineActor({
   mailbox: { capacity: 16_384 },
   start(context, args: ModelPoolArgs) {
     const { services, model, serving } = args;
-    const { stored, offers } = args.known();
-    const replicas = new Replicas({ context, services, model, stored, serving, changed: serve });
+    const { stored, offers, settings = DEFAULT_SETTINGS } = args.known();
+    const replicas = new Replicas({ context, services, model, stored, settings, serving, changed: serve });
     const first = new FairQueue<Waiting>();
     const later = new FairQueue<Waiting>();
     const queues = [first, later];
@@ -101,6 +103,7 @@ export const modelPoolActor = defineActor({
     function scale(): void {
       // What comes too slowly says nothing of it.
       if (waiting() > 0 && replicas.all.some(isComing)) serve();
+      if (!closed) replicas.keepLoaded();
       const scaling = autoscale.judge(loadNow());
       if (scaling === null) return;
       if ('grow' in scaling) replicas.grow(scaling.grow);
@@ -309,7 +312,7 @@ export const modelPoolActor = defineActor({
         const entry = replicas.at(device);
         // A pool that crashed knows nothing of what the one before it had loaded.
         if (entry === undefined) return void serving.get(device)?.ref.unloadModel({ model: model.name, pool: context.self });
-        if (entry.active > 0 || isComing(entry) || waiting() > 0) return void entry.ref.keepModel(model.name);
+        if (entry.active > 0 || isComing(entry) || waiting() > 0 || replicas.isKept(entry)) return void entry.ref.keepModel(model.name);
         replicas.release(entry);
       },
       draining({ device, on, coolsDown = false }) {
@@ -371,6 +374,7 @@ export const modelPoolActor = defineActor({
         replicas.stored = row;
         serve();
       },
+      configured: (next) => void (replicas.settings = next),
       close({ successor }) {
         closed = true;
         if (successor !== null)
@@ -386,6 +390,11 @@ export const modelPoolActor = defineActor({
       },
       load: ({ device }) => replicas.loadOn(device),
       unload({ device }) {
+        if (device === undefined && replicas.settings.keepLoaded) {
+          throw new GridError('CONFLICT', `model ${model.name} is set to be kept loaded`, {
+            fix: `turn that off first with \`corpgrid models set ${model.name} --keep-loaded off\``,
+          });
+        }
         const wasReady = replicas.all.some(({ state }) => state === 'ready');
         replicas.unloadOn(device);
         if (wasReady || device !== undefined) return;

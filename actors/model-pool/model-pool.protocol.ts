@@ -1,3 +1,5 @@
+import type { MachineMemory } from '#contract/gguf/default-context.ts';
+import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
@@ -5,7 +7,7 @@ import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ModelRow } from '#store/rows.ts';
-import type { StoredModelRow } from '#store/stored-model-verbs.ts';
+import type { ModelSettingsRow, StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import type { ModelNeed } from './model-need.ts';
 
@@ -18,6 +20,8 @@ export interface ServingDevice {
   readonly memoryBytes: number;
   /** Of the GPUs that one model can be split over; 0 without any. */
   readonly gpuBytes: number;
+  /** The largest model that it can run partly on its GPUs. */
+  readonly offloadBytes?: number;
   /** Generations at once of a model that it is given. */
   readonly capacity: number;
   /** It takes nothing new. */
@@ -35,6 +39,9 @@ export interface ReplicaReport {
   /** What computes it on GPUs; null: a processor does, or nothing yet. */
   readonly engine: ModelEngine | null;
   readonly active: number;
+  /** Of a ready replica, if its agent reports them: its parallel sequences, and the main memory that it takes beside its GPUs. */
+  readonly sequences?: number | undefined;
+  readonly cpuBytes?: number | undefined;
 }
 
 /** Who wants a replica: a generation, for a key, not on these devices. */
@@ -66,6 +73,9 @@ export interface PoolReport {
   /** Those of them whose GPUs would hold it. */
   readonly fitsGpusOf: readonly string[];
   readonly needsBytes: number | null;
+  /** With the fewest sequences that the settings allow. This and `settings` are left out by coordinators of an older version. */
+  readonly minBytes?: number | null;
+  readonly settings?: ModelSettings;
   readonly replicas: ReplicaReport[];
   /** Of one pool alone; coordinators of an older version do not say it. */
   readonly room?: PoolRoom | undefined;
@@ -100,6 +110,8 @@ export const ModelPoolProtocol = protocol('model-pool', {
     reason?: string;
     /** Of the file that it fetches. */
     receivedBytes?: number | undefined;
+    sequences?: number | undefined;
+    cpuBytes?: number | undefined;
   }>(),
   /** From a device whose memory another model needs: unloads there, unless it is busy. */
   makeRoom: tell<string>(),
@@ -119,6 +131,8 @@ export const ModelPoolProtocol = protocol('model-pool', {
   judged: tell(),
   /** The grid keeps the file: devices that do not have it can be given it. Null: it does not any more. */
   stored: tell<StoredModelRow | null>(),
+  /** Settings have changed that need no reload. */
+  configured: tell<ModelSettings>(),
   /** Its name is free for others: it unloads what is idle now, the rest once nothing runs there, and ends. Who waits does so at the successor. */
   close: tell<{ successor: ModelPoolRef | null }>(),
   /** From an administrator: one more replica, on this device or on the best one. */
@@ -144,6 +158,8 @@ export interface FoundModel {
   readonly model: ModelRow;
   /** Milliseconds since 1970 when the grid first saw this file under this name. */
   readonly createdAt: number;
+  /** Left out by coordinators of an older version. */
+  readonly settings?: ModelSettings | undefined;
 }
 
 /** All models that some device offers. */
@@ -155,8 +171,12 @@ export const ModelsProtocol = protocol('models', {
   found: tell<{ device: string; ref: DeviceRef; model: string }>(),
   stored: tell<StoredModelRow>(),
   removed: tell<string>(),
+  configured: tell<ModelSettingsRow>(),
+  /** The memory of the connected devices that serve models. */
+  machines: ask<void, readonly MachineMemory[]>(),
   /** Models may have been stored or removed without this coordinator being notified. */
   reload: tell(),
+  /** By a model's name or one of its aliases. */
   find: ask<string, FoundModel | null>(),
   /** All names that `find` knows, in order. */
   names: ask<void, readonly FoundModel[]>(),

@@ -100,19 +100,20 @@ export interface Candidate {
   readonly memoryBytes: number;
   /** Of its GPUs together. */
   readonly gpuBytes: number;
+  readonly offloadBytes?: number;
   readonly draining: boolean;
   readonly avoided: boolean;
 }
 
 /**
- * The device whose GPUs hold the model, or else whose own memory does; the one with most of it, the lower id among equals. One that wants
+ * The device whose GPUs hold the model, or else a part of it, or else whose main memory does; the one with most of it, the lower id among equals. One that wants
  * quiet only when no other can have it, and none that is drained.
  */
 export function bestCandidate<C extends Candidate>(candidates: readonly C[], needsBytes: number): C | undefined {
   for (const avoided of [false, true]) {
-    for (const memory of ['gpuBytes', 'memoryBytes'] as const) {
-      const holding = candidates.filter((c) => !c.draining && c.avoided === avoided && c[memory] >= needsBytes);
-      const [best] = holding.sort((a, b) => b[memory] - a[memory] || (a.device < b.device ? -1 : 1));
+    for (const memory of ['gpuBytes', 'offloadBytes', 'memoryBytes'] as const) {
+      const holding = candidates.filter((c) => !c.draining && c.avoided === avoided && (c[memory] ?? -1) >= needsBytes);
+      const [best] = holding.sort((a, b) => (b[memory] ?? 0) - (a[memory] ?? 0) || (a.device < b.device ? -1 : 1));
       if (best !== undefined) return best;
     }
   }

@@ -64,7 +64,7 @@ export const modelsRouterActor = defineActor({
       const { sha256 } = first.model;
       const same = found.filter((one) => one.model.sha256 === sha256);
       const address = addresses.get(keyOf(first)) ?? open(first);
-      return { pool: address.router, model: first.model, createdAt: Math.min(...same.map((one) => one.createdAt)) };
+      return { ...first, pool: address.router, createdAt: Math.min(...same.map((one) => one.createdAt)) };
     }
 
     function open(found: FoundModel): Address {
@@ -135,13 +135,25 @@ export const modelsRouterActor = defineActor({
       found: (replica) => void local.found(replica),
       stored(row) {
         looking.clear();
+        foundModels.forget(row.name);
         for (const models of all()) models.stored(row);
       },
       removed(name) {
         looking.clear();
-        foundModels.remember(name, null, context.clock.now());
+        foundModels.forget(name);
         for (const models of all()) models.removed(name);
       },
+      configured(row) {
+        looking.clear();
+        foundModels.forget(row.name);
+        for (const models of all()) models.configured(row);
+      },
+      machines: () =>
+        answerWhenDone(
+          context,
+          gathered((models) => models.machines(undefined, ASK)),
+          (everywhere) => everywhere.flat(),
+        ),
       reload: () => void local.reload(),
       find,
       names: () => answerWhenDone(context, namesEverywhere(), joinedByName),

@@ -1,13 +1,15 @@
+import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
-import type { StoredModelRow } from '#store/stored-model-verbs.ts';
+import type { ModelSettingsRow, StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import { childId } from './child-id.ts';
 import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';
 import {
+  type FoundModel,
   ModelsProtocol,
   type ModelPoolProtocol,
   type ModelPoolRef,
@@ -17,8 +19,8 @@ import {
 } from './model-pool.protocol.ts';
 
 const ASK = { timeoutMs: 5_000 };
-/** The default context size in tokens; a model that was trained on fewer gets fewer. */
-const USUAL_CONTEXT = 4_096;
+/** The context of a model that an older version stored without one; a model that was trained on fewer tokens gets fewer. */
+const RELEASED_CONTEXT = 4_096;
 /** A model without a file and without a replica is forgotten when it is found so twice: its last device may only be away for a moment. */
 const REVIEW_MS = 300_000;
 
@@ -50,6 +52,9 @@ export const modelsActor = defineActor({
     /** What connected devices have files of, by device. */
     const offers = new Map<string, Offer>();
     const serving = new Map<string, ServingDevice>();
+    /** By model name, also of models that nobody offers now. */
+    const settings = new Map<string, ModelSettings>();
+    const settingsOf = (name: string): ModelSettings => settings.get(name) ?? DEFAULT_SETTINGS;
     let opened = 0;
     /** Models that were stored or removed so far, as others said. */
     let news = 0;
@@ -58,11 +63,11 @@ export const modelsActor = defineActor({
       return stored !== null || [...offers.values()].some(({ models }) => models.some((offered) => isSame(offered, model)));
     }
 
-    function entryOf(wanted: ModelRow, stored: StoredModelRow | null = null): Entry {
+    function entryOf(wanted: ModelRow, stored: StoredModelRow | null = null, needsReload = false): Entry {
       const { name, sha256 } = wanted;
       const first = pools.get(name);
-      // Devices reload it when the context size changes.
-      const isChanged = (stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize;
+      // Devices reload it when its context size, sequences or cache type change.
+      const isChanged = needsReload || ((stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize);
       if (first?.model.sha256 === sha256 && !isChanged) return first;
       const second = secondName(name, sha256);
       if (first !== undefined && stored === null && isHeld(first)) return pools.get(second) ?? open({ ...wanted, name: second }, null);
@@ -78,7 +83,7 @@ export const modelsActor = defineActor({
     function open(model: ModelRow, stored: StoredModelRow | null): Entry {
       // One that had the name before may still have something to end.
       const id = childId(++opened, model.name);
-      const known = (): KnownModel => ({ stored: entry.stored, offers: offersOf(model) });
+      const known = (): KnownModel => ({ stored: entry.stored, offers: offersOf(model), settings: settingsOf(model.name) });
       const ref = context.spawn({ id, actor: pool, restart: 'transient', args: { services, model, known, serving } });
       const entry: Entry = { model, ref, createdAt: context.clock.wall(), stored, missed: false };
       pools.set(model.name, entry);
@@ -108,11 +113,25 @@ export const modelsActor = defineActor({
     function stored(row: StoredModelRow): void {
       const { name, size, header, createdAt } = row;
       const sha256 = modelIdentityOf(row.sha256, row.adapter, sha256Of);
-      const contextSize = row.contextSize ?? Math.min(USUAL_CONTEXT, header.contextLength ?? USUAL_CONTEXT);
+      const contextSize = row.contextSize ?? Math.min(RELEASED_CONTEXT, header.contextLength ?? RELEASED_CONTEXT);
       const entry = entryOf({ name, sha256, size, contextSize }, row);
       entry.stored = row;
       entry.createdAt = createdAt;
       entry.ref.stored(row);
+    }
+
+    function configured({ name, settings: next }: ModelSettingsRow): void {
+      const before = settingsOf(name);
+      if (next === DEFAULT_SETTINGS) settings.delete(name);
+      else settings.set(name, next);
+      const entry = pools.get(name);
+      if (entry === undefined) return;
+      if (entry.stored === null || (before.sequences === next.sequences && before.kvCache === next.kvCache)) entry.ref.configured(next);
+      else entryOf(entry.model, entry.stored, true).createdAt = entry.createdAt;
+    }
+
+    function foundOf({ ref, model, createdAt }: Entry): FoundModel {
+      return { pool: ref, model, createdAt, settings: settingsOf(model.name) };
     }
 
     function removed(name: string): void {
@@ -120,6 +139,7 @@ export const modelsActor = defineActor({
       if (entry === undefined) return;
       entry.ref.stored(null);
       entry.stored = null;
+      configured({ name, settings: DEFAULT_SETTINGS });
       // A device that offers its own copy of the file keeps the model available. Otherwise only running completions go on.
       if (!isHeld(entry)) close(name);
     }
@@ -127,14 +147,17 @@ export const modelsActor = defineActor({
     /** Messages from another coordinator are lost while the two are disconnected, so the store is the source of truth. */
     function reload(): void {
       const before = news;
-      context.pipe(services.store.listStoredModels(), (result) => {
+      context.pipe(readStore(), (result) => {
         // A store that is away is asked again with the next review.
         if (!result.ok) return;
         // What was said meanwhile may be newer than the list.
         if (news !== before) return reload();
-        const kept = new Set(result.value.map(({ name }) => name));
+        const [models, rows] = result.value;
+        const kept = new Set(models.map(({ name }) => name));
         for (const [name, entry] of pools) if (entry.stored !== null && !kept.has(name)) removed(name);
-        for (const row of result.value) stored(row);
+        for (const name of settings.keys()) if (!rows.some((row) => row.name === name)) configured({ name, settings: DEFAULT_SETTINGS });
+        for (const row of rows) configured(row);
+        for (const row of models) stored(row);
       });
     }
 
@@ -150,7 +173,13 @@ export const modelsActor = defineActor({
       });
     }
 
-    for (const row of await services.patiently(() => services.store.listStoredModels())) stored(row);
+    async function readStore(): Promise<readonly [readonly StoredModelRow[], readonly ModelSettingsRow[]]> {
+      return Promise.all([services.store.listStoredModels(), services.store.listModelSettings()]);
+    }
+
+    const [storedModels, settingsRows] = await services.patiently(readStore);
+    for (const row of settingsRows) configured(row);
+    for (const row of storedModels) stored(row);
     context.every(REVIEW_MS, () => {
       reload();
       for (const entry of pools.values()) review(entry);
@@ -209,14 +238,18 @@ export const modelsActor = defineActor({
         news += 1;
         removed(name);
       },
+      configured(row) {
+        news += 1;
+        configured(row);
+      },
+      machines: () => Array.from(serving.values(), ({ memoryBytes, gpuBytes }) => ({ memoryBytes, gpuBytes })),
       reload,
       find(name) {
-        const found = pools.get(name);
-        return found === undefined ? null : { pool: found.ref, model: found.model, createdAt: found.createdAt };
+        // A model that took an alias as its name later goes first.
+        const found = pools.get(name) ?? pools.values().find(({ model }) => settingsOf(model.name).aliases.includes(name));
+        return found === undefined ? null : foundOf(found);
       },
-      names() {
-        return Array.from(pools.values(), ({ ref, model, createdAt }) => ({ pool: ref, model, createdAt }));
-      },
+      names: () => Array.from(pools.values(), foundOf),
       list() {
         return Promise.all([...pools.values()].map((p) => p.ref.report(undefined, ASK)));
       },

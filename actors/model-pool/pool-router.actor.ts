@@ -121,6 +121,7 @@ export const poolRouterActor = defineActor({
       adopt: unasked,
       gone: unasked,
       stored: unasked,
+      configured: unasked,
     };
   },
 });

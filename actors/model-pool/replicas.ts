@@ -1,3 +1,4 @@
+import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { Context } from '#runtime/actor/actor.ts';
@@ -7,7 +8,7 @@ import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import { Arrival } from './arrival.ts';
 import { deliveryOf } from './model-delivery.ts';
-import { type ModelNeed, needOf } from './model-need.ts';
+import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
 import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, mayLoad, RETRY_MS, type Replica, retired, retryAt } from './model-pool.state.ts';
 import { WarmPrompts } from './warm-prompts.ts';
@@ -27,7 +28,10 @@ const USUAL_WARM = 16;
 
 export type Entry = Replica & {
   readonly ref: DeviceRef;
-  readonly warm: WarmPrompts;
+  warm: WarmPrompts;
+  /** As its agent reported them when it became ready. */
+  sequences?: number | undefined;
+  cpuBytes?: number | undefined;
   /** Of its last load. */
   arrival: Arrival;
   /** So it says: it need not fetch it. */
@@ -38,7 +42,7 @@ export type Entry = Replica & {
   coolsDown: boolean;
 };
 
-type StateOfReplica = Pick<Parameters<ModelPoolRef['state']>[0], 'state' | 'reason' | 'receivedBytes'>;
+type StateOfReplica = Pick<Parameters<ModelPoolRef['state']>[0], 'state' | 'reason' | 'receivedBytes' | 'sequences' | 'cpuBytes'>;
 
 /** A session of a device, and how many generations it runs at once. */
 type Session = Pick<Entry, 'device' | 'ref' | 'capacity'>;
@@ -48,6 +52,7 @@ export interface ReplicasArgs {
   readonly services: Services;
   readonly model: ModelRow;
   readonly stored: StoredModelRow | null;
+  readonly settings: ModelSettings;
   /** Connected devices that can serve models, by id. */
   readonly serving: ReadonlyMap<string, ServingDevice>;
   /** Who waits may be served now, or never. */
@@ -68,12 +73,14 @@ export class Replicas {
   #hasRun = false;
   /** The grid's own file; null: there is none, or not any more. */
   stored: StoredModelRow | null;
+  settings: ModelSettings;
   /** Devices whose answers were found wrong. */
   quarantined: readonly string[] = [];
 
   constructor(args: ReplicasArgs) {
     this.#args = args;
     this.stored = args.stored;
+    this.settings = args.settings;
   }
 
   get all(): Entry[] {
@@ -111,7 +118,7 @@ export class Replicas {
     const known = this.#all.get(session.device);
     if (need !== undefined) this.#needs.set(session.device, need);
     // `resume` came first.
-    if (known?.ref === session.ref) known.capacity = session.capacity;
+    if (known?.ref === session.ref) known.capacity = known.sequences ?? session.capacity;
     else if (!this.resume(session)) this.enter(session);
     const entry = this.#all.get(session.device);
     if (entry !== undefined) entry.hasFile = true;
@@ -199,6 +206,16 @@ export class Replicas {
     }
   }
 
+  /** Loads a replica of a model that is to be kept loaded, if it has none. */
+  keepLoaded(): void {
+    if (this.settings.keepLoaded && this.open.length === 0 && !this.all.some(isComing)) this.grow(1);
+  }
+
+  /** Whether this is the last replica of a model that is to be kept loaded. The machine's user still has priority. */
+  isKept(entry: Entry): boolean {
+    return this.settings.keepLoaded && !entry.avoided && !entry.draining && this.open.every((other) => other === entry || other.avoided);
+  }
+
   shrink(): void {
     this.#quieted.clear();
     const entry = retired(this.open);
@@ -227,7 +244,13 @@ export class Replicas {
   }
 
   /** What a device says of its replica. */
-  state(entry: Entry, { state, reason = 'unknown', receivedBytes }: StateOfReplica): void {
+  state(entry: Entry, { state, reason = 'unknown', receivedBytes, sequences, cpuBytes }: StateOfReplica): void {
+    entry.sequences = sequences;
+    entry.cpuBytes = cpuBytes;
+    if (sequences !== undefined && sequences !== entry.capacity) {
+      entry.capacity = sequences;
+      entry.warm = new WarmPrompts(sequences);
+    }
     if (state === 'loading' || state === 'downloading') entry.arrival.heard(receivedBytes, this.#args.context.clock.now());
     if (state !== 'unloaded' && state !== 'failed') entry.hasFile = state !== 'downloading';
     if (state === 'failed') this.#failed(entry, reason);
@@ -287,7 +310,7 @@ export class Replicas {
     const now = this.#args.context.clock.now();
     for (const entry of this.#all.values()) {
       const idleMs = entry.avoided ? IDLE_IN_QUIET_MS : IDLE_MS;
-      if (entry.state !== 'ready' || entry.active > 0 || now - entry.usedAt < idleMs) continue;
+      if (entry.state !== 'ready' || entry.active > 0 || now - entry.usedAt < idleMs || this.isKept(entry)) continue;
       // It is not needed again when its machine accepts load again.
       this.#quieted.delete(entry.device);
       this.release(entry);
@@ -308,14 +331,16 @@ export class Replicas {
   report(waiting: number): PoolReport {
     const { model, serving } = this.#args;
     const needed = this.stored === null ? null : this.#needsBytes;
-    const fitting = needed === null ? [] : [...serving.values()].filter((d) => Math.max(d.memoryBytes, d.gpuBytes) >= needed);
+    const fitting = needed === null ? [] : [...serving.values()].filter((d) => Math.max(d.memoryBytes, d.gpuBytes, d.offloadBytes ?? 0) >= needed);
     return {
       model,
       stored: this.stored,
-      needsBytes: needed,
+      settings: this.settings,
+      needsBytes: needed === null ? null : needOf(model, this.stored, undefined, this.settings).needsBytes,
+      minBytes: needed,
       fitsOn: fitting.map((d) => d.name).sort(),
       fitsGpusOf: fitting.flatMap((d) => (this.#gpusHold(d.device) ? [d.name] : [])).sort(),
-      replicas: this.all.map(({ device, state, memoryBytes, engine, active }) => ({ device, state, memoryBytes, engine, active })),
+      replicas: this.all.map(({ device, state, memoryBytes, engine, active, sequences, cpuBytes }) => ({ device, state, memoryBytes, engine, active, sequences, cpuBytes })),
       room: {
         waiting,
         slots: new Map(this.open.map(({ device, capacity }) => [device, capacity])),
@@ -337,16 +362,17 @@ export class Replicas {
     return [...known, ...fresh].flatMap(({ device }) => (this.quarantined.includes(device) ? [] : [device]));
   }
 
+  /** With the fewest sequences that the settings allow. */
   get #needsBytes(): number {
-    return needOf(this.#args.model, this.stored, undefined).needsBytes;
+    return minBytesOf(needOf(this.#args.model, this.stored, undefined, this.settings));
   }
 
   #needAt(device: string): ModelNeed {
-    return needOf(this.#args.model, this.stored, this.#needs.get(device));
+    return needOf(this.#args.model, this.stored, this.#needs.get(device), this.settings);
   }
 
   #gpusHold(device: string): boolean {
-    return (this.#args.serving.get(device)?.gpuBytes ?? 0) >= this.#needAt(device).needsBytes;
+    return (this.#args.serving.get(device)?.gpuBytes ?? 0) >= minBytesOf(this.#needAt(device));
   }
 
   /** Where to load next: not where quiet is wanted, and where GPUs hold the model, if there is such a device; of several rather where it was before. */

@@ -1,5 +1,6 @@
 import { availableParallelism } from 'node:os';
 
+import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import type { StartEngine } from './engine.ts';
@@ -14,8 +15,12 @@ export interface InferenceHostOptions {
   readonly contextSize: number;
   /** Generations at once. More wait. Each takes the memory of a whole context. */
   readonly sequences: number;
+  /** Default: `f16`. */
+  readonly kvCache?: KvCacheType | undefined;
   /** Default: `defaultThreads()`. All cores would collapse on a busy machine, as the engine's threads spin. */
   readonly threads?: number;
+  /** Runs the built-in engine at normal instead of low priority. */
+  readonly isDedicated?: boolean | undefined;
   /** The agent's own environment, of which a few names are passed on. Default: this process's. */
   readonly environment?: Readonly<Record<string, string | undefined>>;
   readonly log: HostLog;

@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
+import type { Offload } from './offload.ts';
 import { GenerationFailure, type GenerationRequest, type ModelTask, TokenLogprob, ValuesMessage } from '#contract/inference/generation.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { AnswerStatement } from '#contract/receipts/answer-receipt.ts';
@@ -15,6 +17,10 @@ export interface LoadOptions {
   readonly contextSize: number;
   /** Generations at once. */
   readonly sequences: number;
+  /** Default: `f16`. */
+  readonly kvCache?: KvCacheType | undefined;
+  /** Left out: all of the model is on its GPUs, or in main memory. */
+  readonly offload?: Offload | undefined;
   readonly threads: number;
   readonly gpu: ModelEngine | false;
   readonly adapter?: { readonly path: string; readonly size: number; readonly scale: number } | undefined;

@@ -9,6 +9,7 @@ import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } fr
 import { type FromHost, shortReason, type ToHost } from './host-protocol.ts';
 import { forkHost } from './llama-cpp/forked-host.ts';
 import { type CheckedFile, fileIdentity, inspectFile, inspectModelFile } from './model-file.ts';
+import type { Offload } from './offload.ts';
 import { type GenerationSink, RunningGenerations } from './running-generations.ts';
 import { createWatchdog } from './watchdog.ts';
 
@@ -60,6 +61,8 @@ export interface InferenceHost {
   readonly pid: number | undefined;
   /** GPUs that compute it, since its last load. */
   readonly gpus: readonly number[];
+  /** Set if those GPUs hold only a part of it. */
+  readonly offload: Offload | undefined;
   /** @throws GridError MODEL_FAILED, HASH_MISMATCH, or CONFLICT when it is not absent */
   load(device?: ComputeDevice): Promise<void>;
   /** Never throws: whatever is wrong comes to the sink, and nothing comes to it before this returns. */
@@ -97,7 +100,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   let file = options.file;
   let adapterFile = adapter?.file;
   let memoryBytes = 0;
-  let gpus: readonly number[] = [];
+  let loadedOn = PROCESSOR;
   let threadsNow = options.threads ?? defaultThreads();
 
   const watchdog = createWatchdog(host, limits.silenceMs, () =>
@@ -216,7 +219,8 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   }
 
   const startEngine: StartEngine =
-    options.engine ?? ((events, visible) => forkHost(hostEnvironment(options.environment ?? process.env, visible), events));
+    options.engine ??
+    ((events, visible) => forkHost(hostEnvironment(options.environment ?? process.env, visible), events, options.isDedicated));
 
   function start({ visible }: ComputeDevice): Session {
     const own: Session = {
@@ -264,8 +268,8 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   async function load(device: ComputeDevice = PROCESSOR): Promise<void> {
     if (session !== undefined || inspection !== undefined)
       throw new GridError('CONFLICT', `The model ${name} is loaded already, or about to be.`);
-    const { modelPath, contextSize, sequences, threads = defaultThreads() } = options;
-    gpus = device.gpus;
+    const { modelPath, contextSize, sequences, kvCache, threads = defaultThreads() } = options;
+    loadedOn = device;
     threadsNow = threads;
     options.onState('loading', 0);
     inspection = new AbortController();
@@ -294,6 +298,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       type: 'load',
       options: {
         modelPath: modelPath ?? '', contextSize, sequences, threads, gpu: device.engine, adapter: part, overheadBytes: limits.overheadBytes,
+        kvCache, offload: device.offload,
       }, // prettier-ignore
     });
     await own.loaded.promise;
@@ -365,7 +370,10 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       return session?.process.pid;
     },
     get gpus() {
-      return gpus;
+      return loadedOn.gpus;
+    },
+    get offload() {
+      return loadedOn.offload;
     },
     load,
     generate({ generation, request, tenant, likelihoods }, sink) {

@@ -47,7 +47,9 @@ export async function fileIdentity(path: string): Promise<{ identity: string; si
  * @throws GridError MODEL_FAILED for a file that is missing, not a sound GGUF, or that changed while it was read.
  */
 export async function inspectModelFile(path: string, known?: ModelFile, signal?: AbortSignal): Promise<ModelFile> {
-  return inspect({ path, known, signal, read: () => ({ header: readGgufHeader(path) }) });
+  const file = await inspect({ path, known, signal, read: () => ({ header: readGgufHeader(path) }) });
+  // An older version noted the header without its layout.
+  return file.header.layout === undefined ? { ...file, header: readGgufHeader(path) } : file;
 }
 
 /** Computes the SHA-256 of any file; what is in it `checkAdapterFile` and the like look at. */

@@ -1,6 +1,8 @@
 import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 
+import { type Offload, planOffload } from '#agent/inference/offload.ts';
+import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
 import { defaultThreads } from '#agent/inference/host-options.ts';
@@ -35,6 +37,8 @@ export interface ModelsArgs {
   readonly sequences: number;
   /** Of the processor, for a model that computes alone; undefined: the usual. */
   readonly threads?: number | undefined;
+  /** Whether models run at normal instead of low priority. */
+  readonly isDedicated?: boolean | undefined;
   /** Whether somebody works at this machine. */
   readonly isInUse: () => boolean;
   readonly log: Log;
@@ -47,6 +51,7 @@ export interface ModelsArgs {
 /** What one name stands for on this machine. */
 interface Served {
   readonly offer: OfferedModel | OfferedUpstream;
+  readonly use: ModelUse;
   readonly inference: InferenceHost;
 }
 
@@ -74,6 +79,7 @@ export const modelsActor = defineActor({
       signatory,
       sequences,
       threads = defaultThreads(),
+      isDedicated,
       isInUse,
       log,
       send,
@@ -82,6 +88,8 @@ export const modelsActor = defineActor({
   ) {
     const offered = [...given];
     const hosts = new Map<string, Served>();
+    /** Models whose last order in this session had a plan. An older coordinator refuses the fields that report one. */
+    const planned = new Set<string>();
     /** Models whose files are on their way, or whose name another one still has. */
     const coming = new Map<string, Coming>();
     const files = openFiles(() => new Set([...[...coming.values()].flatMap(({ hashes }) => hashes), ...hashesInUse()]));
@@ -92,23 +100,23 @@ export const modelsActor = defineActor({
       await Promise.all([...hosts.values()].map(({ inference }) => inference.unload()));
     });
 
-    function serve(model: string, offer: OfferedModel | OfferedUpstream): Served {
+    function serve(model: string, offer: OfferedModel | OfferedUpstream, use: ModelUse): Served {
       const inference = createInferenceHost({
         host,
         ...('engine' in offer
           ? { modelPath: null, engine: offer.engine }
           : { modelPath: offer.file.path, file: offer.file, adapter: offer.adapter, engine: engineFor?.(offer.file) }),
         name: model,
-        contextSize: offer.contextSize,
-        sequences,
+        ...use,
         threads,
+        isDedicated,
         log,
         // Another one may have its name by now.
         onState(state, memoryBytes, reason) {
           if (hosts.get(model)?.inference === inference) tellState(model, state, memoryBytes, reason);
         },
       });
-      const served = { offer, inference };
+      const served = { offer, use, inference };
       hosts.set(model, served);
       return served;
     }
@@ -118,13 +126,14 @@ export const modelsActor = defineActor({
     }
 
     function load(order: LoadOrder): void {
-      const { model, sha256, file, gpus = [] } = order;
+      const { model, sha256, file } = order;
+      if (order.plan === undefined) planned.delete(model);
+      else planned.add(model);
       const underWay = coming.get(model);
       if (underWay !== undefined) return void (underWay.wanted = order);
       const known = hosts.get(model);
-      const contextSize = file?.contextSize ?? known?.offer.contextSize;
-      if (known !== undefined && (identityOf(known.offer) !== sha256 || known.offer.contextSize !== contextSize)) {
-        // The grid has given the name to another model, or the model another context.
+      if (known !== undefined && !isAsOrdered(known, order)) {
+        // The grid has given the name to another model, or the model other settings.
         hosts.delete(model);
         const next: Coming = { hashes: hashesOf(known.offer), wanted: order };
         coming.set(model, next);
@@ -135,16 +144,40 @@ export const modelsActor = defineActor({
       }
       const offer = offered.find((o) => identityOf(o) === sha256);
       if (offer !== undefined && (known?.inference.ready === true || isHere(offer)))
-        return start(model, known ?? serve(model, { ...offer, contextSize: contextSize ?? offer.contextSize }), gpus);
+        return start(model, known ?? serve(model, offer, useOf(offer, order)), order);
       if (file !== undefined) return fetchFiles(order, file);
       tellState(model, 'failed', 0, 'this machine does not have the file any more');
     }
 
-    function start(model: string, { offer, inference }: Served, gpus: readonly number[]): void {
+    function useOf(offer: OfferedModel | OfferedUpstream, { file, plan: ordered }: LoadOrder): ModelUse {
+      return {
+        contextSize: file?.contextSize ?? offer.contextSize,
+        sequences: ordered?.sequences ?? offer.sequences ?? sequences,
+        kvCache: ordered?.kvCache ?? 'f16',
+      };
+    }
+
+    function isAsOrdered({ offer, use, inference }: Served, order: LoadOrder): boolean {
+      const wanted = useOf({ ...offer, contextSize: use.contextSize }, order);
+      // A coordinator that finds the model loaded does not know how many sequences fitted when it was loaded.
+      const keepsSequences = !inference.absent && order.plan?.isFixed === false;
+      const isSameUse = use.contextSize === wanted.contextSize && use.kvCache === wanted.kvCache;
+      return identityOf(offer) === order.sha256 && isSameUse && (keepsSequences || use.sequences === wanted.sequences);
+    }
+
+    function offloadOf({ offer, use }: Served, { gpus = [], plan: ordered }: LoadOrder): Offload | undefined {
+      if ('engine' in offer || ordered?.gpuBytes === undefined) return undefined;
+      const gpuBytes = ordered.gpuBytes - (offer.adapter?.file.size ?? 0);
+      // The built-in engine moves whole layers only.
+      return planOffload(offer.file.header, use, { gpuBytes, gpus: gpus.length, movesExperts: engineFor !== undefined });
+    }
+
+    function start(model: string, served: Served, order: LoadOrder): void {
+      const { offer, inference } = served;
       // Loaded for an earlier session of the grid: it only has to be told again.
       if (inference.ready) return tellState(model, 'ready', inference.memoryBytes);
       void files.used(identityOf(offer), new Date(host.clock.wall()));
-      context.pipe(inference.load(plan.deviceFor(gpus)), (result) => {
+      context.pipe(inference.load({ ...plan.deviceFor(order.gpus ?? []), offload: offloadOf(served, order) }), (result) => {
         if (!result.ok) log.warn({ model, error: result.error }, 'model not loaded');
       });
     }
@@ -181,7 +214,10 @@ export const modelsActor = defineActor({
 
     function tellState(model: string, state: 'loading' | 'ready' | 'unloaded' | 'failed', memoryBytes: number, reason?: string): void {
       const gpus = state === 'ready' && plan.uses.length > 0 ? { gpus: [...(hosts.get(model)?.inference.gpus ?? [])] } : {};
-      const more = { ...gpus, ...(reason === undefined ? {} : { reason }) };
+      const served = state === 'ready' && planned.has(model) ? hosts.get(model) : undefined;
+      const offload = served?.inference.offload;
+      const shape = { ...(served && { sequences: served.use.sequences }), ...(offload && { cpuBytes: offload.cpuBytes }) };
+      const more = { ...gpus, ...shape, ...(reason === undefined ? {} : { reason }) };
       send({ type: 'modelState', model, state, memoryBytes, ...more });
     }
 
@@ -193,7 +229,7 @@ export const modelsActor = defineActor({
     /** Those that compute now, and here: one that only lies in memory needs none. */
     function shareThreads(): void {
       const busy = new Set(
-        Array.from(generations.values(), ({ inference }) => inference).filter(({ gpus, pid }) => gpus.length === 0 && pid !== undefined),
+        Array.from(generations.values(), ({ inference }) => inference).filter(({ gpus, offload, pid }) => (gpus.length === 0 || offload !== undefined) && pid !== undefined),
       );
       const share = threadShare({ cores: availableParallelism(), alone: threads, models: busy.size, isInUse: isInUse() });
       for (const inference of busy) inference.useThreads(share);
@@ -285,6 +321,7 @@ export const modelsActor = defineActor({
       },
       inUse: shareThreads,
       abandon() {
+        planned.clear();
         for (const [generation, { handle }] of generations) if (!logs.has(generation)) handle.cancel();
         for (const [model, { inference }] of hosts) if (inference.ready) tellState(model, 'ready', inference.memoryBytes);
       },

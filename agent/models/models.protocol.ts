@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 
+import type { LoadPlan } from '#contract/inference/model-settings.ts';
 import type { ModelDelivery } from '#contract/agent/agent-link.ts';
 import type { GenerateMessage, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
@@ -9,6 +10,7 @@ export interface LoadOrder {
   readonly model: string;
   readonly sha256: string;
   readonly file?: ModelDelivery | undefined;
+  readonly plan?: LoadPlan | undefined;
   /** Whose memory it gets, of this machine's; none or left out: the machine's own. */
   readonly gpus?: readonly number[] | undefined;
 }

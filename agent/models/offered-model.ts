@@ -10,6 +10,8 @@ export interface OfferedModel {
   readonly file: ModelFile;
   readonly adapter?: LoadedAdapter | undefined;
   readonly contextSize: number;
+  /** Left out: the agent's number. */
+  readonly sequences?: number | undefined;
 }
 
 /** A model that a server elsewhere has. The hash is of its name there: whoever offers the same name offers the same model. */
@@ -17,6 +19,7 @@ export interface OfferedUpstream {
   readonly name: string;
   readonly file: Pick<ModelFile, 'sha256' | 'size'>;
   readonly adapter?: undefined;
+  readonly sequences?: undefined;
   readonly contextSize: number;
   readonly engine: StartEngine;
 }
@@ -36,7 +39,7 @@ export function partsOf({ file, adapter }: OfferedModel | OfferedUpstream): Mode
 export function needOf(offer: OfferedModel | OfferedUpstream, sequences: number): { needsBytes?: number; layers?: number } {
   if ('engine' in offer) return {};
   const { file, adapter, contextSize } = offer;
-  const layers = file.header.attention?.layers;
+  const layers = file.header.layout?.layers.length;
   const needsBytes = estimateModelMemory(file.header, { contextSize, sequences }) + (adapter?.file.size ?? 0);
   return { needsBytes, ...(layers === undefined ? {} : { layers }) };
 }

@@ -8,7 +8,7 @@ type ModelCommand = Extract<ToAgent, { type: 'loadModel' | 'unloadModel' | 'gene
 export function tellModels(message: ModelCommand, models: ModelsRef, logs: GenerationLogs): void {
   switch (message.type) {
     case 'loadModel':
-      models.load({ model: message.model, sha256: message.sha256, file: message.file, gpus: message.gpus });
+      models.load({ model: message.model, sha256: message.sha256, file: message.file, plan: message.plan, gpus: message.gpus });
       return;
     case 'unloadModel':
       models.unload(message.model);

@@ -1,5 +1,6 @@
 import { availableParallelism, hostname } from 'node:os';
 
+import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { identityOf, needOf, type OfferedModel, type OfferedUpstream } from '#agent/models/offered-model.ts';
 import { Capabilities } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
@@ -46,8 +47,8 @@ export function readCapabilities(options: {
       sha256: identityOf(model),
       size: model.file.size,
       contextSize: model.contextSize,
-      sequences: options.sequences,
-      ...needOf(model, options.sequences),
+      sequences: model.sequences ?? options.sequences,
+      ...needOf(model, model.sequences ?? options.sequences),
     })),
     sequences: options.sequences,
     features: [
@@ -74,6 +75,7 @@ export function readCapabilities(options: {
       'infill',
       'long-tool-names',
       'tokenizer',
+      LOAD_PLANS,
       INPUT_LISTS,
       ATTEMPT_REPORTS,
       PROCESS_TREE,

@@ -29,14 +29,15 @@ export function agentCommand(program: Command): void {
     )
     .option('--models-disk <gib>', 'disk space for model files downloaded from the grid; 0 disables downloads', '20')
     .option('--bundles-disk <gib>', 'disk space for cached working directories and shared inputs of jobs', '10')
-    .option('--context-size <n>', 'context size per generation, in tokens', '2048')
-    .option('--sequences <n>', 'concurrent generations per model', '4')
+    .option('--context-size <n>', 'context size of the --models files, in tokens (default: up to 65536, as fits this machine)')
+    .option('--sequences <n>', 'concurrent generations per model (default: 4, or fewer if they do not fit)')
     .option(
       '--threads <n>',
       'CPU threads per model (default: all cores but one, at most 8); reduced while other work runs or the machine is in use',
     )
     .option('--new-key', 'replace the device key before connecting; earlier receipts stay valid')
     .option('--while-in-use', 'accept work even while the machine is in use (default: its user has priority)')
+    .option('--dedicated', 'this machine is a server for the grid: as --while-in-use, and models run at normal instead of low priority')
     .option('--tied', 'stop when standard input closes, that is, when the parent process exits')
     .option('--log <level>', 'debug, info, warn, error or silent', 'info')
     // Loaded only when it is wanted: other commands shall not wait for an inference engine.

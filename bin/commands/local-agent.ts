@@ -34,8 +34,8 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
     const args = [
       'agent',
       '--tied',
-      // Who starts a coordinator with an agent wants to see it work, and sits right here.
-      '--while-in-use',
+      // The user who started this agent is the one who waits for its work.
+      '--dedicated',
       '--url',
       url,
       '--state',

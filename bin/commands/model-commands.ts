@@ -6,6 +6,7 @@ import { kindOf } from '#contract/inference/model-kind.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 
 import { withGrid } from './job-commands.ts';
+import { modelSettingsCommand, settingsText } from './model-settings.ts';
 import { pullCommand } from './pull/pull-command.ts';
 import { clientOf, type GridOptions } from './settings.ts';
 
@@ -20,6 +21,7 @@ export function modelCommands(program: Command): void {
   ).action(list);
 
   pullCommand(models, sayModels);
+  modelSettingsCommand(models);
 
   withGrid(models.command('load').argument('<name>').description('load a model now instead of on its first request'))
     .option('--device <id>', 'load it on this device, even if it is loaded elsewhere (default: the best device)')
@@ -50,19 +52,27 @@ async function list(options: GridOptions): Promise<void> {
 }
 
 function sayModels(models: readonly ModelReport[]): void {
+  const hasSettings = models.some((m) => settingsText(m) !== '');
   sayTable(
-    ['MODEL', 'KIND', 'FILE', 'NEEDS', 'CONTEXT', 'READY', 'FITS ON'],
+    ['MODEL', 'KIND', 'FILE', 'NEEDS', 'CONTEXT', 'READY', 'FITS ON', ...(hasSettings ? ['SETTINGS'] : [])],
     models.map((m) => [
       m.name,
       m.facts &&
         `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`,
       gib(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
-      m.needsBytes === null ? null : gib(m.needsBytes),
+      needsOf(m),
       contextOf(m),
       `${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`,
       m.stored ? fitsOn(m) || 'no connected device' : 'where the file lies',
+      ...(hasSettings ? [settingsText(m) || null] : []),
     ]),
   );
+}
+
+/** From one sequence to the usual number of them. */
+function needsOf({ needsBytes, minBytes }: ModelReport): string | null {
+  if (needsBytes === null) return null;
+  return [...new Set([gib(minBytes ?? needsBytes), gib(needsBytes)])].join(' to ');
 }
 
 function fitsOn({ fitsOn: devices, fitsGpusOf }: ModelReport): string {

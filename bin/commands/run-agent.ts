@@ -30,11 +30,12 @@ export interface AgentOptions {
   readonly upstream: string[];
   readonly modelsDisk: string;
   readonly bundlesDisk: string;
-  readonly contextSize: string;
-  readonly sequences: string;
+  readonly contextSize?: string;
+  readonly sequences?: string;
   readonly threads?: string;
   readonly newKey?: boolean;
   readonly whileInUse?: boolean;
+  readonly dedicated?: boolean;
   readonly tied?: boolean;
   readonly log: string;
 }
@@ -99,14 +100,15 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     upstreamKey: process.env['CORPGRID_UPSTREAM_KEY'],
     bundlesDiskBytes: parseWhole(options.bundlesDisk, '--bundles-disk', 0, 1_048_576) * 1024 ** 3,
     modelsDiskBytes: parseWhole(options.modelsDisk, '--models-disk', 0, 1_048_576) * 1024 ** 3,
-    contextSize: parseWhole(options.contextSize, '--context-size', 64, 1_048_576),
-    sequences: parseWhole(options.sequences, '--sequences', 1, 64),
+    contextSize: options.contextSize === undefined ? undefined : parseWhole(options.contextSize, '--context-size', 64, 1_048_576),
+    sequences: options.sequences === undefined ? undefined : parseWhole(options.sequences, '--sequences', 1, 64),
     threads: options.threads === undefined ? undefined : parseWhole(options.threads, '--threads', 1, 1_024),
     bringBubblewrap,
     systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
     version: version(),
     newKey: options.newKey === true,
     whileInUse: options.whileInUse === true,
+    dedicated: options.dedicated === true,
     log,
     onRefused(reason) {
       process.stderr.write(

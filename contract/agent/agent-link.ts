@@ -11,6 +11,7 @@ import {
   TokensMessage,
   ValuesMessage,
 } from '../inference/generation.ts';
+import { LoadPlan } from '../inference/model-settings.ts';
 import { ContextSize } from '../inference/models.ts';
 import { KernelLaunch } from '../jobs/gpu-kernel.ts';
 import { Limits } from '../jobs/job-spec.ts';
@@ -289,6 +290,8 @@ export const ToAgent = z.discriminatedUnion('type', [
     model: Label,
     sha256: Sha256,
     file: ModelDelivery.optional(),
+    /** For agents with the feature `load-plans`. */
+    plan: LoadPlan.optional(),
     gpus: GpuIndices.optional(),
   }),
   z.strictObject({ type: z.literal('unloadModel'), model: Label }),
@@ -389,6 +392,9 @@ export const FromAgent = z.discriminatedUnion('type', [
     memoryBytes: z.number().int().nonnegative(),
     /** Where it lies, once it is ready; left out by agents without GPUs. */
     gpus: GpuIndices.optional(),
+    /** Of a ready model whose order in this session had a plan: its parallel sequences, and the main memory that it takes beside its GPUs. */
+    sequences: z.number().int().min(1).max(4096).optional(),
+    cpuBytes: z.number().int().positive().optional(),
     /** Bytes that are here already, while it downloads. */
     receivedBytes: z.number().int().nonnegative().optional(),
     reason: z.string().max(2000).optional(),

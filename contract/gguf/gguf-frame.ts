@@ -55,8 +55,18 @@ export const GGUF_TYPE = {
 } as const;
 const SCALAR_BYTES: Readonly<Record<number, number>> = { 0: 1, 1: 1, 2: 2, 3: 2, 4: 4, 5: 4, 6: 4, 7: 1, 10: 8, 11: 8, 12: 8 };
 
-/** Of an array only its length and the type of what is in it are kept. */
-export type GgufValue = string | number | bigint | boolean | { readonly length: number; readonly of: number };
+/** The engine's limit. */
+export const MAX_LAYERS = 512;
+
+export interface GgufArray {
+  readonly length: number;
+  /** The type of the elements. */
+  readonly of: number;
+  /** Kept only for numbers and booleans that could be one per layer. */
+  readonly values?: readonly number[];
+}
+
+export type GgufValue = string | number | bigint | boolean | GgufArray;
 
 function scalar(bytes: GgufBytes, type: number): GgufValue {
   const width = SCALAR_BYTES[type] ?? bytes.refuse(`value type ${type} does not exist`);
@@ -75,7 +85,7 @@ function scalar(bytes: GgufBytes, type: number): GgufValue {
   return flag <= 1 ? flag === 1 : bytes.refuse(`a boolean is ${flag}`);
 }
 
-function array(bytes: GgufBytes): GgufValue {
+function array(bytes: GgufBytes, key: string): GgufArray {
   const of = bytes.u32();
   const length = bytes.u64(GGUF_LIMITS.array, 'the length of an array');
   if (of === GGUF_TYPE.string) {
@@ -83,6 +93,8 @@ function array(bytes: GgufBytes): GgufValue {
   } else {
     const width =
       SCALAR_BYTES[of] ?? bytes.refuse(of === GGUF_TYPE.array ? 'an array of arrays is not supported' : `value type ${of} does not exist`);
+    if (length <= MAX_LAYERS && /\.(?:attention\.|\w*feed_forward_length$|expert_used_count$)/.test(key))
+      return { length, of, values: Array.from({ length }, () => Number(scalar(bytes, of))) };
     bytes.skip(length * width);
   }
   return { length, of };
@@ -99,7 +111,7 @@ function metadata(bytes: GgufBytes, count: number, ranges: Map<string, EntryRang
     if (entries.has(key)) bytes.refuse('the key is duplicated');
     const type = bytes.u32();
     if (type === GGUF_TYPE.string) entries.set(key, bytes.string(GGUF_LIMITS.string, 'a string'));
-    else entries.set(key, type === GGUF_TYPE.array ? array(bytes) : scalar(bytes, type));
+    else entries.set(key, type === GGUF_TYPE.array ? array(bytes, key) : scalar(bytes, type));
     ranges.set(key, { start, end: bytes.position });
   }
   return entries;

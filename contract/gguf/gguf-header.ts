@@ -1,6 +1,7 @@
 import { BadGguf, type ByteSource } from './gguf-bytes.ts';
 import { architectureOf, GGUF_TYPE, type GgufFrame, readGgufFrame, textOf } from './gguf-frame.ts';
 import { type ModelPurpose, purposeOf } from './gguf-purpose.ts';
+import { layoutOf, type ModelLayout } from './model-layout.ts';
 
 /** What a model file says of itself. */
 export interface GgufHeader {
@@ -17,7 +18,9 @@ export interface GgufHeader {
   readonly tensorCount: number;
   /** Bytes of all tensors. */
   readonly weightBytes: number;
-  /** The shape of its attention, or null for a model that has none or does not say. */
+  /** Null if the file does not describe its layers. Missing in headers that an older version stored. */
+  readonly layout?: ModelLayout | null;
+  /** The attention as if all layers were equal, which older versions estimate from. Null if the file does not describe it. */
   readonly attention: {
     readonly layers: number;
     readonly heads: number;
@@ -89,6 +92,7 @@ export function parseGgufHeader(source: ByteSource): GgufHeader {
     purpose: purposeOf(frame),
     tensorCount: tensors.length,
     weightBytes,
+    layout: layoutOf(frame),
     attention:
       layers === null || heads === null || width === null
         ? null

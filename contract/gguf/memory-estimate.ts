@@ -1,32 +1,74 @@
 import type { GgufHeader } from './gguf-header.ts';
+import type { LayerLayout, ModelLayout } from './model-layout.ts';
 
-/** Bytes of one cached value: the engine keeps keys and values as 16-bit floats. */
-const CACHE_VALUE_BYTES = 2;
+/** What llama.cpp allocates for a model, computed from its header without the engine (decision 0040). */
+
+export const KV_CACHE_TYPES = ['f16', 'q8_0', 'q4_0'] as const;
+export type KvCacheType = (typeof KV_CACHE_TYPES)[number];
+
+/** Bytes per cached value. A quantized block has 32 values and a 16-bit scale. */
+const CACHE_VALUE_BYTES: Readonly<Record<KvCacheType, number>> = { f16: 2, q8_0: 34 / 32, q4_0: 18 / 32 };
 const FLOAT_BYTES = 4;
-/** The engine itself, its graph and its scratch, whatever the model: measured at 60 to 90 MB for models of 1 to 143 MB. */
-const ENGINE_BYTES = 96 * 1024 * 1024;
+const MASK_BYTES = 2;
+/** The engine pads each cache to a multiple of this many tokens. */
+const CACHE_PADDING = 256;
+const BATCH_SIZE = 512;
+/** The engine's process without a model: measured at 60 to 90 MB. */
+export const ENGINE_BYTES = 96 * 1024 * 1024;
 
 export interface ModelUse {
-  /** Tokens that each generation can look back on. */
+  /** Tokens per sequence. */
   readonly contextSize: number;
-  /** Generations at once; each has its own cache of the full context. */
+  /** Parallel sequences; each has its own cache. */
   readonly sequences: number;
-  /** Tokens that are computed at once. */
-  readonly batchSize?: number;
+  /** Default: `f16`. */
+  readonly kvCache?: KvCacheType | undefined;
 }
 
-/**
- * What a model will take once it is loaded: weights, the key-value cache of every sequence, the widest rows of one batch (its
- * logits and its activations) and the engine. An estimate to place by; the ledger puts the true figure in its place after the
- * load. Models whose shape the file does not tell are taken at 1.2 times their weights.
- */
-export function estimateModelMemory(header: GgufHeader, { contextSize, sequences, batchSize = 512 }: ModelUse): number {
-  const { attention, weightBytes, vocabularySize } = header;
-  if (attention === null) return Math.ceil(weightBytes * 1.2) + ENGINE_BYTES;
+/** The engine's buffers, in bytes. */
+export interface MemoryParts {
+  readonly weights: number;
+  /** The KV cache and the recurrent state of all sequences. */
+  readonly cache: number;
+  /** The intermediate results of one batch. */
+  readonly compute: number;
+}
+
+/** The cache of one layer for all sequences, in bytes. */
+export function layerCacheBytes({ cachedValues, window, stateValues }: LayerLayout, use: ModelUse): number {
+  const context = padded(use.contextSize);
+  const tokens = window === 0 ? context : padded(Math.min(context, window + BATCH_SIZE));
+  return Math.ceil(use.sequences * (tokens * cachedValues * CACHE_VALUE_BYTES[use.kvCache ?? 'f16'] + stateValues * FLOAT_BYTES));
+}
+
+export function memoryPartsOf(header: GgufHeader, given: ModelUse): MemoryParts {
+  const { weightBytes: weights, vocabularySize, purpose = 'text' } = header;
+  const layout = header.layout ?? uniformLayout(header);
+  if (layout === null) return { weights, cache: Math.ceil(weights / 5), compute: 0 };
+  // Embedding and reranking models read one text at a time, in one batch.
+  const use = purpose === 'text' ? given : { contextSize: given.contextSize, sequences: 1 };
+  const batch = purpose === 'text' ? Math.min(BATCH_SIZE, padded(use.contextSize)) : use.contextSize;
+  const cache = layout.layers.reduce((sum, layer) => sum + layerCacheBytes(layer, use), 0);
+  // The logits reuse the memory of the layers' activations and attention mask. An encoder computes none.
+  const layers = layout.activationValues * FLOAT_BYTES + padded(use.contextSize) * MASK_BYTES;
+  const logits = cache === 0 ? 0 : (vocabularySize + 2 * layout.width) * FLOAT_BYTES;
+  return { weights, cache, compute: batch * Math.max(layers, logits) };
+}
+
+/** The memory of a loaded model in bytes, including its process. The ledger replaces it with the engine's own figure after the load. */
+export function estimateModelMemory(header: GgufHeader, use: ModelUse): number {
+  const { weights, cache, compute } = memoryPartsOf(header, use);
+  return weights + cache + compute + ENGINE_BYTES;
+}
+
+/** For a header that was stored without a layout and has not been read again yet: a full cache in every layer. */
+function uniformLayout({ attention }: GgufHeader): Pick<ModelLayout, 'layers' | 'width' | 'activationValues'> | null {
+  if (attention === null) return null;
   const { layers, keyValueHeads, keyLength, valueLength, width } = attention;
-  const perToken = layers * keyValueHeads * (keyLength + valueLength) * CACHE_VALUE_BYTES;
-  // The engine rounds a context up to whole blocks of 256.
-  const cache = perToken * Math.ceil(contextSize / 256) * 256 * sequences;
-  const batch = batchSize * (vocabularySize + 8 * width) * FLOAT_BYTES;
-  return weightBytes + cache + batch + ENGINE_BYTES;
+  const cachedValues = layers * keyValueHeads * (keyLength + valueLength);
+  return { layers: [{ weightBytes: 0, expertBytes: 0, cachedValues, window: 0, stateValues: 0 }], width, activationValues: 16 * width };
+}
+
+function padded(tokens: number): number {
+  return Math.ceil(tokens / CACHE_PADDING) * CACHE_PADDING;
 }

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { Bytes, Sha256 } from '../primitives.ts';
 import { AnswerStatement, SignedAnswer } from '../receipts/answer-receipt.ts';
+import { KvCache } from './model-settings.ts';
 import { ChatImage, MAX_IMAGES } from './chat-image.ts';
 
 /**
@@ -282,6 +283,8 @@ export const ModelTask = z.discriminatedUnion('kind', [
     likelihoods: AnswerStatement.shape.likelihoods,
     /** Asks for the text that the tokens stand for, in two parts that meet here. Only for agents with the feature `text-audits`. */
     textFrom: Count.optional(),
+    /** The author's KV cache type, if not `f16`. A replica of another type refuses. Only for agents with the feature `load-plans`. */
+    kvCache: KvCache.optional(),
   }),
 ]);
 export type ModelTask = z.infer<typeof ModelTask>;

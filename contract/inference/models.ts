@@ -4,6 +4,7 @@ import type { ModelPurpose } from '../gguf/gguf-purpose.ts';
 import type { ModelEngine } from '../jobs/requirements.ts';
 import { DeviceId, MODEL_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
+import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
 
 /** Models as people see and order them: what `/api/models` takes and answers. */
 
@@ -50,6 +51,32 @@ export const JoinModel = z.strictObject({
   parts: z.array(ObjectRef).min(1).max(4_096),
 });
 export type JoinModel = z.infer<typeof JoinModel>;
+
+const sampling = SamplingDefaults.shape;
+
+/** A change of a model's settings. What is left out stays; null restores the default. */
+export const ConfigureModel = z.strictObject({
+  /** `auto`: chosen again for the devices that are connected now. */
+  contextSize: z.union([ContextSize, z.literal('auto')]).optional(),
+  sequences: Sequences.nullish(),
+  kvCache: KvCache.optional(),
+  sampling: z
+    .strictObject({
+      temperature: sampling.temperature.nullable(),
+      topP: sampling.topP.nullable(),
+      topK: sampling.topK.nullable(),
+      minP: sampling.minP.nullable(),
+      frequencyPenalty: sampling.frequencyPenalty.nullable(),
+      presencePenalty: sampling.presencePenalty.nullable(),
+      repetitionPenalty: sampling.repetitionPenalty.nullable(),
+    })
+    .partial()
+    .optional(),
+  /** Replaces all aliases. */
+  aliases: z.array(ModelName).max(32).optional(),
+  keepLoaded: z.boolean().optional(),
+});
+export type ConfigureModel = z.infer<typeof ConfigureModel>;
 
 export const LoadModel = z.strictObject({ device: DeviceId.optional() });
 
@@ -99,6 +126,9 @@ export interface ModelReport {
   readonly contextSize: number;
   /** Estimate of memory once loaded with this context and the usual number of generations; null without facts. */
   readonly needsBytes: number | null;
+  /** The same with one sequence, unless the settings fix their number. */
+  readonly minBytes: number | null;
+  readonly settings: ModelSettings;
   /** Connected devices that have the memory, by name. */
   readonly fitsOn: readonly string[];
   /** Those of them whose GPUs would hold it. */
@@ -110,5 +140,8 @@ export interface ModelReport {
     /** What computes it on GPUs; null: a processor does, or nothing yet. */
     readonly engine: ModelEngine | null;
     readonly active: number;
+    /** Of a ready replica, if its agent reports them: its parallel sequences, and the main memory that it takes beside its GPUs. */
+    readonly sequences?: number | undefined;
+    readonly cpuBytes?: number | undefined;
   }[];
 }

@@ -1,15 +1,20 @@
 import type { FastifyReply } from 'fastify';
+import { z } from 'zod';
 
 import type { Completion, Dialect } from './dialect.ts';
 import { EventStream } from './event-stream.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
-import { admitAndParse, admitToModel, type Call, type InferenceContext, nowInSeconds, receiptIds } from './intake.ts';
+import { admitAndParse, admitToModel, type Call, findModel, type InferenceContext, nowInSeconds, receiptIds } from './intake.ts';
 import { type KeptStreams, MOST_CHOICES } from './kept-streams.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
+import { defaultsFor, withDefaults } from './sampling-defaults.ts';
 import { coalescing } from './slow-reader.ts';
 
 /** The path of a completion request in every dialect: admit, parse, generate, render, and settle the usage. */
+
+/** Every dialect names the model here. */
+const NamedBody = z.looseObject({ model: z.string().max(200) });
 
 export interface StreamingContext extends InferenceContext {
   readonly streams: KeptStreams;
@@ -49,10 +54,18 @@ export async function completeWhole(context: InferenceContext, dialect: Dialect,
 async function accept(context: InferenceContext, dialect: Dialect, call: Call): Promise<Accepted> {
   const { args } = context;
   const newSeed = (): number => Math.floor(args.host.random() * 0x1_0000_0000);
-  const completion = await admitAndParse(context, call, () => dialect.parse(call, { created: nowInSeconds(context), newSeed }));
-  const { model, requests, n, quorum, tier, prompt = call.body } = completion;
+  const { completion, known, defaults } = await admitAndParse(context, call, async (body) => {
+    const named = NamedBody.safeParse(body).data;
+    const found = named === undefined ? null : await findModel(context, named.model);
+    const sampling = defaultsFor(named ?? {}, found?.settings?.sampling ?? {});
+    // The response names the model and not its alias, as a stream does that another coordinator resumes.
+    const resolved = found === null || found.model.name === named?.model ? call : { ...call, body: { ...named, model: found.model.name } };
+    return { completion: dialect.parse(resolved, { created: nowInSeconds(context), newSeed, sampling }), known: found, defaults: sampling };
+  });
+  const requests = completion.requests.map((request) => ({ ...request, sampling: withDefaults(request.sampling, defaults) }));
+  const { model, n, quorum, tier, prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
-  const { found, admitted } = await admitToModel(context, { ...call, body: prompt }, model, outputTokens);
+  const { found, admitted } = await admitToModel(context, { ...call, body: prompt }, known ?? model, outputTokens);
   const choices = requests.length * n;
   const receipts = receiptIds(context, call, choices);
   return {

@@ -1,4 +1,5 @@
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
 
 import type { Call } from './intake.ts';
 import type { ReplyUsage } from './reply.ts';
@@ -20,6 +21,8 @@ export interface RequestDefaults {
   readonly created: number;
   /** Draws the seed for a request that has none. */
   readonly newSeed: () => number;
+  /** The model's values for sampling fields that the request leaves out. The core applies them; a dialect only reports them. */
+  readonly sampling?: SamplingDefaults;
 }
 
 export interface HttpReply {

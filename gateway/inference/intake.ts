@@ -39,9 +39,14 @@ export interface Entered {
  *
  * @throws RateLimited, or what `parse` throws
  */
-export async function admitAndParse<T>({ admission }: InferenceContext, { by, body }: Call, parse: (body: unknown) => T): Promise<T> {
+export async function admitAndParse<T>({ admission }: InferenceContext, { by, body }: Call, parse: (body: unknown) => T | Promise<T>): Promise<T> {
   await admission.admit(by, () => 0);
   return parse(body);
+}
+
+/** By a model's name or one of its aliases. */
+export async function findModel({ args }: InferenceContext, name: string): Promise<FoundModel | null> {
+  return args.foundModels.find(name, args.host.clock.now()) ?? args.models.find(name, ASK);
 }
 
 /**
@@ -51,15 +56,20 @@ export async function admitAndParse<T>({ admission }: InferenceContext, { by, bo
  * @throws GridError NOT_FOUND for the model; RateLimited
  */
 export async function admitToModel(
-  { args, admission }: InferenceContext,
+  context: InferenceContext,
   { by, body }: Call,
-  model: string,
+  model: string | FoundModel,
   outputTokens: number,
 ): Promise<Entered> {
-  const found = args.foundModels.find(model, args.host.clock.now()) ?? (await args.models.find(model, ASK));
-  if (found === null) throw modelNotFound(model);
-  const admitted = await admission.admit(by, () => estimateTokens(body, outputTokens), 0);
+  const found = typeof model === 'string' ? await requireModel(context, model) : model;
+  const admitted = await context.admission.admit(by, () => estimateTokens(body, outputTokens), 0);
   return { found, admitted };
+}
+
+async function requireModel(context: InferenceContext, name: string): Promise<FoundModel> {
+  const found = await findModel(context, name);
+  if (found === null) throw modelNotFound(name);
+  return found;
 }
 
 function estimateTokens(body: unknown, outputTokens: number): number {

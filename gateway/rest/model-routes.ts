@@ -1,8 +1,10 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
+import { configureModel } from '#actors/model-pool/configure-model.ts';
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import type { ModelPoolRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
-import { AddModel, JoinModel, LoadModel, ModelName, PullModel, type ModelReport } from '#contract/inference/models.ts';
+import { AddModel, ConfigureModel, JoinModel, LoadModel, ModelName, PullModel, type ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -16,7 +18,7 @@ const ASK = { timeoutMs: 10_000 };
 const CHECK = { timeoutMs: 600_000 };
 
 /** The models that the grid serves or could serve. Any key may list them; only administrators may change them. */
-export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownloads, deviceService }: GatewayArgs): void {
+export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownloads, deviceService, services }: GatewayArgs): void {
   app.get('/api/models', async (request) => {
     await authenticate(tenants, bearerOf(request));
     const reports = await models.list(undefined, ASK);
@@ -72,6 +74,19 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
     );
   });
 
+  app.get('/api/models/:name/settings', async (request) => {
+    await authenticate(tenants, bearerOf(request));
+    const pool = await poolOf(parse(ByName, request.params).name);
+    return modelReport(await pool.report(undefined, ASK));
+  });
+
+  app.put('/api/models/:name/settings', async (request) => {
+    requireAdmin(await authenticate(tenants, bearerOf(request)));
+    const { name } = parse(ByName, request.params);
+    const pool = await poolOf(await configureModel({ store: services.store, models }, name, parse(ConfigureModel, request.body)));
+    return modelReport(await pool.report(undefined, ASK));
+  });
+
   app.post('/api/models/:name/load', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { name } = parse(ByName, request.params);
@@ -106,7 +121,7 @@ function unknown(name: string): GridError {
   return new GridError('NOT_FOUND', `there is no model ${name}`, { path: 'name', fix: '`corpgrid models` lists them' });
 }
 
-function modelReport({ model, stored, fitsOn, fitsGpusOf, needsBytes, replicas }: PoolReport): ModelReport {
+function modelReport({ model, stored, fitsOn, fitsGpusOf, needsBytes, minBytes = needsBytes, settings = DEFAULT_SETTINGS, replicas }: PoolReport): ModelReport {
   const { name } = model;
   const { sha256, size } = stored ?? model;
   const { header, adapter, projector } = stored ?? {};
@@ -132,6 +147,8 @@ function modelReport({ model, stored, fitsOn, fitsGpusOf, needsBytes, replicas }
           },
     contextSize: model.contextSize,
     needsBytes,
+    minBytes,
+    settings,
     fitsOn,
     fitsGpusOf,
     replicas,

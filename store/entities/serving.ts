@@ -34,6 +34,16 @@ export const StoredModel = defineEntity({
   },
 });
 
+/** What administrators have set for a model, by its name. */
+export const ModelSetting = defineEntity({
+  name: 'ModelSetting',
+  tableName: 'model_settings',
+  properties: {
+    name: p.text().primary(),
+    settings: p.json(),
+  },
+});
+
 /** What generations used, each of them once. */
 export const Usage = defineEntity({
   name: 'Usage',

@@ -1,12 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
 
-import type { Store } from '../store.ts';
+import type { ModelSettingsRow, StoredModelVerbs } from '../stored-model-verbs.ts';
 import type { Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
 
-type Models = Pick<Store, 'storeModel' | 'listStoredModels' | 'removeStoredModel'>;
-
-export function modelVerbs(connection: Connection, tables: Tables): Models {
+export function modelVerbs(connection: Connection, tables: Tables): StoredModelVerbs {
+  const allSettings = (): ModelSettingsRow[] => [...tables.modelSettings.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   return {
     storeModel: (model) =>
       connection.transaction('storeModel', async (tx) => {
@@ -25,12 +24,33 @@ export function modelVerbs(connection: Connection, tables: Tables): Models {
       }),
     listStoredModels: () =>
       connection.read('listStoredModels', () => [...tables.storedModels.values()].sort((a, b) => (a.name < b.name ? -1 : 1))),
+    updateStoredModel: ({ name, sha256 }, change) =>
+      connection.transaction('updateStoredModel', async (tx) => {
+        await tx.statement();
+        await tx.lock('storedModel', [name], 'update');
+        const known = tables.storedModels.get(name);
+        if (known?.sha256 !== sha256) return null;
+        const row = { ...known, ...change };
+        tx.put(tables.storedModels, name, row);
+        return row;
+      }),
+    listModelSettings: () => connection.read('listModelSettings', allSettings),
+    changeModelSettings: (name, change) =>
+      connection.transaction('changeModelSettings', async (tx) => {
+        await tx.statement();
+        await tx.lock('modelSettings', ['table'], 'update');
+        const settings = change(allSettings());
+        tx.put(tables.modelSettings, name, { name, settings });
+        return settings;
+      }),
     removeStoredModel: (name) =>
       connection.transaction('removeStoredModel', async (tx) => {
         await tx.statement();
         await tx.lock('storedModel', [name], 'update');
         const known = tables.storedModels.get(name) ?? null;
-        if (known !== null) tx.remove(tables.storedModels, name);
+        if (known === null) return null;
+        tx.remove(tables.storedModels, name);
+        tx.remove(tables.modelSettings, name);
         return known;
       }),
   };

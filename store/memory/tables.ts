@@ -25,7 +25,7 @@ import type {
   VoteRow,
 } from '../rows.ts';
 import type { UsageRow } from '../usage-verbs.ts';
-import type { StoredModelRow } from '../stored-model-verbs.ts';
+import type { ModelSettingsRow, StoredModelRow } from '../stored-model-verbs.ts';
 import type { TenantPolicy } from '../tenant-policy.ts';
 import type { Transaction } from './transaction.ts';
 
@@ -110,6 +110,7 @@ export interface Tables {
   /** Models by hash and name: when they were first recorded. */
   readonly modelsFirstSeen: Map<string, number>;
   readonly storedModels: Map<string, StoredModelRow>;
+  readonly modelSettings: Map<string, ModelSettingsRow>;
   readonly usage: Map<string, UsageRow>;
   readonly answers: Map<string, AnswerRow>;
   readonly keyLimits: Map<string, KeyLimits>;
@@ -152,6 +153,7 @@ export function emptyTables(): Tables {
     models: new Map(),
     modelsFirstSeen: new Map(),
     storedModels: new Map(),
+    modelSettings: new Map(),
     usage: new Map(),
     answers: new Map(),
     keyLimits: new Map(),

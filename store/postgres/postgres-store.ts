@@ -33,7 +33,8 @@ import { recordModels } from './records.ts';
 import { retentionVerbs } from './retention.ts';
 import { resolveSpec } from './resolve-spec.ts';
 import { seal } from './seal.ts';
-import { listStoredModels, removeStoredModel, storeModel } from './stored-models.ts';
+import { listStoredModels, removeStoredModel, storeModel, updateStoredModel } from './stored-models.ts';
+import { changeModelSettings, listModelSettings } from './model-settings.ts';
 import { servingVerbs } from './serving.ts';
 import { findAnswer, recordAnswers, recordFinding } from './answers.ts';
 import { attemptReportMethods } from './attempt-reports.ts';
@@ -129,6 +130,9 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     ...tenantVerbs(db),
     storeModel: (model) => storeModel(db, model),
     listStoredModels: () => listStoredModels(orm),
+    updateStoredModel: (model, change) => updateStoredModel(orm, model, change),
+    listModelSettings: () => listModelSettings(db),
+    changeModelSettings: (name, change) => changeModelSettings(db, name, change),
     removeStoredModel: (name) => removeStoredModel(orm, name),
   };
 }

@@ -3,8 +3,8 @@ import { sql } from 'kysely';
 
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 
-import { StoredModel } from '../entities/serving.ts';
-import type { StoredModelRow } from '../stored-model-verbs.ts';
+import { ModelSetting, StoredModel } from '../entities/serving.ts';
+import type { StoredModelRow, StoredModelVerbs } from '../stored-model-verbs.ts';
 import type { Database } from './transaction.ts';
 
 /** The row that comes first stays; whoever comes later learns whether it is about the same files. */
@@ -29,11 +29,23 @@ export async function listStoredModels(orm: MikroORM): Promise<readonly StoredMo
   return rows.map(rowOf);
 }
 
+export async function updateStoredModel(
+  orm: MikroORM,
+  ...[{ name, sha256 }, change]: Parameters<StoredModelVerbs['updateStoredModel']>
+): Promise<StoredModelRow | null> {
+  const em = orm.em.fork();
+  await em.nativeUpdate(StoredModel, { name, sha256 }, change);
+  const found = await em.findOne(StoredModel, { name, sha256 });
+  return found && rowOf(found);
+}
+
 export async function removeStoredModel(orm: MikroORM, name: string): Promise<StoredModelRow | null> {
   const em = orm.em.fork();
   const found = await em.findOne(StoredModel, { name });
   if (found === null) return null;
   const row = rowOf(found);
+  // First, so that a failure between the two statements leaves no settings for a later model of this name.
+  await em.nativeDelete(ModelSetting, { name });
   return (await em.nativeDelete(StoredModel, { name })) === 1 ? row : null;
 }
 

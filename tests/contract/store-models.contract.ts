@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
+
 import { object, type OpenStore, Scene } from './store-scene.ts';
 
 const header = {
@@ -72,6 +74,33 @@ export function storeModelsContract(open: OpenStore): void {
         expect(await store.storeModel(model('a'))).toBe(true);
         expect(await store.listStoredModels()).toEqual([{ ...model('a'), projector }]);
       }
+    });
+
+    it('changes the header or the context of a model only while its name belongs to the same file', async () => {
+      const { store } = await Scene.open(open);
+      await store.storeModel(model('a'));
+      const read = { ...header, layout: null };
+      expect(await store.updateStoredModel(model('a', 'other'), { contextSize: 64 })).toBeNull();
+      expect(await store.updateStoredModel(model('a'), { header: read })).toEqual({ ...model('a'), header: read });
+      await store.updateStoredModel(model('a'), { contextSize: 128 });
+      expect(await store.listStoredModels()).toEqual([{ ...model('a'), header: read, contextSize: 128 }]);
+    });
+
+    it('serializes changes of settings, and removes the settings with their model', async () => {
+      const { store } = await Scene.open(open);
+      const settings = { ...DEFAULT_SETTINGS, aliases: ['only'] };
+      const claim = (name: string): Promise<unknown> =>
+        store.changeModelSettings(name, (all) => {
+          if (all.length > 0) throw new Error('taken');
+          return settings;
+        });
+      const outcomes = await Promise.allSettled([claim('a'), claim('b')]);
+      expect(outcomes.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
+      const name = outcomes[0].status === 'fulfilled' ? 'a' : 'b';
+      expect(await store.listModelSettings()).toEqual([{ name, settings }]);
+      await store.storeModel(model(name));
+      await store.removeStoredModel(name);
+      expect(await store.listModelSettings()).toEqual([]);
     });
 
     it('removes one once', async () => {

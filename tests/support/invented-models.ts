@@ -1,3 +1,4 @@
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
@@ -27,6 +28,8 @@ export function inventModel(name: string, over: Partial<ModelReport> = {}): Mode
     facts: inventFacts('text'),
     contextSize: 4_096,
     needsBytes: 620 * 1024 ** 2,
+    minBytes: 620 * 1024 ** 2,
+    settings: DEFAULT_SETTINGS,
     fitsOn: ['atelier-07', 'okafor-thinkpad'],
     fitsGpusOf: [],
     replicas: [],

@@ -10,6 +10,7 @@ import { type Distribution, isPenalised } from '../token-sampler.ts';
 import { wholeText } from './answer-text.ts';
 import { type AuditTask, createReplay, type ReplayOptions } from './audit-replay.ts';
 import type { LoadedModel } from './engine.ts';
+import { Failure } from './failure.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import { prefill } from './prefill.ts';
 import type { PromptTokens } from './prompt.ts';
@@ -52,6 +53,9 @@ export function distributionsAtOnce(loaded: LoadedModel): number {
  */
 export async function audit(given: AuditTask, options: AuditOptions): Promise<void> {
   const { loaded, pool, cancelled, rounds, count, values } = options;
+  const { kvCache = 'f16' } = loaded.options;
+  // Cache types differ by more than an altered token does, so a comparison across them would prove nothing.
+  if (kvCache !== (given.kvCache ?? 'f16')) throw new Failure('UNSUPPORTED', `this replica has another KV cache type, ${kvCache}`);
   const task = withKnownTokens(given, loaded);
   // What would have come behind an answer that was cut short is nobody's claim.
   const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;

@@ -1,5 +1,6 @@
 import {
   getLlama,
+  GgmlType,
   GgufInsights,
   type Llama,
   type LlamaContext,
@@ -12,6 +13,8 @@ import {
   type Token,
 } from 'node-llama-cpp';
 
+import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
+import { traitWords } from '#contract/inference/model-settings.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -33,6 +36,8 @@ import { warmUp } from './warm-up.ts';
 const BATCH_SIZE = 512;
 /** The context for text of a model that writes none. */
 const UNUSED = { contextSize: 64, sequences: 1 };
+
+const CACHE_TYPES: Readonly<Record<KvCacheType, GgmlType>> = { f16: GgmlType.F16, q8_0: GgmlType.Q8_0, q4_0: GgmlType.Q4_0 };
 
 /** A model in memory, ready to generate. */
 export interface LoadedModel {
@@ -68,7 +73,7 @@ export interface EngineOptions {
 
 /** The engine itself, started but without a model. One per process: parts of llama.cpp are global. */
 export interface Engine {
-  /** Bytes that a model will take, out of its header alone. */
+  /** Bytes that a model will take, from a dry run of the engine's allocations. */
   estimate(options: LoadOptions): Promise<number>;
   load(options: LoadOptions): Promise<LoadedModel>;
   /** For everything that is computed from now on. */
@@ -84,8 +89,8 @@ function bytesOf(parts: readonly Taken[], { gpu, adapter }: LoadOptions): number
 
 async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
   const insights = await GgufInsights.from(await readGgufFileInfo(options.modelPath, { logWarnings: false }), llama);
-  const gpuLayers = llama.gpu === false ? 0 : insights.totalLayers;
-  const weights = insights.estimateModelResourceRequirements({ gpuLayers });
+  const gpuLayers = llama.gpu === false ? 0 : (options.offload?.gpuLayers ?? insights.totalLayers);
+  const weights = await insights.estimateModelResourceRequirementsV2({ gpuLayers });
   const { sequences } = options;
   const own = { ram: weights.cpuRam, vram: weights.gpuVram };
   if (readModelPurpose(options.modelPath) !== 'text') {
@@ -93,15 +98,16 @@ async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
     return bytesOf([own, takenBy({ fileInsights: insights }, { contextSize, gpuLayers })], options);
   }
   const shape = { contextSize: options.contextSize, sequences, batchSize: BATCH_SIZE, modelGpuLayers: gpuLayers };
-  const cache = insights.estimateContextResourceRequirements(shape);
+  const type = CACHE_TYPES[options.kvCache ?? 'f16'];
+  const cache = await insights.estimateContextResourceRequirementsV2({ ...shape, kvCacheKeyType: type, kvCacheValueType: type });
   return bytesOf([own, { ram: cache.cpuRam, vram: cache.gpuVram }], options);
 }
 
 async function load(llama: Llama, given: LoadOptions, { evaluating, grown }: EngineOptions): Promise<LoadedModel> {
-  const { adapter } = given;
+  const { adapter, offload, kvCache = 'f16' } = given;
   const purpose = readModelPurpose(given.modelPath);
-  // The ledger has given it room on its GPUs for all of it. Metal works in the machine's memory and may have less of that than there is.
-  const layers = given.gpu === 'cuda' || given.gpu === 'vulkan' ? ({ gpuLayers: 'max' } as const) : {};
+  // The ledger has given it room on its GPUs for these layers. Metal works in the machine's memory and may have less of that than there is.
+  const layers = given.gpu === 'cuda' || given.gpu === 'vulkan' ? { gpuLayers: offload?.gpuLayers ?? ('max' as const) } : {};
   const model = await llama.loadModel({ modelPath: given.modelPath, checkTensors: true, ...layers });
   try {
     const template = createChatTemplate(model);
@@ -121,6 +127,8 @@ async function load(llama: Llama, given: LoadOptions, { evaluating, grown }: Eng
       ...shape,
       batchSize: Math.min(BATCH_SIZE, shape.contextSize),
       threads: options.threads,
+      experimentalKvCacheKeyType: CACHE_TYPES[kvCache],
+      experimentalKvCacheValueType: CACHE_TYPES[kvCache],
       batching: { itemPrioritizationStrategy: order },
       failedCreationRemedy: false,
       ...(adapter && { lora: { adapters: [{ filePath: adapter.path, scale: adapter.scale }] } }),
@@ -148,7 +156,11 @@ async function load(llama: Llama, given: LoadOptions, { evaluating, grown }: Eng
       tokenizer: new Tokenizer(model),
       options,
       origin: {
-        engine: `llama.cpp ${llama.llamaCppRelease.release} ${process.platform}-${process.arch} ${llama.gpu === false ? 'cpu' : llama.gpu}`,
+        engine: [
+          `llama.cpp ${llama.llamaCppRelease.release} ${process.platform}-${process.arch}`,
+          ...traitWords({ kvCache, isOffloaded: offload !== undefined }),
+          llama.gpu === false ? 'cpu' : llama.gpu,
+        ].join(' '),
         template: textDigestOf(model.fileInfo.metadata.tokenizer?.chat_template ?? '', sha256),
       },
       embedder: () => numbers.embedder(),

@@ -18,14 +18,18 @@ export function readLines(stream: Readable | null | undefined, onLine: (line: st
   });
 }
 
-/** Starts an inference host with this environment and none of this process's Node flags. The first start may install the engine. */
-export function forkHost(environment: Readonly<Record<string, string>>, events: EngineEvents): EngineProcess {
-  return whenInstalled(events, () => forkNow({ ...environment, ...ENGINE_ENVIRONMENT }, events));
+/**
+ * Starts an inference host with this environment and none of this process's Node flags. The first start may install the engine.
+ *
+ * @param isDedicated runs it at normal instead of low priority
+ */
+export function forkHost(environment: Readonly<Record<string, string>>, events: EngineEvents, isDedicated = false): EngineProcess {
+  return whenInstalled(events, () => forkNow({ ...environment, ...ENGINE_ENVIRONMENT }, events, isDedicated));
 }
 
-function forkNow(env: Record<string, string>, events: EngineEvents): EngineProcess {
+function forkNow(env: Record<string, string>, events: EngineEvents, isDedicated: boolean): EngineProcess {
   // Node 24 runs TypeScript as it is. The parent's own flags may belong to a debugger or a test runner.
-  const child: ChildProcess = fork(PROGRAM, [], {
+  const child: ChildProcess = fork(PROGRAM, isDedicated ? ['--normal-priority'] : [], {
     env,
     execArgv: [],
     serialization: 'advanced',

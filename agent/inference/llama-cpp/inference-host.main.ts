@@ -36,7 +36,7 @@ process.on('disconnect', endAtOnce);
 process.on('uncaughtException', (error) => tellAgent({ type: 'defect', reason: shortReason(error) }, endAtOnce));
 process.on('unhandledRejection', (error) => tellAgent({ type: 'defect', reason: shortReason(error) }, endAtOnce));
 
-giveWay(process.pid);
+if (!process.argv.includes('--normal-priority')) giveWay(process.pid);
 endFirst();
 
 const pool = new Piscina({
@@ -87,7 +87,7 @@ watchMemory({
 async function load(options: LoadOptions): Promise<void> {
   try {
     const estimate = await control.estimate(options);
-    ({ overheadBytes } = options);
+    overheadBytes = options.overheadBytes + (options.offload?.cpuBytes ?? 0);
     expect(estimate);
     tellAgent({ type: 'estimated', memoryBytes: estimate });
     await control.load(options);

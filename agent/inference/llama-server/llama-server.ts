@@ -18,6 +18,7 @@ import { threadShare } from '#agent/models/thread-share.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { giveWay } from '#runtime/os/priority.ts';
 
 import { createHttpClient, type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
@@ -41,6 +42,8 @@ export interface LlamaServerOptions {
   readonly file: ModelFile;
   /** Whether somebody may come and work at this machine. */
   readonly mayBeUsed?: boolean;
+  /** Runs the server at normal instead of low priority. */
+  readonly isDedicated?: boolean;
 }
 
 const Healthy = z.object({ status: z.literal('ok') });
@@ -57,7 +60,7 @@ export function llamaServer(options: LlamaServerOptions): StartEngine {
 type Launch = LlamaServerOptions & { readonly visible: Readonly<Record<string, string>> | undefined };
 
 function createBackend(
-  { host, program, file, mayBeUsed = false, visible }: Launch,
+  { host, program, file, mayBeUsed = false, isDedicated = false, visible }: Launch,
   events: EngineEvents,
   onExit: EngineEvents['onExit'],
 ): ServedBackend {
@@ -69,7 +72,7 @@ function createBackend(
   let slots: ServerSlots | undefined;
 
   function start(port: number, key: string, load: LoadOptions): void {
-    const { modelPath, contextSize, sequences, threads, gpu, adapter } = load;
+    const { modelPath, contextSize, sequences, threads, gpu, adapter, offload, kvCache = 'f16' } = load;
     const settings: Record<string, string> = {
       '--model': modelPath,
       '--host': '127.0.0.1',
@@ -78,7 +81,10 @@ function createBackend(
       '--parallel': String(sequences),
       // It keeps them for its life, so they leave room for whoever comes later.
       '--threads': String(threadShare({ cores: availableParallelism(), alone: threads, models: 1, isInUse: mayBeUsed })),
-      '--n-gpu-layers': gpu === false ? '0' : GPU_LAYERS,
+      '--n-gpu-layers': gpu === false ? '0' : String(offload?.gpuLayers ?? GPU_LAYERS),
+      ...(offload !== undefined && offload.cpuExpertLayers > 0 && { '--n-cpu-moe': String(offload.cpuExpertLayers) }),
+      '--cache-type-k': kvCache,
+      '--cache-type-v': kvCache,
       // Relative: a colon in the path would end it.
       ...(adapter && { '--lora-scaled': `${path.relative('', adapter.path)}:${adapter.scale}` }),
     };
@@ -99,8 +105,8 @@ function createBackend(
     // A process group of its own: Ctrl-C is for the agent, which lets running answers finish first.
     const started = spawn(program, args, { env, stdio: ['ignore', 'pipe', 'pipe'], detached: process.platform !== 'win32' });
     child = started;
-    const batch = purpose === 'text' ? {} : { batchSize: contextSize };
-    const allowedBytes = mostBytes(memoryOf(load, batch), load.overheadBytes);
+    const allowedBytes = mostBytes(memoryOf(load) + (offload?.cpuBytes ?? 0), load.overheadBytes);
+    if (!isDedicated) giveWay(started.pid);
     guardServer(started, allowedBytes, (usedBytes) => events.onMessage({ type: 'outgrown', usedBytes, allowedBytes }));
     const exit = (how: string, crashed = false): void =>
       onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`, crashed);
@@ -118,8 +124,8 @@ function createBackend(
     }
   }
 
-  function memoryOf({ contextSize, sequences, adapter }: LoadOptions, batch: { batchSize?: number } = {}): number {
-    return estimateModelMemory(file.header, { contextSize, sequences, ...batch }) + (adapter?.size ?? 0);
+  function memoryOf({ contextSize, sequences, kvCache, adapter, offload }: LoadOptions): number {
+    return (offload?.gpuBytes ?? estimateModelMemory(file.header, { contextSize, sequences, kvCache })) + (adapter?.size ?? 0);
   }
 
   async function ready(client: HttpClient, signal: AbortSignal): Promise<void> {

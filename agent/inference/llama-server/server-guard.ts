@@ -1,20 +1,16 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
-import { giveWay } from '#runtime/os/priority.ts';
-
 const PROGRAM = fileURLToPath(new URL('./server-guard.main.ts', import.meta.url));
 
 /**
- * Makes a server behave as our own processes do, though it knows nothing of us: it gives way to others, ends when this process does, however
- * that came, and on Linux is watched for its memory.
+ * Ends a server when this process ends for any reason, and on Linux watches its memory.
  *
  * @param mostBytes of memory that it may have
  * @param outgrown hears again and again that it has more, and is to end it
  */
 export function guardServer(server: ChildProcess, mostBytes: number, outgrown: (usedBytes: number) => void): void {
   if (server.pid === undefined) return;
-  giveWay(server.pid);
   const guard = fork(PROGRAM, [String(server.pid), String(mostBytes)], {
     env: {},
     execArgv: [],

@@ -29,7 +29,7 @@ export function pullCommand(models: Command, sayModels: (models: readonly ModelR
     .option('--sha256 <hex>', 'expected SHA-256 of the file; for a multi-part or converted model, of the resulting file')
     .option(
       '--context <tokens>',
-      'context size for prompt and completion together (default: 4096, or the model’s training context if smaller)',
+      'context size for prompt and completion together (default: up to 65536, as fits the connected devices)',
     )
     .option('--base <model>', 'add the file as a LoRA adapter for this base model')
     .option('--scale <number>', 'scale of the adapter (default: 1)', parseScale)

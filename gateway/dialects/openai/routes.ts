@@ -1,5 +1,6 @@
 import type { FastifyInstance, RouteHandlerMethod } from 'fastify';
 
+import { withAliases } from '#gateway/inference/model-names.ts';
 import { authenticate, bearerOf, causeOf, callerOf, serverRefusal } from '#gateway/http/requests.ts';
 import { completeWhole, serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
@@ -52,7 +53,7 @@ export function openaiRoutes(app: FastifyInstance, context: StreamingContext): v
     scope.get('/v1/models', async (request) => {
       await authenticate(tenants, bearerOf(request));
       const list = await models.names(undefined, ASK);
-      return modelList(list.map(({ model, createdAt }) => modelObject(model.name, Math.floor(createdAt / 1_000), model.contextSize)));
+      return modelList(withAliases(list).map(([name, { model, createdAt }]) => modelObject(name, Math.floor(createdAt / 1_000), model.contextSize)));
     });
 
     // Not every client encodes the slash of a name.

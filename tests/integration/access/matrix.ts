@@ -98,6 +98,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/models/pulls': { access: 'admin' },
   'GET /api/models/pulls/:id': { access: 'admin', of: the.pull },
   'DELETE /api/models/:name': { access: 'admin', of: the.storedModel },
+  'GET /api/models/:name/settings': { access: 'anyKey', of: the.servedModel },
+  'PUT /api/models/:name/settings': { access: 'admin', of: the.storedModel, body: { contextSize: 64, sequences: 1, sampling: { temperature: 0.5 }, aliases: [], keepLoaded: false } },
   'POST /api/models/:name/load': { access: 'admin', of: the.servedModel, body: {} },
   'POST /api/models/:name/unload': { access: 'admin', of: the.storedModel, body: {} },
 

@@ -96,8 +96,29 @@ function littleEndian(values: Float32Array | QuantisedValues): Buffer {
   return bytes;
 }
 
+/** A tensor without its values. */
+export interface TensorInfo extends Pick<GgufTensor, 'name' | 'dimensions'> {
+  readonly isQuantised: boolean;
+  readonly bytes: number;
+}
+
 /** The file's bytes. */
-export function encodeGguf(content: GgufContent): Buffer {
+export function encodeGguf({ metadata, tensors }: GgufContent): Buffer {
+  const sink = new ByteSink();
+  const infos = tensors.map(({ values, ...rest }) => ({ ...rest, isQuantised: 'q8' in values, bytes: bytesOf(values) }));
+  sink.bytes(encodeGgufHeader({ metadata, tensors: infos }).header);
+  for (const tensor of tensors) {
+    sink.bytes(littleEndian(tensor.values));
+    sink.pad();
+  }
+  return sink.take();
+}
+
+/** Everything before the tensors' values, and the size of the whole file. */
+export function encodeGgufHeader(content: Pick<GgufContent, 'metadata'> & { readonly tensors: readonly TensorInfo[] }): {
+  header: Buffer;
+  size: number;
+} {
   const sink = new ByteSink();
   sink.bytes(Buffer.from('GGUF'));
   sink.u32(3);
@@ -119,14 +140,10 @@ export function encodeGguf(content: GgufContent): Buffer {
     sink.string(tensor.name);
     sink.u32(tensor.dimensions.length);
     for (const dimension of tensor.dimensions) sink.u64(dimension);
-    sink.u32('q8' in tensor.values ? Q8_0 : F32);
+    sink.u32(tensor.isQuantised ? Q8_0 : F32);
     sink.u64(offset);
-    offset += Math.ceil(bytesOf(tensor.values) / ALIGNMENT) * ALIGNMENT;
+    offset += Math.ceil(tensor.bytes / ALIGNMENT) * ALIGNMENT;
   }
   sink.pad();
-  for (const tensor of content.tensors) {
-    sink.bytes(littleEndian(tensor.values));
-    sink.pad();
-  }
-  return sink.take();
+  return { header: sink.take(), size: sink.length + offset };
 }

@@ -28,6 +28,8 @@ export interface TinyLlamaOptions {
   readonly seed?: number;
   /** Tokens that it claims to have been trained for. Default 2048. */
   readonly contextLength?: number;
+  /** Heads of 32 instead of 16 values, which a quantized KV cache needs. Default false. */
+  readonly wideHeads?: boolean;
   /** Text to say, in tokens of the vocabulary that must all be different. It starts over at its end. */
   readonly recite?: string;
   /** With `recite`: end the message after the text. Default false. */
@@ -113,6 +115,7 @@ function layer(index: number, random: () => number, loudness: number): GgufTenso
 
 function metadata(options: TinyLlamaOptions): [string, GgufValue][] {
   const { tokens, scores, types } = options.infill === true ? withInfillTokens(tinyVocabulary()) : tinyVocabulary();
+  const merged = options.wideHeads === true ? 2 : 1;
   const u32 = (value: number): GgufValue => ({ type: 'u32', value });
   const text = (value: string): GgufValue => ({ type: 'string', value });
   const entries: [string, GgufValue][] = [
@@ -123,9 +126,9 @@ function metadata(options: TinyLlamaOptions): [string, GgufValue][] {
     ['llama.embedding_length', u32(WIDTH)],
     ['llama.block_count', u32(LAYERS)],
     ['llama.feed_forward_length', u32(HIDDEN)],
-    ['llama.attention.head_count', u32(HEADS)],
-    ['llama.attention.head_count_kv', u32(KEY_HEADS)],
-    ['llama.rope.dimension_count', u32(WIDTH / HEADS)],
+    ['llama.attention.head_count', u32(HEADS / merged)],
+    ['llama.attention.head_count_kv', u32(KEY_HEADS / merged)],
+    ['llama.rope.dimension_count', u32((WIDTH / HEADS) * merged)],
     ['llama.attention.layer_norm_rms_epsilon', { type: 'f32', value: 1e-5 }],
     ['llama.vocab_size', u32(tokens.length)],
     ['tokenizer.ggml.model', text('llama')],

@@ -1,5 +1,6 @@
 import { text } from 'node:stream/consumers';
 
+import { withAliases } from '#gateway/inference/model-names.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
@@ -148,7 +149,7 @@ export class Batches {
     const { services, models } = this.#context.args;
     // It may have ended while the store said that it is ours.
     if ((await services.store.findBatch(row.id))?.open !== true) return;
-    for (const { model } of await models.names(undefined, ASK)) running.models.add(model.name);
+    for (const [name] of withAliases(await models.names(undefined, ASK))) running.models.add(name);
     const open = await this.#begin(row, running);
     if (open === null) return;
     await this.#answer(row, running, open).finally(() => open.close());

@@ -13,11 +13,12 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 export function responsesDialect(responses: KeptResponses): Dialect {
   return {
     formatError,
-    parse({ by: { keyId }, body, requestId }, { created, newSeed }) {
-      const { chat, added, ...form } = parseResponsesRequest(body, newSeed, responses.of(keyId));
+    parse({ by: { keyId }, body, requestId }, { created, newSeed, sampling: { temperature, topP } = {} }) {
+      const { chat, added, echo: given, ...form } = parseResponsesRequest(body, newSeed, responses.of(keyId));
       const { model, request, quorum, tier, stream, calls } = chat;
       const id = `resp_${requestId.replaceAll('-', '')}`;
-      const format = { kind: 'response', id, created, tier, choice: ONLY_CHOICE, thoughts: true, calls, ...form } as const;
+      const echo = { ...given, ...(temperature !== undefined && { temperature }), ...(topP !== undefined && { top_p: topP }) };
+      const format = { kind: 'response', id, created, tier, choice: ONLY_CHOICE, thoughts: true, calls, echo, ...form } as const;
       const writer = responseWriterOf(format, model);
 
       /** Returns the complete response, and stores it if the request allows that. */

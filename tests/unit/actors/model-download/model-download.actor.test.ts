@@ -41,7 +41,7 @@ async function setUp(freeBytes = async () => 2 ** 40, host: Host = realHost()): 
   onTestFinished(() => system.shutdown());
   const objects = memoryObjects();
   const told: StoredModelRow[] = [];
-  const models = { stored: (row: StoredModelRow) => void told.push(row), removed() {} } as unknown as ModelsRef;
+  const models = { stored: (row: StoredModelRow) => void told.push(row), removed() {}, machines: async () => [], find: async () => null } as unknown as ModelsRef;
   const services = { store: createMemoryStore(), objects, log: logRecord() } as unknown as Services; // all that a hub asks for
   const folder = await temporaryFolder('hub');
   let ids = 0;
@@ -69,12 +69,12 @@ describe('the hub', () => {
   it('keeps the context that somebody wants for a model, and none that the model was not made for', async () => {
     const { hub, objects, told } = await setUp();
     const file = objects.keep(encodeGguf(tinyLlama({ contextLength: 1_024 })));
-    expect(await hub.add({ tenant: 'default', name: 'tiny', file }, ASK)).toMatchObject({ contextSize: null });
+    expect(await hub.add({ tenant: 'default', name: 'tiny', file }, ASK)).toMatchObject({ contextSize: 1_024 });
     expect(await hub.add({ tenant: 'default', name: 'tiny', file, contextSize: 512 }, ASK)).toMatchObject({ contextSize: 512 });
     expect(await hub.add({ tenant: 'default', name: 'tiny', file }, ASK)).toMatchObject({ contextSize: 512 });
     const source = 'http://127.0.0.1:1/tiny.gguf';
     expect(await hub.pull({ source, name: 'tiny', contextSize: 1_024 }, ASK)).toMatchObject({ state: 'done' });
-    expect(told.map(({ contextSize }) => contextSize)).toEqual([null, 512, 512, 1_024]);
+    expect(told.map(({ contextSize }) => contextSize)).toEqual([1_024, 512, 512, 1_024]);
     await expect(hub.add({ tenant: 'default', name: 'tiny', file, contextSize: 2_048 }, ASK)).rejects.toMatchObject({
       code: 'BAD_REQUEST',
       path: 'contextSize',

@@ -177,7 +177,8 @@ describe('the name of a model', () => {
       await stage.host.settle();
       const after = await found();
       expect([after.contextSize, told]).toEqual([8_192, ['one load a', 'one unload']]);
-      expect(after.needsBytes - before.needsBytes).toBe((8_192 - 512) * 2 * 4 * 32 * 2 * 4);
+      // Per token of context: the cache of four sequences, and the attention mask of one batch.
+      expect(after.needsBytes - before.needsBytes).toBe((8_192 - 512) * (2 * 4 * 32 * 2 * 4 + 512 * 2));
     });
   });
 

@@ -76,6 +76,19 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
     expect(await threadsOf(false)).toBe(String(cores));
   });
 
+  it('runs at the priority of the agent on a dedicated machine', async () => {
+    const [program, modelPath] = await silentServer('sleep 1000');
+    const exit = Promise.withResolvers<string>();
+    const start = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath), isDedicated: true });
+    const engine = start({ onMessage() {}, onNonsense() {}, onLine() {}, onExit: exit.resolve });
+    engine.send({ type: 'load', options: { modelPath, contextSize: 64, sequences: 1, threads: 1, gpu: false, overheadBytes: 0 } });
+    await waitUntil('it runs', () => engine.pid !== undefined);
+    const priority = getPriority(engine.pid);
+    engine.kill();
+    await exit.promise;
+    expect(priority).toBe(getPriority());
+  });
+
   it('did not give way to whoever works at the machine, and took what memory it liked', async () => {
     const [program, modelPath] = await silentServer(`'${process.execPath}' -e 'kept = Buffer.alloc(3e8, 1); setInterval(() => {}, 1e6)'`);
     const told: FromHost[] = [];

@@ -1,0 +1,74 @@
+import { ENGINE_BYTES } from '#contract/gguf/memory-estimate.ts';
+
+import { type Debit, groupsOf, type MemoryPool, type ModelNeed, placeModel, USUAL_LAYERS } from './memory-pools.ts';
+
+/**
+ * The ways to load a model on one device, the best first: wholly on GPUs, partly on GPUs, in main memory. Within the first and the last,
+ * more parallel sequences come before fewer.
+ */
+
+export interface LoadNeed extends ModelNeed {
+  /** The same model with fewer sequences, the most first. */
+  readonly fewer?: readonly { readonly sequences: number; readonly bytes: number }[];
+  /** Whether the agent can keep a part of the model in main memory. */
+  readonly mayOffload?: boolean;
+}
+
+/** The memory that a load gets. */
+export interface Grant {
+  readonly debit: Debit;
+  /** Left out: as many as were asked for. */
+  readonly sequences?: number;
+  /** What the GPUs give to a model that is partly in main memory. */
+  readonly gpuBytes?: number;
+}
+
+/** Null if the load does not fit this way into the free bytes of the pools. */
+export type LoadChoice = (free: readonly number[]) => Grant | null;
+
+/** With less of a model on the GPUs, the CPU determines the speed and the GPUs are better left to other models. */
+export const MIN_GPU_SHARE = 1 / 3;
+/** Idle models are evicted if that raises the share to the next of these. */
+const GPU_SHARES = [0.9, 0.7, 0.5, MIN_GPU_SHARE];
+
+/** @param mayHaveMore as for `placeModel` */
+export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayHaveMore: (at: number) => boolean): LoadChoice[] {
+  const { layers, fewer = [], mayOffload = false } = need;
+  const first = { bytes: need.bytes };
+  const variants: readonly { readonly bytes: number; readonly sequences?: number }[] = [first, ...fewer];
+  const least = variants.at(-1) ?? first;
+  const main = pools.findIndex(({ gpu }) => gpu === null);
+  const gpuGroups = groupsOf(pools).filter((group) => !group.includes(main));
+  const granted = ({ bytes: _bytes, ...sequences }: typeof least, debit: Debit | null): Grant | null => debit && { debit, ...sequences };
+
+  const onGpus = gpuGroups.flatMap((group) =>
+    variants.map((variant): LoadChoice => (free) => granted(variant, placeModel({ bytes: variant.bytes, layers }, free, group, mayHaveMore))),
+  );
+  const offloaded = (mayOffload ? GPU_SHARES : []).flatMap((share) =>
+    gpuGroups.map((group): LoadChoice => (free) => {
+      const part = offload({ bytes: least.bytes, layers }, free, { group, main, share });
+      return part && { ...granted(least, part.debit), ...part };
+    }),
+  );
+  const inMainMemory = variants.map((variant): LoadChoice => (free) => {
+    // Sequences beyond the first take at most half of what is left for the machine's other programs.
+    const bytes = least.bytes + 2 * (variant.bytes - least.bytes);
+    return bytes > (free[main] ?? 0) ? null : granted(variant, placeModel(variant, free, [main]));
+  });
+  return [...onGpus, ...offloaded, ...inMainMemory];
+}
+
+/** Gives the model all free memory of a group's GPUs, and main memory for the rest. */
+function offload(
+  { bytes, layers = USUAL_LAYERS }: ModelNeed,
+  free: readonly number[],
+  { group, main, share }: { readonly group: readonly number[]; readonly main: number; readonly share: number },
+): Required<Pick<Grant, 'debit' | 'gpuBytes'>> | null {
+  const layerBytes = Math.ceil(bytes / (layers + 1));
+  const gpus = group.filter((at) => (free[at] ?? 0) >= 2 * layerBytes);
+  const gpuBytes = Math.floor(gpus.reduce((sum, at) => sum + (free[at] ?? 0), 0));
+  // The agent moves whole layers, so each GPU may stay short of its share by one. The CPU needs a compute buffer of its own.
+  const mainBytes = Math.max(0, bytes - gpuBytes) + (gpus.length + 1) * layerBytes + ENGINE_BYTES;
+  if (gpuBytes < share * bytes || mainBytes > (free[main] ?? 0)) return null;
+  return { debit: free.map((room, at) => (at === main ? mainBytes : gpus.includes(at) ? room : 0)), gpuBytes };
+}

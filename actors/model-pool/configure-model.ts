@@ -1,0 +1,89 @@
+import type { Services } from '#actors/services.ts';
+import { defaultUseOf } from '#contract/gguf/default-context.ts';
+import { DEFAULT_SETTINGS, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
+import type { ConfigureModel } from '#contract/inference/models.ts';
+import { refuseWhileAway } from '#runtime/database/connection-errors.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { ModelSettingsRow, StoredModelRow } from '#store/stored-model-verbs.ts';
+
+import type { ModelsRef } from './model-pool.protocol.ts';
+
+const ASK = { timeoutMs: 10_000 };
+
+/**
+ * Changes the settings that `change` names, stores them and notifies the models of all coordinators.
+ *
+ * @param given the model's name or one of its aliases
+ * @returns the model's name
+ * @throws GridError NOT_FOUND; BAD_REQUEST for a setting that the model cannot have; CONFLICT for an alias that is taken
+ */
+export async function configureModel(
+  { store, models }: { readonly store: Services['store']; readonly models: ModelsRef },
+  given: string,
+  change: ConfigureModel,
+): Promise<string> {
+  const served = (await models.names(undefined, ASK)).map(({ model }) => model.name);
+  const [rows, storedModels] = await refuseWhileAway(() => Promise.all([store.listModelSettings(), store.listStoredModels()]));
+  // The settings of a model whose agents are gone can still be changed, so that its aliases can be freed.
+  const names = new Set([...served, ...rows.map((row) => row.name)]);
+  const name = names.has(given) ? given : rows.find(({ settings }) => settings.aliases.includes(given))?.name;
+  if (name === undefined) throw new GridError('NOT_FOUND', `there is no model ${given}`, { path: 'name', fix: '`corpgrid models` lists them' });
+  const stored = storedModels.find((row) => row.name === name);
+  checkLoadSettings(name, stored, change);
+
+  const settings = await refuseWhileAway(() =>
+    store.changeModelSettings(name, (all) => {
+      checkAliases(name, change.aliases ?? [], served, all);
+      return changed(all.find((row) => row.name === name)?.settings ?? DEFAULT_SETTINGS, change);
+    }),
+  );
+  models.configured({ name, settings });
+  if (stored === undefined || change.contextSize === undefined) return name;
+  const use = { sequences: settings.sequences ?? undefined, kvCache: settings.kvCache };
+  const contextSize =
+    change.contextSize === 'auto' ? defaultUseOf(stored.header, await models.machines(undefined, ASK), use).contextSize : change.contextSize;
+  const row = await refuseWhileAway(() => store.updateStoredModel(stored, { contextSize }));
+  if (row !== null) models.stored(row);
+  return name;
+}
+
+function changed(before: ModelSettings, change: ConfigureModel): ModelSettings {
+  const { sequences = before.sequences, kvCache = before.kvCache, aliases = before.aliases, keepLoaded = before.keepLoaded } = change;
+  const values = Object.entries({ ...before.sampling, ...change.sampling }).filter(([, value]) => value !== null);
+  return { sequences, kvCache, sampling: SamplingDefaults.parse(Object.fromEntries(values)), aliases: [...new Set(aliases)], keepLoaded };
+}
+
+function checkLoadSettings(name: string, stored: StoredModelRow | undefined, change: ConfigureModel): void {
+  const { contextSize, kvCache = 'f16' } = change;
+  if (stored === undefined) {
+    const path = (['contextSize', 'sequences', 'kvCache'] as const).find((key) => change[key] !== undefined);
+    if (path === undefined) return;
+    throw new GridError('BAD_REQUEST', `agents offer ${name} themselves, so their own options determine how it is loaded`, {
+      path,
+      fix: 'start those agents with --context-size and --sequences, or add the file to the grid with `corpgrid models pull`',
+    });
+  }
+  const { contextLength, layout, purpose = 'text' } = stored.header;
+  if (typeof contextSize === 'number' && contextSize > (contextLength ?? contextSize)) {
+    throw new GridError('BAD_REQUEST', `the model supports a context of ${contextLength} tokens, not ${contextSize}`, {
+      path: 'contextSize',
+      fix: `ask for a context of at most ${contextLength} tokens`,
+    });
+  }
+  if (kvCache !== 'f16' && (purpose !== 'text' || layout?.canQuantizeCache !== true)) {
+    const why = purpose === 'text' ? 'its attention heads are not known to be a multiple of 32 values long' : 'it generates no text';
+    throw new GridError('BAD_REQUEST', `the KV cache of ${name} cannot be quantized: ${why}`, { path: 'kvCache', fix: 'use f16' });
+  }
+}
+
+function checkAliases(name: string, aliases: readonly string[], served: readonly string[], all: readonly ModelSettingsRow[]): void {
+  for (const alias of aliases) {
+    if (served.includes(alias)) throw new GridError('CONFLICT', `${alias} is the name of a model`, { path: 'aliases', fix: 'choose another alias' });
+    const owner = all.find((row) => row.name !== name && row.settings.aliases.includes(alias))?.name;
+    if (owner === undefined) continue;
+    throw new GridError('CONFLICT', `${alias} is already an alias of ${owner}`, {
+      path: 'aliases',
+      fix: `remove it there first with \`corpgrid models set ${owner} --alias ...\``,
+    });
+  }
+}

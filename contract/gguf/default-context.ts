@@ -1,0 +1,63 @@
+import type { GgufHeader } from './gguf-header.ts';
+import { estimateModelMemory, type ModelUse } from './memory-estimate.ts';
+
+/** The memory of a machine that serves models. */
+export interface MachineMemory {
+  readonly memoryBytes: number;
+  /** Of the GPUs that one model can be split over; 0 without any. */
+  readonly gpuBytes: number;
+}
+
+/** Parallel sequences of a model unless its settings or the agent's options give another number. */
+export const DEFAULT_SEQUENCES = 4;
+
+/** Used only if it costs no parallel sequences. */
+const LARGE_CONTEXT = 65_536;
+/** Coding agents send 10,000 to 20,000 tokens of instructions and tools before the first message. */
+const CONTEXTS = [LARGE_CONTEXT, 32_768, 16_384, 8_192];
+const MIN_CONTEXT = 4_096;
+/** A smaller context is not worth keeping a model on a GPU. */
+const MIN_GPU_CONTEXT = 16_384;
+/** The rest is for the operating system and other programs. */
+const MAIN_MEMORY_SHARE = 0.6;
+const GPU_SHARE = 0.95;
+/** Assumed while no machine is connected. */
+const DESKTOP: MachineMemory = { memoryBytes: 16 * 1024 ** 3, gpuBytes: 0 };
+
+/** `most`, half of it, and so on down to 1. */
+export function sequenceCounts(most: number): number[] {
+  return most <= 1 ? [1] : [most, ...sequenceCounts(Math.floor(most / 2))];
+}
+
+/**
+ * The context for a model that was given none, with the most parallel sequences that fit beside it on the best of the machines. It is
+ * never longer than the model was trained for.
+ *
+ * @param sequences a fixed number of parallel sequences; undefined: up to `DEFAULT_SEQUENCES`
+ */
+export function defaultUseOf(
+  header: GgufHeader,
+  connected: readonly MachineMemory[],
+  { sequences, kvCache }: { readonly sequences?: number | undefined } & Pick<ModelUse, 'kvCache'> = {},
+): Pick<ModelUse, 'contextSize' | 'sequences'> {
+  const trained = header.contextLength ?? MIN_CONTEXT;
+  const counts = sequences === undefined ? sequenceCounts(DEFAULT_SEQUENCES) : [sequences];
+  const smallest = Math.min(MIN_CONTEXT, trained);
+  // Embedding and reranking models read a text in one batch, whose memory grows with the square of the context.
+  if ((header.purpose ?? 'text') !== 'text') return { contextSize: smallest, sequences: sequences ?? DEFAULT_SEQUENCES };
+
+  const machines = connected.length === 0 ? [DESKTOP] : connected;
+  const gpuBytes = GPU_SHARE * Math.max(0, ...machines.map((machine) => machine.gpuBytes));
+  const anyBytes = Math.max(gpuBytes, ...machines.map(({ memoryBytes }) => MAIN_MEMORY_SHARE * memoryBytes));
+  const budgets = [
+    ...CONTEXTS.filter((context) => context >= MIN_GPU_CONTEXT).map((context) => ({ context, bytes: gpuBytes })),
+    ...[...CONTEXTS, MIN_CONTEXT].map((context) => ({ context, bytes: anyBytes })),
+  ];
+  for (const { context, bytes } of budgets) {
+    const contextSize = Math.min(context, trained);
+    const allowed = context === LARGE_CONTEXT ? counts.slice(0, 1) : counts;
+    const fitting = allowed.find((count) => estimateModelMemory(header, { contextSize, sequences: count, kvCache }) <= bytes);
+    if (fitting !== undefined) return { contextSize, sequences: fitting };
+  }
+  return { contextSize: smallest, sequences: sequences ?? 1 };
+}

@@ -1,0 +1,64 @@
+import { z } from 'zod';
+
+import { KV_CACHE_TYPES, type KvCacheType } from '../gguf/memory-estimate.ts';
+
+/** The feature of agents that load a model by a `LoadPlan`, and audit only completions of their own KV cache type. */
+export const LOAD_PLANS = 'load-plans';
+
+export const KvCache = z.enum(KV_CACHE_TYPES);
+export const Sequences = z.number().int().min(1).max(64);
+
+/** Values for the sampling fields that a request leaves out. */
+export const SamplingDefaults = z.strictObject({
+  temperature: z.number().min(0).max(2).optional(),
+  topP: z.number().gt(0).max(1).optional(),
+  topK: z.number().int().min(0).max(1_000_000).optional(),
+  minP: z.number().min(0).max(1).optional(),
+  frequencyPenalty: z.number().min(-2).max(2).optional(),
+  presencePenalty: z.number().min(-2).max(2).optional(),
+  repetitionPenalty: z.number().min(0.01).max(100).optional(),
+});
+export type SamplingDefaults = z.infer<typeof SamplingDefaults>;
+
+/** What an administrator has set for a model, apart from its context size. */
+export interface ModelSettings {
+  /** Parallel sequences per replica. Null: the agent's number, or fewer if those do not fit. */
+  readonly sequences: number | null;
+  readonly kvCache: KvCacheType;
+  readonly sampling: SamplingDefaults;
+  /** Further names of the model in requests. */
+  readonly aliases: readonly string[];
+  /** Whether one replica stays loaded while the model is idle. */
+  readonly keepLoaded: boolean;
+}
+
+export const DEFAULT_SETTINGS: ModelSettings = { sequences: null, kvCache: 'f16', sampling: {}, aliases: [], keepLoaded: false };
+
+/** How an agent is to load a model. */
+export const LoadPlan = z.strictObject({
+  kvCache: KvCache,
+  /** Left out: the agent's own number for the model. */
+  sequences: z.number().int().min(1).max(4096).optional(),
+  /** True if `sequences` is a setting of the model. Otherwise a loaded replica keeps its number. */
+  isFixed: z.boolean(),
+  /** The model may take only this much of its GPUs; the rest of it goes to main memory. Left out: all of it fits. */
+  gpuBytes: z.number().int().positive().optional(),
+});
+export type LoadPlan = z.infer<typeof LoadPlan>;
+
+/** What besides the engine changes a replica's arithmetic. */
+export interface EngineTraits {
+  readonly kvCache: KvCacheType;
+  /** Whether a GPU and the CPU share the model. */
+  readonly isOffloaded: boolean;
+}
+
+/** The words for `traits` in the engine name of a signed statement. A replica with the defaults has none. */
+export function traitWords({ kvCache, isOffloaded }: EngineTraits): string[] {
+  return [...(kvCache === 'f16' ? [] : [`kv-${kvCache}`]), ...(isOffloaded ? ['offloaded'] : [])];
+}
+
+export function traitsOf(engineName: string): EngineTraits {
+  const words = engineName.split(' ');
+  return { kvCache: KV_CACHE_TYPES.find((type) => words.includes(`kv-${type}`)) ?? 'f16', isOffloaded: words.includes('offloaded') };
+}

@@ -1,0 +1,37 @@
+import type { SamplingOptions } from '#contract/inference/generation.ts';
+import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
+
+/** The names of each value at the top level of a request body. They are the same in all dialects that have the value. */
+const FIELDS: Readonly<Record<keyof SamplingDefaults, readonly string[]>> = {
+  temperature: ['temperature'],
+  topP: ['top_p'],
+  topK: ['top_k'],
+  minP: ['min_p'],
+  frequencyPenalty: ['frequency_penalty'],
+  presencePenalty: ['presence_penalty'],
+  repetitionPenalty: ['repetition_penalty', 'repeat_penalty'],
+};
+const KEYS = Object.keys(FIELDS) as (keyof SamplingDefaults)[];
+
+/** Tokens that a default repetition penalty looks back on, as in llama.cpp. */
+const REPETITION_WINDOW = 64;
+
+/** Those of a model's defaults whose fields the request body leaves out or sets to null. */
+export function defaultsFor(body: object, defaults: SamplingDefaults): SamplingDefaults {
+  const isLeftOut = (key: keyof SamplingDefaults): boolean => FIELDS[key].every((field) => (Reflect.get(body, field) ?? null) === null);
+  return Object.fromEntries(KEYS.flatMap((key) => (defaults[key] !== undefined && isLeftOut(key) ? [[key, defaults[key]]] : [])));
+}
+
+/** The sampling options that the request would have had with these values in its body. */
+export function withDefaults(sampling: SamplingOptions, defaults: SamplingDefaults): SamplingOptions {
+  const { temperature, topP = sampling.topP, repetitionPenalty: penalty = 1, ...others } = defaults;
+  const { seedPerPosition: _seedPerPosition, unsortedDraws: _unsortedDraws, ...greedy } = sampling;
+  const draws = temperature === 0 ? {} : { seedPerPosition: true, unsortedDraws: true };
+  return {
+    ...(temperature === undefined ? sampling : { ...greedy, temperature, ...draws }),
+    topP,
+    // Values without effect are left out, so that older agents can serve the request.
+    ...Object.fromEntries(Object.entries(others).filter(([, value]) => value !== 0)),
+    ...(penalty === 1 ? {} : { repetition: { penalty, window: REPETITION_WINDOW } }),
+  };
+}
