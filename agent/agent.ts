@@ -394,7 +394,10 @@ const UPSTREAM_MS = 10_000;
 /** Listed for an upstream that does not report its context. The upstream enforces its own limit. */
 const UPSTREAM_CONTEXT = 32_768;
 
-async function readUpstreams({ upstreams = [], upstreamKey, contextSize = UPSTREAM_CONTEXT, log }: AgentOptions, host: Host): Promise<OfferedUpstream[]> {
+async function readUpstreams(
+  { upstreams = [], upstreamKey, contextSize = UPSTREAM_CONTEXT, log }: AgentOptions,
+  host: Host,
+): Promise<OfferedUpstream[]> {
   const offered: OfferedUpstream[] = [];
   for (const url of upstreams) {
     const ids = await upstreamModels(url, upstreamKey, AbortSignal.timeout(UPSTREAM_MS)).catch((cause: unknown) => {

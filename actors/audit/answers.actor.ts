@@ -13,7 +13,17 @@ import type { DeviceRow } from '#store/rows.ts';
 
 import { falsehoodOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';
-import { disputed, engineOf, judge, toleranceBetween, UNLIKE, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
+import {
+  disputed,
+  engineOf,
+  judge,
+  toleranceBetween,
+  UNLIKE,
+  whyNotMore,
+  type Judgement,
+  type Opinion,
+  type Tolerance,
+} from './judgement.ts';
 import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
 
 /**
@@ -233,7 +243,9 @@ export const answersActor = defineActor({
       const gpus = (await deviceOf(seen.device, true))?.capabilities?.gpus ?? [];
       const engine = engineOf(receipt.statement.engine, gpus);
       const { replicas } = await pool.report(undefined, ASK);
-      const unlike = replicas.filter((replica) => replica.state !== 'ready' || replica.engine !== engine || replica.cpuBytes !== undefined).map(({ device }) => device);
+      const unlike = replicas
+        .filter((replica) => replica.state !== 'ready' || replica.engine !== engine || replica.cpuBytes !== undefined)
+        .map(({ device }) => device);
       // By what has computed it, which may have been loaded for that.
       const tolerance = async (auditor: string): Promise<Tolerance> => {
         const now = await pool.report(undefined, ASK);

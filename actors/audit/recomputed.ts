@@ -21,7 +21,15 @@ export interface Recomputed {
 export function auditTaskOf(seen: SeenAnswer, { likelihoods, engine }: AnswerStatement): ModelTask {
   const { kvCache } = traitsOf(engine);
   const { resume: _resume, priority: _priority, deterministic: _deterministic, ...request } = seen.request;
-  return { kind: 'audit', request, tokens: [...seen.tokens], outcome: seen.outcome, likelihoods, textFrom: seen.textFrom, ...(kvCache !== 'f16' && { kvCache }) };
+  return {
+    kind: 'audit',
+    request,
+    tokens: [...seen.tokens],
+    outcome: seen.outcome,
+    likelihoods,
+    textFrom: seen.textFrom,
+    ...(kvCache !== 'f16' && { kvCache }),
+  };
 }
 
 /**

@@ -182,7 +182,16 @@ export class DeviceModels {
     served.state = { name: model, state, memoryBytes, ...(gpus === undefined ? {} : { gpus }) };
     if (!isNews) return;
     const engine = this.#gpus[gpus?.[0] ?? -1]?.engine ?? null;
-    served.pool.state({ device: this.#device, state, memoryBytes, engine, receivedBytes, sequences, cpuBytes, ...(reason === undefined ? {} : { reason }) });
+    served.pool.state({
+      device: this.#device,
+      state,
+      memoryBytes,
+      engine,
+      receivedBytes,
+      sequences,
+      cpuBytes,
+      ...(reason === undefined ? {} : { reason }),
+    });
   }
 
   /** Bytes of one GPU that are debited to models. */

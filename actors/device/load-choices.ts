@@ -42,7 +42,11 @@ export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayH
   const granted = ({ bytes: _bytes, ...sequences }: typeof least, debit: Debit | null): Grant | null => debit && { debit, ...sequences };
 
   const onGpus = gpuGroups.flatMap((group) =>
-    variants.map((variant): LoadChoice => (free) => granted(variant, placeModel({ bytes: variant.bytes, layers }, free, group, mayHaveMore))),
+    variants.map(
+      (variant): LoadChoice =>
+        (free) =>
+          granted(variant, placeModel({ bytes: variant.bytes, layers }, free, group, mayHaveMore)),
+    ),
   );
   const offloaded = (mayOffload ? GPU_SHARES : []).flatMap((share) =>
     gpuGroups.map((group): LoadChoice => (free) => {

@@ -25,7 +25,12 @@ export function planLoad(
   const wanted = fixed ?? own;
   const fewer = fixed === null && sequenceBytes > 0 ? sequenceCounts(own).slice(1) : [];
   return {
-    need: { bytes: bytesWith(wanted), layers, fewer: fewer.map((sequences) => ({ sequences, bytes: bytesWith(sequences) })), mayOffload: true },
+    need: {
+      bytes: bytesWith(wanted),
+      layers,
+      fewer: fewer.map((sequences) => ({ sequences, bytes: bytesWith(sequences) })),
+      mayOffload: true,
+    },
     planFor: ({ sequences = wanted, gpuBytes }) => ({
       kvCache,
       isFixed: fixed !== null,

@@ -15,7 +15,10 @@ export async function refreshHeaders({ store, objects, log }: Services, changed:
   for (const { name, sha256, size, header } of await store.listStoredModels()) {
     if (header.layout !== undefined) continue;
     try {
-      const row = await store.updateStoredModel({ name, sha256 }, { header: await readHeader(objectFile(objects, { sha256, size }), parseGgufHeader) });
+      const row = await store.updateStoredModel(
+        { name, sha256 },
+        { header: await readHeader(objectFile(objects, { sha256, size }), parseGgufHeader) },
+      );
       if (row !== null) changed(row);
     } catch (error) {
       log.warn({ model: name, error }, 'the header of a stored model could not be read; its memory estimate may be too high');

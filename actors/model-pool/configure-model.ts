@@ -27,7 +27,8 @@ export async function configureModel(
   // The settings of a model whose agents are gone can still be changed, so that its aliases can be freed.
   const names = new Set([...served, ...rows.map((row) => row.name)]);
   const name = names.has(given) ? given : rows.find(({ settings }) => settings.aliases.includes(given))?.name;
-  if (name === undefined) throw new GridError('NOT_FOUND', `there is no model ${given}`, { path: 'name', fix: '`corpgrid models` lists them' });
+  if (name === undefined)
+    throw new GridError('NOT_FOUND', `there is no model ${given}`, { path: 'name', fix: '`corpgrid models` lists them' });
   const stored = storedModels.find((row) => row.name === name);
   checkLoadSettings(name, stored, change);
 
@@ -41,7 +42,9 @@ export async function configureModel(
   if (stored === undefined || change.contextSize === undefined) return name;
   const use = { sequences: settings.sequences ?? undefined, kvCache: settings.kvCache };
   const contextSize =
-    change.contextSize === 'auto' ? defaultUseOf(stored.header, await models.machines(undefined, ASK), use).contextSize : change.contextSize;
+    change.contextSize === 'auto'
+      ? defaultUseOf(stored.header, await models.machines(undefined, ASK), use).contextSize
+      : change.contextSize;
   const row = await refuseWhileAway(() => store.updateStoredModel(stored, { contextSize }));
   if (row !== null) models.stored(row);
   return name;
@@ -78,7 +81,8 @@ function checkLoadSettings(name: string, stored: StoredModelRow | undefined, cha
 
 function checkAliases(name: string, aliases: readonly string[], served: readonly string[], all: readonly ModelSettingsRow[]): void {
   for (const alias of aliases) {
-    if (served.includes(alias)) throw new GridError('CONFLICT', `${alias} is the name of a model`, { path: 'aliases', fix: 'choose another alias' });
+    if (served.includes(alias))
+      throw new GridError('CONFLICT', `${alias} is the name of a model`, { path: 'aliases', fix: 'choose another alias' });
     const owner = all.find((row) => row.name !== name && row.settings.aliases.includes(alias))?.name;
     if (owner === undefined) continue;
     throw new GridError('CONFLICT', `${alias} is already an alias of ${owner}`, {

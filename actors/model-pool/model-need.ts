@@ -27,10 +27,16 @@ export function minBytesOf({ needsBytes, sizing }: ModelNeed): number {
 }
 
 /** By the header of the grid's file, else by what the device said that offers its own; an older agent says no more than the file's size. */
-export function needOf({ size, contextSize }: ModelRow, stored: StoredModelRow | null, offered: ModelNeed | undefined, { sequences, kvCache }: ModelSettings): ModelNeed {
+export function needOf(
+  { size, contextSize }: ModelRow,
+  stored: StoredModelRow | null,
+  offered: ModelNeed | undefined,
+  { sequences, kvCache }: ModelSettings,
+): ModelNeed {
   if (stored === null) return offered ?? { needsBytes: size };
   const { header, adapter } = stored;
-  const bytesOf = (count: number, type: KvCacheType): number => estimateModelMemory(header, { contextSize, sequences: count, kvCache: type });
+  const bytesOf = (count: number, type: KvCacheType): number =>
+    estimateModelMemory(header, { contextSize, sequences: count, kvCache: type });
   const perSequence = (type: KvCacheType): number => bytesOf(2, type) - bytesOf(1, type);
   const count = sequences ?? DEFAULT_SEQUENCES;
   const sequenceBytes = perSequence(kvCache);

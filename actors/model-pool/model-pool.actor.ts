@@ -70,6 +70,7 @@ export const modelPoolActor = defineActor({
     /** Replicas on which each has a slot: more than one while it is about to leave the first. And how not to hear of its end any more. */
     const slots = new Map<GenerationRef, { readonly replicas: Entry[]; readonly unwatch: () => void }>();
     let closed = false;
+    let reloadedAs: ModelPoolRef | null = null;
 
     const waiting = (): number => first.size + later.size;
 
@@ -326,6 +327,7 @@ export const modelPoolActor = defineActor({
         serve();
       },
       acquire(acquirer) {
+        if (reloadedAs !== null) return handOn(acquirer, [reloadedAs, ...(acquirer.elsewhere ?? [])]);
         // When no request is waiting, none can be overtaken.
         const free = waiting() > 0 ? undefined : bestFor(acquirer.prompt ?? [], replicas.all, excludedFor(acquirer));
         const queue = canWait(acquirer) ? later : first;
@@ -375,8 +377,9 @@ export const modelPoolActor = defineActor({
         serve();
       },
       configured: (next) => void (replicas.settings = next),
-      close({ successor }) {
+      close({ successor, isReload = false }) {
         closed = true;
+        if (isReload) reloadedAs = successor;
         if (successor !== null)
           for (const next of queues.flatMap((queue) => queue.drain())) handOn(next, [successor, ...(next.elsewhere ?? [])]);
         replicas.stored = null;

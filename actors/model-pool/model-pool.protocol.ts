@@ -134,7 +134,11 @@ export const ModelPoolProtocol = protocol('model-pool', {
   /** Settings have changed that need no reload. */
   configured: tell<ModelSettings>(),
   /** Its name is free for others: it unloads what is idle now, the rest once nothing runs there, and ends. Who waits does so at the successor. */
-  close: tell<{ successor: ModelPoolRef | null }>(),
+  close: tell<{
+    successor: ModelPoolRef | null;
+    /** The successor has the same file with other settings, so it also gets the acquirers that arrive later. */
+    isReload?: boolean;
+  }>(),
   /** From an administrator: one more replica, on this device or on the best one. */
   load: ask<{ device: string | undefined }>(),
   /** From people: no replica on this device, or none at all. What generates there goes on elsewhere or ends. */

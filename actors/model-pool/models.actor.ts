@@ -74,7 +74,7 @@ export const modelsActor = defineActor({
       const former = [pools.get(name), pools.get(second)];
       pools.delete(second);
       const entry = open(wanted, stored);
-      for (const one of former) one?.ref.close({ successor: entry.ref });
+      for (const one of former) one?.ref.close({ successor: entry.ref, isReload: one.model.sha256 === sha256 });
       // Models that had either name are assigned their names again.
       for (const offer of offers.values()) tellOffer({ ...offer, models: offer.models.filter((offered) => offered.name === name) });
       return entry;
@@ -246,7 +246,7 @@ export const modelsActor = defineActor({
       reload,
       find(name) {
         // A model that took an alias as its name later goes first.
-        const found = pools.get(name) ?? pools.values().find(({ model }) => settingsOf(model.name).aliases.includes(name));
+        const found = pools.get(name) ?? [...pools.values()].find(({ model }) => settingsOf(model.name).aliases.includes(name));
         return found === undefined ? null : foundOf(found);
       },
       names: () => Array.from(pools.values(), foundOf),

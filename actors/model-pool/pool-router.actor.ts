@@ -35,19 +35,19 @@ export const poolRouterActor = defineActor({
       return found.length < 2 ? found.map((pool) => ({ pool, report: null, sent: 0 })) : reportsOf(found);
     }
 
-    function forward(acquirer: Acquirer, among: readonly ReportedPool[]): void {
+    function forward(acquirer: Acquirer, among: readonly ReportedPool[]): boolean {
       const order = mostAble(among, acquirer.exclude);
       const taker = acquireAny(
         acquirer,
         order.map(({ pool }) => pool),
       );
       for (const one of order) if (one.pool === taker) one.sent += 1;
-      if (taker !== undefined) return;
-      acquirer.owner.noReplica(new GridError('UNREACHABLE', `no coordinator answers for model ${model.name}`, { fix: 'try again' }));
+      return taker !== undefined;
     }
 
     function acquire(acquirer: Acquirer): void {
-      if (known !== undefined && context.clock.now() - known.at < FRESH_MS) return forward(acquirer, known.pools);
+      // The known pools may have ended meanwhile, as when the model was reloaded with other settings.
+      if (known !== undefined && context.clock.now() - known.at < FRESH_MS && forward(acquirer, known.pools)) return;
       asking.set(acquirer.owner, acquirer);
       if (looking) return;
       looking = true;
@@ -57,7 +57,10 @@ export const poolRouterActor = defineActor({
         known = { at: context.clock.now(), pools: found };
         const waiting = [...asking.values()];
         asking.clear();
-        for (const one of waiting) forward(one, found);
+        for (const one of waiting) {
+          if (forward(one, found)) continue;
+          one.owner.noReplica(new GridError('UNREACHABLE', `no coordinator answers for model ${model.name}`, { fix: 'try again' }));
+        }
       });
     }
 

@@ -331,7 +331,8 @@ export class Replicas {
   report(waiting: number): PoolReport {
     const { model, serving } = this.#args;
     const needed = this.stored === null ? null : this.#needsBytes;
-    const fitting = needed === null ? [] : [...serving.values()].filter((d) => Math.max(d.memoryBytes, d.gpuBytes, d.offloadBytes ?? 0) >= needed);
+    const fitting =
+      needed === null ? [] : [...serving.values()].filter((d) => Math.max(d.memoryBytes, d.gpuBytes, d.offloadBytes ?? 0) >= needed);
     return {
       model,
       stored: this.stored,
@@ -340,7 +341,15 @@ export class Replicas {
       minBytes: needed,
       fitsOn: fitting.map((d) => d.name).sort(),
       fitsGpusOf: fitting.flatMap((d) => (this.#gpusHold(d.device) ? [d.name] : [])).sort(),
-      replicas: this.all.map(({ device, state, memoryBytes, engine, active, sequences, cpuBytes }) => ({ device, state, memoryBytes, engine, active, sequences, cpuBytes })),
+      replicas: this.all.map(({ device, state, memoryBytes, engine, active, sequences, cpuBytes }) => ({
+        device,
+        state,
+        memoryBytes,
+        engine,
+        active,
+        sequences,
+        cpuBytes,
+      })),
       room: {
         waiting,
         slots: new Map(this.open.map(({ device, capacity }) => [device, capacity])),

@@ -229,7 +229,9 @@ export const modelsActor = defineActor({
     /** Those that compute now, and here: one that only lies in memory needs none. */
     function shareThreads(): void {
       const busy = new Set(
-        Array.from(generations.values(), ({ inference }) => inference).filter(({ gpus, offload, pid }) => (gpus.length === 0 || offload !== undefined) && pid !== undefined),
+        Array.from(generations.values(), ({ inference }) => inference).filter(
+          ({ gpus, offload, pid }) => (gpus.length === 0 || offload !== undefined) && pid !== undefined,
+        ),
       );
       const share = threadShare({ cores: availableParallelism(), alone: threads, models: busy.size, isInUse: isInUse() });
       for (const inference of busy) inference.useThreads(share);

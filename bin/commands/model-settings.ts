@@ -68,8 +68,11 @@ export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<Model
 /** @throws GridError BAD_CONFIGURATION, naming the flag */
 export function changeOf(options: Omit<SetOptions, keyof GridOptions>): ConfigureModel {
   const { context, sequences, kvCache, alias, keepLoaded } = options;
-  const numberOr = <T>(text: string, word: string, meaning: T): number | T => (text === word ? meaning : text.trim() === '' ? Number.NaN : Number(text));
-  const sampling = SAMPLING_KEYS.flatMap((key) => (options[key] === undefined ? [] : [[key, numberOr(options[key], 'none', null)] as const]));
+  const numberOr = <T>(text: string, word: string, meaning: T): number | T =>
+    text === word ? meaning : text.trim() === '' ? Number.NaN : Number(text);
+  const sampling = SAMPLING_KEYS.flatMap((key) =>
+    options[key] === undefined ? [] : [[key, numberOr(options[key], 'none', null)] as const],
+  );
   const parsed = ConfigureModel.safeParse({
     ...(context !== undefined && { contextSize: numberOr(context, 'auto', 'auto') }),
     ...(sequences !== undefined && { sequences: numberOr(sequences, 'auto', null) }),

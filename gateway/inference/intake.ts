@@ -39,7 +39,11 @@ export interface Entered {
  *
  * @throws RateLimited, or what `parse` throws
  */
-export async function admitAndParse<T>({ admission }: InferenceContext, { by, body }: Call, parse: (body: unknown) => T | Promise<T>): Promise<T> {
+export async function admitAndParse<T>(
+  { admission }: InferenceContext,
+  { by, body }: Call,
+  parse: (body: unknown) => T | Promise<T>,
+): Promise<T> {
   await admission.admit(by, () => 0);
   return parse(body);
 }

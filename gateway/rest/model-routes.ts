@@ -121,7 +121,16 @@ function unknown(name: string): GridError {
   return new GridError('NOT_FOUND', `there is no model ${name}`, { path: 'name', fix: '`corpgrid models` lists them' });
 }
 
-function modelReport({ model, stored, fitsOn, fitsGpusOf, needsBytes, minBytes = needsBytes, settings = DEFAULT_SETTINGS, replicas }: PoolReport): ModelReport {
+function modelReport({
+  model,
+  stored,
+  fitsOn,
+  fitsGpusOf,
+  needsBytes,
+  minBytes = needsBytes,
+  settings = DEFAULT_SETTINGS,
+  replicas,
+}: PoolReport): ModelReport {
   const { name } = model;
   const { sha256, size } = stored ?? model;
   const { header, adapter, projector } = stored ?? {};

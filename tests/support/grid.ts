@@ -59,6 +59,8 @@ export interface AgentStart {
   /** Tokens of context for each generation, and generations at once. */
   readonly contextSize?: number;
   readonly sequences?: number;
+  /** Runs its models at normal priority. */
+  readonly dedicated?: boolean;
   /** Of the processor, for each model. */
   readonly threads?: number;
   /** A made-up tree with the machine's /sys in it. */
@@ -204,7 +206,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     },
     async startAgent(
       name,
-      { slots = 1, models = [], contextSize, sequences, threads, systemRoot, environment, url: address = url, program } = {},
+      { slots = 1, models = [], contextSize, sequences, dedicated, threads, systemRoot, environment, url: address = url, program } = {},
     ) {
       token ??= ((await client.post('/api/tokens', { name: 'test machines', uses: 100 })) as { token: string }).token;
       const args = [
@@ -222,6 +224,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         logLevel,
       ];
       if (contextSize !== undefined) args.push('--context-size', String(contextSize));
+      if (dedicated === true) args.push('--dedicated');
       if (sequences !== undefined) args.push('--sequences', String(sequences));
       if (threads !== undefined) args.push('--threads', String(threads));
       if (models.length > 0) args.push('--models', ...models);

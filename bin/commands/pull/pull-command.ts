@@ -27,10 +27,7 @@ export function pullCommand(models: Command, sayModels: (models: readonly ModelR
     .description('add a model to the grid; devices download it from there')
     .option('--name <name>', 'model name used in requests (default: the name of the repository, file or folder)')
     .option('--sha256 <hex>', 'expected SHA-256 of the file; for a multi-part or converted model, of the resulting file')
-    .option(
-      '--context <tokens>',
-      'context size for prompt and completion together (default: up to 65536, as fits the connected devices)',
-    )
+    .option('--context <tokens>', 'context size for prompt and completion together (default: up to 65536, as fits the connected devices)')
     .option('--base <model>', 'add the file as a LoRA adapter for this base model')
     .option('--scale <number>', 'scale of the adapter (default: 1)', parseScale)
     .option('--projector <source>', 'the projector (mmproj) file with which the model reads images: a file, an address or an hf: path')

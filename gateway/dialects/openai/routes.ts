@@ -53,7 +53,9 @@ export function openaiRoutes(app: FastifyInstance, context: StreamingContext): v
     scope.get('/v1/models', async (request) => {
       await authenticate(tenants, bearerOf(request));
       const list = await models.names(undefined, ASK);
-      return modelList(withAliases(list).map(([name, { model, createdAt }]) => modelObject(name, Math.floor(createdAt / 1_000), model.contextSize)));
+      return modelList(
+        withAliases(list).map(([name, { model, createdAt }]) => modelObject(name, Math.floor(createdAt / 1_000), model.contextSize)),
+      );
     });
 
     // Not every client encodes the slash of a name.

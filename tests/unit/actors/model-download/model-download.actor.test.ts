@@ -41,7 +41,12 @@ async function setUp(freeBytes = async () => 2 ** 40, host: Host = realHost()): 
   onTestFinished(() => system.shutdown());
   const objects = memoryObjects();
   const told: StoredModelRow[] = [];
-  const models = { stored: (row: StoredModelRow) => void told.push(row), removed() {}, machines: async () => [], find: async () => null } as unknown as ModelsRef;
+  const models = {
+    stored: (row: StoredModelRow) => void told.push(row),
+    removed() {},
+    machines: async () => [],
+    find: async () => null,
+  } as unknown as ModelsRef;
   const services = { store: createMemoryStore(), objects, log: logRecord() } as unknown as Services; // all that a hub asks for
   const folder = await temporaryFolder('hub');
   let ids = 0;

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import { DeviceProtocol, type DeviceRef } from '#actors/device/device.protocol.ts';
 import { GenerationProtocol, type GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
@@ -138,5 +139,46 @@ describe('a model whose memory is wanted', () => {
       await stage.host.settle();
       expect(told).toEqual(['load 7', 'replica', 'unload']);
     });
+  });
+});
+
+describe('a model that is kept loaded', () => {
+  it('loads without a request, stays while idle and when its memory is wanted, and goes once the setting is off', async () => {
+    await withSystem(async (stage) => {
+      const { pool, told } = await setUp(stage);
+      pool.configured({ ...DEFAULT_SETTINGS, keepLoaded: true });
+      await stage.host.advance(35 * 60_000);
+      pool.makeRoom('a');
+      await expect(pool.unload({ device: undefined }, { timeoutMs: 1_000 })).rejects.toMatchObject({ code: 'CONFLICT' });
+      expect(told).toEqual(['load 7', 'keep']);
+      pool.configured(DEFAULT_SETTINGS);
+      await stage.host.advance(60_000);
+      expect(told).toEqual(['load 7', 'keep', 'unload']);
+    });
+  });
+
+  it('still leaves a machine whose user is back, and returns afterwards', async () => {
+    await withSystem(async (stage) => {
+      const { pool, told } = await setUp(stage);
+      pool.configured({ ...DEFAULT_SETTINGS, keepLoaded: true });
+      await stage.host.advance(2_000);
+      pool.avoid({ device: 'a', on: true });
+      await stage.host.advance(180_000);
+      expect(told).toEqual(['load 7', 'unload']);
+      pool.avoid({ device: 'a', on: false });
+      await stage.host.advance(2_000);
+      expect(told).toEqual(['load 7', 'unload', 'load 7']);
+    });
+  });
+});
+
+it('a replica that was loaded with fewer sequences gets no more requests than that', async () => {
+  await withSystem(async (stage) => {
+    const { pool, told, ask } = await setUp(stage);
+    pool.state({ device: 'a', state: 'ready', memoryBytes: 6, sequences: 1 });
+    ask();
+    ask();
+    await stage.host.settle();
+    expect(told).toEqual(['replica']);
   });
 });

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import { expect, it, onTestFinished } from 'vitest';
 
+import type { LoadPlan } from '#contract/inference/model-settings.ts';
 import { ChunkHashes } from '#actors/model-download/chunk-hashes.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { EngineEvents, EngineProcess } from '#agent/inference/engine.ts';
@@ -74,7 +75,15 @@ async function scene(offered: readonly (OfferedModel | OfferedUpstream)[], gpus 
   const folder = await temporaryFolder('models');
   const told: string[] = [];
   const send = (message: FromAgent, taken?: () => void): void => {
-    if (message.type === 'modelState') told.push([message.state, ...(message.gpus ?? [])].join(' '));
+    if (message.type === 'modelState')
+      told.push(
+        [
+          message.state,
+          ...(message.gpus ?? []),
+          ...(message.sequences ? [`x${message.sequences}`] : []),
+          ...(message.cpuBytes ? ['offloaded'] : []),
+        ].join(' '),
+      );
     if (message.type === 'generationEnded') told.push(['answer', message.outcome, message.code, message.retryAfterMs].join(' ').trim());
     taken?.();
   };
@@ -218,4 +227,24 @@ it('a model that is wanted with another context is loaded anew, also when it was
   models.load({ ...given, file: { ...given.file, contextSize: 128 } });
   await waitUntil('it only says so', () => states().length === 5);
   expect(states()).toEqual(['loading', 'ready', 'loading', 'ready', 'ready']);
+});
+
+it('a loaded model keeps the sequences that fitted, and reloads for other settings', async () => {
+  const { models, told, given } = await scene([], TWO_GPUS);
+  const readies = (): string[] => told.filter((state) => state.startsWith('ready'));
+  async function order(plan: LoadPlan | undefined): Promise<string | undefined> {
+    const before = readies().length;
+    models.load({ ...given, gpus: [1], plan });
+    await waitUntil('it is ready', () => readies().length > before);
+    return `${readies().at(-1)} after ${told.filter((state) => state === 'loading').length} loads`;
+  }
+  expect(await order({ kvCache: 'f16', sequences: 2, isFixed: false, gpuBytes: 500_000 })).toBe('ready 1 x2 offloaded after 1 loads');
+  // The next coordinator may be an older one, which refuses fields that it does not know.
+  models.abandon();
+  await waitUntil('it is reported again', () => readies().length === 2);
+  expect(told.at(-1)).toBe('ready 1');
+  expect(await order({ kvCache: 'f16', sequences: 4, isFixed: false })).toBe('ready 1 x2 offloaded after 1 loads');
+  expect(await order({ kvCache: 'f16', sequences: 4, isFixed: true })).toBe('ready 1 x4 after 2 loads');
+  expect(await order({ kvCache: 'q8_0', sequences: 4, isFixed: true })).toBe('ready 1 x4 after 3 loads');
+  expect(await order(undefined)).toBe('ready 1 after 4 loads');
 });

@@ -1,0 +1,126 @@
+import { describe, expect, it } from 'vitest';
+
+import { DeviceModels } from '#actors/device/device-models.ts';
+import { needOf } from '#actors/model-pool/model-need.ts';
+import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { MemoryShare } from '#actors/placement/fleet-node.ts';
+import { type Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
+import { DEFAULT_SETTINGS, LOAD_PLANS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import type { StoredModelRow } from '#store/stored-model-verbs.ts';
+import { inventHeader } from '#tests/support/gguf/invented-header.ts';
+
+import { VITALS } from './scene.ts';
+
+const MIB = 1024 ** 2;
+const GIB = 1024 ** 3;
+const sha256 = 'a'.repeat(64);
+/** 4,960 MiB, and 4 GiB for each sequence. */
+const MODEL = { name: 'x', sha256, size: 1, contextSize: 32_768 };
+const STORED = { header: inventHeader(), adapter: null } as StoredModelRow; // all that an estimate reads of it
+
+function device(memoryGib: number, gpuGibs: readonly number[], features = [LOAD_PLANS]) {
+  const sent: ToAgent[] = [];
+  const told: string[] = [];
+  const seen = { now: 0, taken: { memoryMiB: 0, vramMiB: [] } as MemoryShare };
+  const gpus = gpuGibs.map((gib) => ({ memoryBytes: gib * GIB, engine: 'cuda' }));
+  const capabilities = { memoryBytes: memoryGib * GIB, kinds: ['inference'], gpus, features, sequences: 4 } as unknown as Capabilities; // all that is read of them
+  const models = new DeviceModels({
+    device: 'one',
+    capabilities,
+    command: (message) => sent.push(ToAgent.parse(message)) > 0,
+    vitals: VITALS,
+    found() {},
+    taken: (share) => void (seen.taken = share),
+    now: () => seen.now,
+  });
+  /** Each call is an order from another pool. */
+  function load(settings: Partial<ModelSettings> = {}): ModelPoolRef {
+    const pool = { state: ({ state }: { state: string }) => told.push(state) } as unknown as ModelPoolRef;
+    models.load({ model: 'x', sha256, pool, ...needOf(MODEL, STORED, undefined, { ...DEFAULT_SETTINGS, ...settings }) });
+    return pool;
+  }
+  return { models, sent, told, seen, load };
+}
+
+describe('the load of a model', () => {
+  it.each([
+    ['all sequences on a large GPU', 64, [24], { gpus: [0], plan: { sequences: 4 } }],
+    ['fewer sequences on a GPU rather than all on the CPU', 64, [16], { gpus: [0], plan: { sequences: 2 } }],
+    ['a part on a GPU that is slightly too small', 64, [8], { gpus: [0], plan: { sequences: 1, gpuBytes: 7.5 * GIB } }],
+    ['a part on two GPUs', 64, [4, 4], { gpus: [0, 1], plan: { sequences: 1, gpuBytes: 7 * GIB } }],
+    ['main memory beside a GPU that is far too small', 64, [2], { gpus: [], plan: { sequences: 4 } }],
+    ['only as many sequences as leave a desktop room', 24, [], { plan: { sequences: 2 } }],
+  ])('gets %s', (_title, memory, gpus, order) => {
+    const { sent, load } = device(memory, gpus);
+    load();
+    expect(sent).toMatchObject([order]);
+    expect(sent[0]?.type === 'loadModel' && 'gpuBytes' in (sent[0].plan ?? {})).toBe('gpuBytes' in order.plan);
+  });
+
+  it('charges the GPU and main memory for a partial offload, first by the estimate and then by the report', () => {
+    const { models, seen, load } = device(64, [8]);
+    load();
+    expect(seen.taken.vramMiB).toEqual([8_192]);
+    expect(seen.taken.memoryMiB).toBeGreaterThan(9_056 - 7_680);
+    models.state({ type: 'modelState', model: 'x', state: 'ready', memoryBytes: 7_000 * MIB, gpus: [0], cpuBytes: 1_900 * MIB });
+    expect(seen.taken).toEqual({ vramMiB: [7_512], memoryMiB: 1_900 });
+    models.state({ type: 'modelState', model: 'x', state: 'unloaded', memoryBytes: 0 });
+    expect(seen.taken).toEqual({ vramMiB: [0], memoryMiB: 0 });
+  });
+
+  it('is refused if main memory cannot take the rest', () => {
+    const { sent, told, load } = device(1, [8]);
+    load();
+    expect([sent, told]).toEqual([[], ['failed']]);
+  });
+
+  it('keeps a number of sequences that is a setting', () => {
+    const { sent, load } = device(64, [16]);
+    load({ sequences: 8, kvCache: 'q8_0' });
+    expect(sent).toMatchObject([{ plan: { sequences: 8, isFixed: true, kvCache: 'q8_0', gpuBytes: 15.5 * GIB } }]);
+  });
+
+  it('has no plan for an older agent, and is charged with that agent’s sequences and a 16-bit cache', () => {
+    const { sent, seen, load } = device(64, [16], []);
+    load({ sequences: 1, kvCache: 'q4_0' });
+    expect(sent).toEqual([{ type: 'loadModel', model: 'x', sha256, gpus: [] }]);
+    expect(seen.taken.memoryMiB).toBe(4_960 + 4 * 4_096);
+  });
+});
+
+describe('a reload with other settings', () => {
+  function busy(): ReturnType<typeof device> & { types: () => string[]; next: ModelPoolRef } {
+    const scene = device(64, []);
+    scene.load();
+    scene.models.state({ type: 'modelState', model: 'x', state: 'ready', memoryBytes: GIB });
+    scene.models.use('x', 1);
+    return { ...scene, next: scene.load({ kvCache: 'q8_0' }), types: () => scene.sent.map(({ type }) => type) };
+  }
+
+  it('waits for the running completions', () => {
+    const { models, sent, types } = busy();
+    expect(types()).toEqual(['loadModel']);
+    models.use('x', -1);
+    models.state({ type: 'modelState', model: 'x', state: 'unloaded', memoryBytes: 0 });
+    expect(types()).toEqual(['loadModel', 'unloadModel', 'loadModel']);
+    expect(sent.at(-1)).toMatchObject({ plan: { kvCache: 'q8_0' } });
+  });
+
+  it('waits for two minutes at most', () => {
+    const { models, seen, types } = busy();
+    const beatAt = (now: number): string[] => {
+      seen.now = now;
+      models.beat({ type: 'beat', load: 0, memoryFreeBytes: 0, running: 0 });
+      return types();
+    };
+    expect(beatAt(119_000)).toEqual(['loadModel']);
+    expect(beatAt(120_000)).toEqual(['loadModel', 'unloadModel']);
+  });
+
+  it('is dropped when its pool unloads the model meanwhile', () => {
+    const { models, next, told, types } = busy();
+    models.unload('x', next);
+    models.use('x', -1);
+    expect([types(), told.at(-1)]).toEqual([['loadModel'], 'unloaded']);
+  });
+});
