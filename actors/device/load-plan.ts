@@ -8,7 +8,7 @@ import type { Grant, LoadNeed } from './load-choices.ts';
 export interface PlannedLoad {
   readonly need: LoadNeed;
   /** What the agent is told once the ledger has granted memory. Undefined for an agent that takes no plan. */
-  planFor(grant: Omit<Grant, 'debit'>): LoadPlan | undefined;
+  readonly planFor: (grant: Omit<Grant, 'debit'>) => LoadPlan | undefined;
 }
 
 /** What an order takes on a device. An older agent ignores the model's settings: it loads its own number of sequences with a 16-bit cache. */

@@ -25,7 +25,7 @@ it('an offered file says what it takes with its context, and a model of a server
   const [large] = read(2_048, 4);
   expect(small).toMatchObject({ layers: 2 });
   expect(small?.needsBytes).toBeGreaterThan(known.size);
-  // Two layers, two heads of sixteen keys and values, two bytes each.
-  expect((large?.needsBytes ?? 0) - (small?.needsBytes ?? 0)).toBe((2_048 * 4 - 1_024) * 2 * 2 * (16 + 16) * 2);
+  // Two layers, two heads of sixteen keys and values, two bytes each; and the attention mask of a batch of 512.
+  expect((large?.needsBytes ?? 0) - (small?.needsBytes ?? 0)).toBe((2_048 * 4 - 1_024) * 2 * 2 * (16 + 16) * 2 + 1_024 * 512 * 2);
   expect(far?.needsBytes).toBeUndefined();
 });
