@@ -3,7 +3,7 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import type { FromAgent, RunCommand } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
-import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import { type GenerationRequest, type ModelTask, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 
@@ -81,6 +81,7 @@ export function inItsWords(request: GenerationRequest, features: ReadonlySet<str
   if (!features.has(LONG_TOOL_NAMES) && hasLongToolName(request)) return null;
   if (request.thinking !== undefined && !features.has(THOUGHTS)) return null;
   if (!features.has(IMAGES) && hasImages(request)) return null;
+  if (request.nativeTemplate === true && !features.has(NATIVE_TEMPLATES)) return null;
   if (features.has(GENERATION_2)) return request;
   // Where the answer could go on with the same draws is no concern of an agent that cannot take one over.
   const { seedPerPosition: _seedPerPosition, ...sampling } = request.sampling;

@@ -57,6 +57,7 @@ export function requestAt(request: GenerationRequest, tokens: readonly number[],
  */
 export function asOlderAgentsDo(work: Work): Work | null {
   if (!('request' in work)) return null;
+  if (work.request.nativeTemplate === true) return withGenericTemplate(work.request);
   const { thinking, messages, ...request } = work.request;
   const { unsortedDraws, ...sampling } = request.sampling;
   if (unsortedDraws !== true && thinking !== 'auto') return null;
@@ -66,13 +67,21 @@ export function asOlderAgentsDo(work: Work): Work | null {
   return { request: { ...request, ...(plain && { messages: plain }), sampling } };
 }
 
+/** Null if the request has template variables, which older agents cannot pass on. Its `grammar` enforces strict tools there. */
+function withGenericTemplate({ nativeTemplate: _nativeTemplate, toolUse, ...request }: GenerationRequest): Work | null {
+  if (request.templateArguments !== undefined) return null;
+  if (toolUse === undefined) return { request };
+  return { request: { ...request, toolUse: { ...toolUse, tools: toolUse.tools.map(({ strict: _strict, ...tool }) => tool) } } };
+}
+
 /**
  * For a completion that has started without reasoning. With a required output format, some engines reason first and others never do; one
  * that does would treat the tokens so far as reasoning.
  */
 export function withoutThoughts(work: Work): Work {
   if (!('request' in work) || work.request.grammar === undefined || work.request.thinking === undefined) return work;
-  return { request: { ...work.request, thinking: 'none' } };
+  // With its own template, every engine has the same prompt and grammar.
+  return work.request.nativeTemplate === true ? work : { request: { ...work.request, thinking: 'none' } };
 }
 
 const CHARACTERS_PER_TOKEN = 4;

@@ -5,6 +5,7 @@ import { BadGguf, type ByteSource } from '#contract/gguf/gguf-bytes.ts';
 import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { type GgufHeader, parseGgufHeader } from '#contract/gguf/gguf-header.ts';
 import { type ModelPurpose, purposeOf } from '#contract/gguf/gguf-purpose.ts';
+import { type GgufTokens, readGgufTokens } from '#contract/gguf/gguf-tokens.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**
@@ -19,6 +20,11 @@ export function readGgufHeader(path: string): GgufHeader {
 /** What the model in a file is made for. @throws GridError MODEL_FAILED as `readGgufHeader` does */
 export function readModelPurpose(path: string): ModelPurpose {
   return readFrom(path, (source) => purposeOf(readGgufFrame(source)));
+}
+
+/** @throws GridError MODEL_FAILED as `readGgufHeader` does */
+export function readModelTokens(path: string): GgufTokens {
+  return readFrom(path, readGgufTokens);
 }
 
 /**

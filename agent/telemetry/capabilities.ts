@@ -4,6 +4,7 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { identityOf, needOf, type OfferedModel, type OfferedUpstream } from '#agent/models/offered-model.ts';
 import { Capabilities } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
+import { NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
@@ -76,6 +77,7 @@ export function readCapabilities(options: {
       'long-tool-names',
       'tokenizer',
       LOAD_PLANS,
+      NATIVE_TEMPLATES,
       INPUT_LISTS,
       ATTEMPT_REPORTS,
       PROCESS_TREE,

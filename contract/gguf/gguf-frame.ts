@@ -100,6 +100,11 @@ function array(bytes: GgufBytes, key: string): GgufArray {
   return { length, of };
 }
 
+export function readGgufValue(bytes: GgufBytes, type: number, key: string): GgufValue {
+  if (type === GGUF_TYPE.string) return bytes.string(GGUF_LIMITS.string, 'a string');
+  return type === GGUF_TYPE.array ? array(bytes, key) : scalar(bytes, type);
+}
+
 function metadata(bytes: GgufBytes, count: number, ranges: Map<string, EntryRange>): Map<string, GgufValue> {
   const entries = new Map<string, GgufValue>();
   for (let i = 0; i < count; i++) {
@@ -109,9 +114,7 @@ function metadata(bytes: GgufBytes, count: number, ranges: Map<string, EntryRang
     if (!/^[\w.-]+$/.test(key)) bytes.refuse('its key has characters other than letters, digits, dot, dash and underscore');
     bytes.where = `metadata.${key}`;
     if (entries.has(key)) bytes.refuse('the key is duplicated');
-    const type = bytes.u32();
-    if (type === GGUF_TYPE.string) entries.set(key, bytes.string(GGUF_LIMITS.string, 'a string'));
-    else entries.set(key, type === GGUF_TYPE.array ? array(bytes, key) : scalar(bytes, type));
+    entries.set(key, readGgufValue(bytes, bytes.u32(), key));
     ranges.set(key, { start, end: bytes.position });
   }
   return entries;

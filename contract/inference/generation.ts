@@ -124,6 +124,8 @@ export const ToolSpec = z.strictObject({
   name: FunctionName,
   description: z.string().max(20_000).optional(),
   parameters: Schema,
+  /** The whole schema is enforced. Only with `nativeTemplate`; otherwise `grammar` does that. */
+  strict: z.literal(true).optional(),
 });
 export type ToolSpec = z.infer<typeof ToolSpec>;
 
@@ -160,6 +162,9 @@ export const Resume = z.strictObject({
   textLength: Count,
 });
 export type Resume = z.infer<typeof Resume>;
+
+/** The feature of agents that understand `nativeTemplate`. A change to their prompts or grammars needs a new feature. */
+export const NATIVE_TEMPLATES = 'native-templates';
 
 /** Characters of JSON. */
 export const MAX_TEMPLATE_ARGUMENTS = 100_000;

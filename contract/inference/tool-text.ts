@@ -1,13 +1,13 @@
 import type { ToolCall, ToolSpec } from './generation.ts';
 
 /**
- * How tool calls stand in a model's text. One form for all models, the one that Hermes, Qwen and many others were trained on:
+ * The form in which agents report tool calls, whatever the model's own syntax. It is that of Hermes and Qwen 2.5:
  *
  *   <tool_call>
  *   {"name": "add", "arguments": {"a": 1, "b": 2}}
  *   </tool_call>
  *
- * Coordinators parse it, engines write it into prompts, and a grammar holds the model to it.
+ * Coordinators parse it. It is also the generic format, which a model is told to use if its template has no tools.
  */
 
 export const CALL_OPEN = '<tool_call>\n';
@@ -22,8 +22,8 @@ export function callsAsText(calls: readonly Pick<ToolCall, 'name' | 'arguments'>
     .join('\n');
 }
 
-/** For models whose chat template knows nothing of tools: what the system message says about them. */
-export function toolInstructions(tools: readonly ToolSpec[]): string {
+/** What the system message says about the tools if the chat template does not list them. @param example a call in the model's own syntax */
+export function toolInstructions(tools: readonly ToolSpec[], example?: string): string {
   const list = tools.map(({ name, description, parameters }) => {
     const about = description === undefined ? '' : `"description": ${JSON.stringify(description)}, `;
     return `{"type": "function", "function": {"name": ${JSON.stringify(name)}, ${about}"parameters": ${parameters}}}`;
@@ -34,6 +34,6 @@ export function toolInstructions(tools: readonly ToolSpec[]): string {
     ...list,
     '</tools>',
     'To call one, answer with its name and its arguments in this form, and nothing after it:',
-    `${CALL_OPEN}${CALL_NAME}"name"${CALL_ARGUMENTS}{}${CALL_CLOSE}`,
+    example ?? `${CALL_OPEN}${CALL_NAME}"name"${CALL_ARGUMENTS}{}${CALL_CLOSE}`,
   ].join('\n');
 }

@@ -149,7 +149,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   const refused = (why: Failure): Error => new ModelRefused(why, found.model.contextSize);
   const reply = openReply({ choices: requests.length * n, n, sink, refused });
   requests.forEach((asked, prompt) => {
-    const request = { ...asked, ...computedAs(options.tier) };
+    const request = { ...asked, ...computedAs(options.tier), ...(asked.messages && { nativeTemplate: true as const }) };
     for (let choice = 0; choice < n; choice++) {
       const index = prompt * n + choice;
       const generation = answers[index];

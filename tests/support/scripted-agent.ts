@@ -96,7 +96,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
         slots: 0,
         kinds: ['inference'],
         gpus: [],
-        features: ['generation-2', 'unsorted-draws', 'thoughts', ...features],
+        features: ['generation-2', 'unsorted-draws', 'thoughts', 'native-templates', ...features],
         models: [{ name: model, sha256, size: 1, contextSize, sequences }],
       },
       vitals: { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] },

@@ -2,10 +2,12 @@ import type { Token } from 'node-llama-cpp';
 
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 
+import { OutputReader } from '../chat/output-reader.ts';
 import { plainText, type ShownText, thoughtfulText } from '../shown-text.ts';
 import type { Place } from '../thoughts.ts';
 import type { LoadedModel } from './engine.ts';
 import { readOverlong } from './overlong.ts';
+import { nativeFor } from './prompt.ts';
 import { createTextDecoder, REPLACEMENT } from './text-decoder.ts';
 
 /** An answer's text as it is reported, out of its tokens. Whoever writes it and whoever audits it must read it alike, in whatever release. */
@@ -13,13 +15,21 @@ export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
   push(token: number): ReturnType<ShownText['push']>;
   /** Whether the model ends with it. */
   readonly isEnd: (token: number) => boolean;
+  /** The tokens with which the template ends a turn. */
+  readonly stopTokens: ReadonlySet<number>;
 }
 
 export interface AnswerTextOptions {
   readonly loaded: Pick<LoadedModel, 'model' | 'template' | 'bytesOf'>;
-  readonly request: Pick<GenerationRequest, 'sampling' | 'thinking' | 'grammar'>;
+  readonly request: GenerationRequest;
   /** Where the prompt left the model. */
   readonly place: Place;
+}
+
+/** The grammar that the sampler follows. @throws Error for schemas that cannot be compiled */
+export function grammarFor({ loaded: { template }, request, place }: AnswerTextOptions): string | undefined {
+  const native = nativeFor(template, request);
+  return native === null ? request.grammar : native.chat.output(request, place).grammar;
 }
 
 export function createAnswerText({ loaded: { model, template, bytesOf }, request, place }: AnswerTextOptions): AnswerText {
@@ -28,19 +38,25 @@ export function createAnswerText({ loaded: { model, template, bytesOf }, request
     if (request.grammar === undefined || !text.includes(REPLACEMENT)) return text;
     return readOverlong(Buffer.concat(ids.map((id) => bytesOf(id as Token)))) ?? text;
   });
-  const options = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, turnEnds: template.stopTexts };
+  const native = nativeFor(template, request);
+  const { stopTokens, stopTexts } = native ?? template;
+  const options = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, turnEnds: stopTexts };
   const thoughts = request.thinking === undefined ? null : template.thoughts;
-  const shown = request.thinking === undefined ? plainText(options) : thoughtfulText(options, thoughts?.form.translate(place), place);
+  const marks = (native ?? thoughts)?.marks;
+  const translator = native === null ? thoughts?.form.translate(place) : new OutputReader(native.chat.output(request, place).syntax, place);
+  const shown = native === null && request.thinking === undefined ? plainText(options) : thoughtfulText(options, translator, place);
   return {
+    // A native grammar covers the reasoning too, so the sampler never leaves it.
     get thinking() {
-      return shown.thinking;
+      return native === null && shown.thinking;
     },
     push(token) {
-      const mark = thoughts?.marks.get(token);
+      const mark = marks?.get(token);
       return shown.push(mark === undefined ? decoder.push(token) : decoder.end() + mark);
     },
+    stopTokens,
     // Some builds of the engine take the mark behind the thoughts for an end.
-    isEnd: (token) => thoughts?.marks.has(token) !== true && (model.isEogToken(token as Token) || template.stopTokens.has(token)),
+    isEnd: (token) => marks?.has(token) !== true && (model.isEogToken(token as Token) || stopTokens.has(token)),
     end() {
       const rest = decoder.end();
       const { text, stopped } = rest === '' ? { text: '', stopped: false } : shown.push(rest);

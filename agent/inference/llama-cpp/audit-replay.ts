@@ -17,7 +17,7 @@ export type AuditTask = Extract<ModelTask, { kind: 'audit' }>;
 export interface ReplayOptions {
   readonly loaded: LoadedModel;
   /** @throws Failure */
-  readonly grammarOf: (text: string | undefined) => GrammarState | undefined;
+  readonly grammarOf: (request: GenerationRequest, place: PromptTokens['place']) => GrammarState | undefined;
 }
 
 /** Logits that another order of adding up may make of itself, at one place and in the likelihoods behind the answer. */
@@ -68,13 +68,13 @@ export function createReplay(
   { tokens: prompt, place }: PromptTokens,
 ): Replay {
   const { sampling } = request;
-  const ofAnswer = grammarOf(request.grammar);
+  const ofAnswer = grammarOf(request, place);
   const text = createAnswerText({ loaded, request, place });
   let grammar = text.thinking ? undefined : ofAnswer;
   const history = new PenaltyHistory(sampling, prompt);
   const rounding = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
   // To a grammar an end that only the chat template knows is text: it may have refused the end that was drawn, and allowed another.
-  const isAnyEndGood = ofAnswer === undefined || [...loaded.template.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
+  const isAnyEndGood = ofAnswer === undefined || [...text.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
   let position = 0;
   let stopped = false;
 

@@ -192,6 +192,7 @@ function createText({ loaded, request, place }: RunOptions): ReturnType<typeof c
       return { text: unseen(text), stopped };
     },
     isEnd: all.isEnd,
+    stopTokens: all.stopTokens,
     end: () => unseen(all.end()),
   };
 }

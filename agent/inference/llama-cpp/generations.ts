@@ -1,6 +1,6 @@
 import type { LlamaModel } from 'node-llama-cpp';
 
-import type { SamplingOptions } from '#contract/inference/generation.ts';
+import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
 import { tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -11,6 +11,7 @@ import { createTokenBatcher } from '../token-batcher.ts';
 import { biasProblem } from '../token-sampler.ts';
 import type { LoadedModel } from './engine.ts';
 import type { Evaluating } from './evaluating.ts';
+import { grammarFor } from './answer-text.ts';
 import { Failure } from './failure.ts';
 import { runGeneration } from './generation-run.ts';
 import type { GrammarState } from './grammar.ts';
@@ -161,10 +162,11 @@ export class Generations {
     return { tokens, place };
   }
 
-  #grammar(text: string | undefined): GrammarState | undefined {
-    if (text === undefined) return undefined;
+  #grammar(request: GenerationRequest, place: PromptTokens['place']): GrammarState | undefined {
+    const { loaded } = this.#options;
     try {
-      return this.#options.loaded.grammar(text);
+      const text = grammarFor({ loaded, request, place });
+      return text === undefined ? undefined : loaded.grammar(text);
     } catch (error) {
       throw new Failure('GRAMMAR', `The grammar cannot be compiled: ${shortReason(error)}`);
     }
@@ -180,7 +182,7 @@ export class Generations {
         pool: this.#pool,
         tenant,
         promptOf: (asked) => this.#prompt(asked),
-        grammarOf: (text) => this.#grammar(text),
+        grammarOf: (request, place) => this.#grammar(request, place),
         cancelled,
         rounds: this.#rounds,
         evaluating: (work) => evaluating.during(work),
@@ -214,7 +216,7 @@ export class Generations {
       checkBias(loaded.model, request.sampling);
       const { tokens: prompt, place } = await this.#prompt(request);
       promptTokens = prompt.length;
-      const grammar = this.#grammar(request.grammar);
+      const grammar = this.#grammar(request, place);
       const pool = this.#pool;
       const rounds = (request.priority ?? 0) < 0 ? this.#rounds.later : this.#rounds;
       const { likelihoods, ...result } = await runGeneration({

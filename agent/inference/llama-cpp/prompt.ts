@@ -14,13 +14,31 @@ import {
 import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
 import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
+import { controlNamesOf } from '../chat/control-names.ts';
+import { ModelChat } from '../chat/model-chat.ts';
 import { type Place, type ThoughtForm, thoughtFormOf } from '../thoughts.ts';
 import { Failure } from './failure.ts';
 import { type PromptPiece, type TemplateWish, templateText } from './template-text.ts';
 import type { PromptPart } from './tokenizer.ts';
 
-/** Messages in, a prompt out, by the chat template that the model brought with it. */
-export interface ChatTemplate {
+/** A model's chat template. */
+export interface ChatTemplate extends GenericTemplate {
+  /** Null if there is no template, or only the library can render it. */
+  readonly native: NativeTemplate | null;
+}
+
+/** For requests with `nativeTemplate`. */
+export interface NativeTemplate extends Pick<GenericTemplate, 'stopTokens' | 'stopTexts'>, Pick<ThinkingTemplate, 'marks'> {
+  readonly chat: ModelChat;
+  /** @throws whatever the template raises about the messages */
+  prompt(request: PromptRequest): WrittenPrompt;
+}
+
+/**
+ * For requests without `nativeTemplate`: those of older coordinators, and completions that an older agent began. Its prompts must stay
+ * exactly those of the older agents, which continue and audit the same completions.
+ */
+interface GenericTemplate {
   /**
    * A message of the assistant at the end is continued; otherwise a new one begins. What a message says is always plain text:
    * a person who writes a control token's name gets its letters.
@@ -58,13 +76,20 @@ export interface PromptTokens {
 /** What a prompt depends on. */
 export type PromptRequest = Pick<
   GenerationRequest,
-  'messages' | 'prompt' | 'suffix' | 'controlTokens' | 'toolUse' | 'thinking' | 'grammar' | 'resume'
+  'nativeTemplate' | 'templateArguments' | 'messages' | 'prompt' | 'suffix' | 'controlTokens' | 'toolUse' | 'thinking' | 'grammar' | 'resume'
 >;
 
 /** @throws whatever the template raises about the messages */
-export function chatPrompt(template: ChatTemplate, { messages = [], toolUse, thinking, grammar }: PromptRequest): WrittenPrompt {
+export function chatPrompt(template: ChatTemplate, request: PromptRequest): WrittenPrompt {
+  const { messages = [], toolUse, thinking, grammar } = request;
+  const native = nativeFor(template, request);
+  if (native !== null) return native.prompt(request);
   if (thinking === undefined || template.thoughts === null) return { parts: template.prompt(messages, toolUse), place: 'free' };
   return template.thoughts.prompt(messages, toolUse, { thinking, held: grammar !== undefined });
+}
+
+export function nativeFor({ native }: ChatTemplate, { nativeTemplate, messages }: PromptRequest): NativeTemplate | null {
+  return nativeTemplate === true && messages !== undefined ? native : null;
 }
 
 function historyOf(messages: readonly ChatMessage[]): ChatHistoryItem[] {
@@ -109,7 +134,7 @@ function stopsOf(model: LlamaModel, wrapper: ChatWrapper): Pick<ChatTemplate, 's
 }
 
 /** Of a model that writes on from a text, and knows no turns. */
-function withoutTurns(why: string): ChatTemplate {
+function withoutTurns(why: string): GenericTemplate {
   return {
     prompt() {
       throw new Failure('UNSUPPORTED', `${why}; it takes a prompt and no messages`);
@@ -153,10 +178,9 @@ function thinkingTemplate(model: LlamaModel, source: string): ThinkingTemplate |
   const form = thoughtFormOf(source);
   const template = form && readTemplate(source, form);
   if (form === null || template === null) return null;
-  const marks = form.marks.map((mark): [number[], string] => [model.tokenize(mark, true), mark]);
   return {
     form,
-    marks: new Map(marks.flatMap(([[token, ...more], mark]) => (token === undefined || more.length > 0 ? [] : [[token, mark]]))),
+    marks: tokensOf(model, form.marks),
     prompt(messages, toolUse, wish) {
       const said = withTools(messages, toolUse).map((message) =>
         message.role === 'assistant' ? { ...message, content: assistantText(message) } : message,
@@ -172,11 +196,45 @@ function llamaPiece({ type, text }: PromptPiece): string | SpecialToken | Specia
   return type === 'template' ? new SpecialTokensText(text) : new SpecialToken(type === 'begin' ? 'BOS' : 'EOS');
 }
 
-/** Base models have no template, nor has what only computes numbers. @throws Error when there is one that does not work */
-export function createChatTemplate(model: LlamaModel): ChatTemplate {
-  // The library would guess a format by the model's name; an answer to a wrongly written prompt looks right and is not.
-  const source = model.fileInfo.metadata.tokenizer?.chat_template ?? '';
-  if (source.trim() === '') return withoutTurns('the model file has no chat template');
+/** The names that are one token each, by token. */
+function tokensOf(model: LlamaModel, names: readonly string[]): Map<number, string> {
+  return new Map(
+    names.flatMap((name) => {
+      const [token, ...more] = model.tokenize(name, true);
+      return token === undefined || more.length > 0 ? [] : [[token, name]];
+    }),
+  );
+}
+
+function nativeTemplateOf(model: LlamaModel, source: string): NativeTemplate | null {
+  const vocabulary = model.fileInfo.metadata.tokenizer?.ggml;
+  const [pieces, types] = [vocabulary?.tokens ?? [], vocabulary?.token_type ?? []];
+  const { bos, eos, shouldPrependBosToken } = model.tokens;
+  const chat = ModelChat.of(source, {
+    controlNames: controlNamesOf({ pieces, types }),
+    bos: pieces[bos ?? -1] ?? '',
+    eos: pieces[eos ?? -1] ?? '',
+    isSpaced: pieces[model.tokenize('a').at(0) ?? -1]?.startsWith('\u2581') === true,
+  });
+  if (chat === null) return null;
+  const ends = chat.turnEnd === undefined ? [] : [chat.turnEnd];
+  const stopTokens = new Set(tokensOf(model, ends).keys());
+  return {
+    chat,
+    marks: tokensOf(model, chat.marks),
+    stopTokens,
+    stopTexts: ends,
+    prompt(request) {
+      const { texts, place } = chat.prompt(request);
+      const parts = texts.map((text): PromptPart => ({ ...text, option: undefined }));
+      const isBegun = texts[0]?.special === true && texts[0].text.startsWith(pieces[bos ?? -1] ?? '');
+      return { parts: shouldPrependBosToken && bos !== null && !isBegun ? [{ token: bos }, ...parts] : parts, place };
+    },
+  };
+}
+
+/** @throws Error for a template that the library cannot use */
+function genericTemplateOf(model: LlamaModel, source: string): GenericTemplate {
   const wrapper = resolveChatWrapper(model, { fallbackToOtherWrappersOnJinjaError: false, warningLogs: false });
   if (wrapper === null) throw new Error('the chat template of the model file is of no kind that the engine knows');
   return {
@@ -185,4 +243,18 @@ export function createChatTemplate(model: LlamaModel): ChatTemplate {
     thoughts: thinkingTemplate(model, source),
     ...stopsOf(model, wrapper),
   };
+}
+
+/** Base models and embedding models have no template. @throws Error when there is one that does not work */
+export function createChatTemplate(model: LlamaModel): ChatTemplate {
+  // The library would guess a format by the model's name; an answer to a wrongly written prompt looks right and is not.
+  const source = model.fileInfo.metadata.tokenizer?.chat_template ?? '';
+  if (source.trim() === '') return { ...withoutTurns('the model file has no chat template'), native: null };
+  const native = nativeTemplateOf(model, source);
+  try {
+    return { ...genericTemplateOf(model, source), native };
+  } catch (error) {
+    if (native === null) throw error;
+    return { ...withoutTurns("the model's chat template needs a newer coordinator"), native };
+  }
 }

@@ -1,12 +1,13 @@
 import { z } from 'zod';
 
-import { plainText, thoughtfulText } from '#agent/inference/shown-text.ts';
-import { type ThoughtForm, thoughtFormOf } from '#agent/inference/thoughts.ts';
+import type { Vocabulary } from '#agent/inference/chat/control-names.ts';
+import { ModelChat } from '#agent/inference/chat/model-chat.ts';
+import { thoughtFormOf } from '#agent/inference/thoughts.ts';
 import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contract/inference/generation.ts';
 
 import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
-import { llamaPrompt } from './llama-prompt.ts';
+import { type LlamaManner, prepareCompletion } from './llama-chat.ts';
 import { detokenize, tokenize } from './llama-tokens.ts';
 import { ServerSlots } from './server-slots.ts';
 
@@ -72,42 +73,36 @@ function isWhole(text: string): boolean {
   return !text.endsWith('�');
 }
 
-/** How a llama-server's model writes. */
-export interface LlamaManner {
-  readonly thoughts: ThoughtForm | null;
-  /** Its vocabulary puts a space before whatever it reads, and the server leaves it in what the model writes. */
-  readonly isSpaced: boolean;
-}
+type ServedTemplate = Omit<Vocabulary, 'isSpaced'> & { readonly template: string };
 
-export async function mannerOf(http: HttpClient, template: string, signal: AbortSignal): Promise<LlamaManner> {
+export async function mannerOf(http: HttpClient, { template, ...vocabulary }: ServedTemplate, signal: AbortSignal): Promise<LlamaManner> {
   const tokens = await tokenize(http, 'a', { special: false, begin: false }, signal);
   const content = await detokenize(http, tokens, signal);
-  return { thoughts: thoughtFormOf(template), isSpaced: content.startsWith(' ') };
+  const isSpaced = content.startsWith(' ');
+  const chat = ModelChat.of(template, { ...vocabulary, isSpaced });
+  return { thoughts: thoughtFormOf(template), isSpaced, native: chat === null ? undefined : { chat, bos: vocabulary.bos } };
 }
 
 /** One answer. Stop strings are looked for here, as an answer that began elsewhere may have begun one there. */
 export async function completeByLlama(
   http: HttpClient,
   completion: Completion,
-  { thoughts, isSpaced }: LlamaManner = { thoughts: null, isSpaced: false },
+  manner: LlamaManner = { thoughts: null, isSpaced: false },
   slots = new ServerSlots(1),
 ): Promise<CompletionEnd> {
   const { request, options, batcher, take, signal } = completion;
   refuseUnsupported(request);
-  const form = request.thinking === undefined ? null : thoughts;
-  const { tokens: prompt, place } = await llamaPrompt(http, request, signal, form);
+  const { prompt, grammar, marks, shownText } = await prepareCompletion(http, request, manner, signal);
   const before = request.resume?.tokens ?? [];
   let completionTokens = before.length;
   if (prompt.length + before.length >= options.contextSize) {
     const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, the answer included.`;
     throw new ServedError('CONTEXT_LENGTH', reason);
   }
-  const texts = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, turnEnds: [] };
-  const shownText = request.thinking === undefined ? plainText(texts) : thoughtfulText(texts, form?.translate(place), place);
   let isBegun = false;
   const show = (text: string): ReturnType<typeof shownText.push> => {
     // Our own engine leaves that space out, and an answer that moves has to have the same text there and here.
-    const written = isSpaced && !isBegun && text.startsWith(' ') ? text.slice(1) : text;
+    const written = manner.isSpaced && !isBegun && text.startsWith(' ') ? text.slice(1) : text;
     isBegun ||= text !== '';
     return shownText.push(written);
   };
@@ -125,9 +120,8 @@ export async function completeByLlama(
   }
   let predicted = 0;
   const body = {
-    ...bodyOf(request, [...prompt, ...before], options.contextSize),
-    // Of control tokens it tells no others.
-    ...(form === null ? {} : { preserved_tokens: form.marks }),
+    ...bodyOf({ ...request, grammar }, [...prompt, ...before], options.contextSize),
+    ...(marks.length === 0 ? {} : { preserved_tokens: marks }),
   };
   for await (const event of answerEvents(http, body, completion, slots)) {
     const shown = show(event.content);

@@ -7,7 +7,8 @@ import { z } from 'zod';
 
 import { isCrash } from '#agent/inference/engine-crash.ts';
 import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
-import { readModelPurpose } from '#agent/inference/gguf-header.ts';
+import { controlNamesOf } from '#agent/inference/chat/control-names.ts';
+import { readModelPurpose, readModelTokens } from '#agent/inference/gguf-header.ts';
 import { hostEnvironment } from '#agent/inference/host-environment.ts';
 import type { LoadOptions } from '#agent/inference/host-protocol.ts';
 import { readLines } from '#agent/inference/llama-cpp/forked-host.ts';
@@ -24,7 +25,8 @@ import { createHttpClient, type HttpClient, ServedError } from '../http-engine/h
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
 import { computeByHttp } from '../http-engine/served-tasks.ts';
 import { freePort } from './free-port.ts';
-import { completeByLlama, type LlamaManner, mannerOf } from './llama-completion.ts';
+import type { LlamaManner } from './llama-chat.ts';
+import { completeByLlama, mannerOf } from './llama-completion.ts';
 import { runTokenizerTask } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
 import { ServerSlots } from './server-slots.ts';
@@ -50,6 +52,8 @@ const Healthy = z.object({ status: z.literal('ok') });
 const Props = z.object({
   default_generation_settings: z.object({ n_ctx: z.number().int().positive() }),
   chat_template: z.string().default(''),
+  bos_token: z.string().default(''),
+  eos_token: z.string().default(''),
 });
 
 /** A llama-server of our own for one model: on loopback, on a free port, behind a key that only this process knows. */
@@ -155,7 +159,8 @@ function createBackend(
       http = createHttpClient(`http://127.0.0.1:${port}`, key);
       await ready(http, signal);
       const props = await http.get('/props', Props, signal);
-      manner = await mannerOf(http, props.chat_template, signal);
+      const controlNames = controlNamesOf(readModelTokens(load.modelPath));
+      manner = await mannerOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
       return {
         memoryBytes: memoryOf(load),
         contextSize: props.default_generation_settings.n_ctx,

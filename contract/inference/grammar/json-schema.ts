@@ -5,7 +5,7 @@ import { literalTree } from './literal-tree.ts';
 import { numberRule } from './number-schema.ts';
 import { hasBoundedPaths, MAX_PARSE_PATHS } from './parse-paths.ts';
 import { limitedText } from './text-schema.ts';
-import type { ValueShape } from './value-shape.ts';
+import type { Scalar, ValueShape } from './value-shape.ts';
 
 /**
  * JSON Schema as a grammar: every word of the grammar is JSON that the schema allows. Not the other way round: members come in the
@@ -62,7 +62,7 @@ const CHAR = String.raw`[\x20\x21\x23-\x5B\x5D-\x7E\x80-\uD7FF\uE000-\U0010FFFF]
 const NUMBER = '"-"? ("0" | [1-9] [0-9]{0,14}) ("." [0-9]{1,15})? ([eE] [-+]? [0-9]{1,2})?';
 /** The alternatives at one character of a number or a string, about. */
 const NUMBER_SHAPE: ValueShape = { type: 'number', paths: 4 };
-const STRING_SHAPE: ValueShape = { type: 'string', paths: 3 };
+const STRING_SHAPE: Scalar = { type: 'string', paths: 3 };
 
 interface Place {
   readonly at: string;
@@ -363,7 +363,8 @@ export class SchemaWriter {
     const isOver = rest === false || (rest === undefined && first.length > 0 && least <= first.length) || most === first.length;
     if (isOver && least > first.length) throw wrong(place, 'minItems', 'is more than there are items');
     const members = first.map((rule, index) => ({ name: String(index), isRequired: true, rule }));
-    const array = (body: string, other?: string): string => this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other });
+    const array = (body: string, other?: string): string =>
+      this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other, least, most });
     if (isOver) return array(first.join(' "," " "? ') || '""');
     const item = rest === undefined ? this.#anything() : this.#value(rest, under(place, 'items'));
     const more = (already: number): string =>
@@ -384,7 +385,8 @@ export class SchemaWriter {
     if (limited !== undefined) return limited;
     const isLong = [least, most].map((bound) => bound > MOST_REPEATS && bound < Infinity);
     if (isLong.includes(true)) this.#cannot(place, isLong[0] === true ? 'minLength' : 'maxLength', `more than ${MOST_REPEATS}`);
-    return this.#gbnf.value('string', this.#text(isLong[0] === true ? 0 : least, isLong[1] === true ? Infinity : most), STRING_SHAPE);
+    const bounds = { least: isLong[0] === true ? 0 : least, most: isLong[1] === true ? Infinity : most };
+    return this.#gbnf.value('string', this.#text(bounds.least, bounds.most), { ...STRING_SHAPE, ...bounds });
   }
 
   #text(least: number, most: number): string {

@@ -14,12 +14,15 @@ const LONG_SET = 200;
  * The JSON strings whose texts an automaton takes, as rules: one for each state, and the states of a chain in one. Each character leads to one
  * state only, so that the engine has one way to follow and not all that a pattern could mean.
  *
+ * @param excluded if given, the strings are raw: they have neither quotes nor escapes, and never contain this character
  * @returns the name of the rule
  */
-export function textRule(gbnf: Gbnf, { sets, states }: Automaton): string {
+export function textRule(gbnf: Gbnf, automaton: Automaton, excluded?: string): string {
+  const { sets, states } = automaton;
+  const quote = excluded === undefined ? QUOTE : '""';
   const used = new Set(states.flatMap(({ moves }) => moves.map(({ by }) => by)));
   const written = sets.map((ranges, at) => {
-    const text = used.has(at) ? characters(ranges) : '';
+    const text = used.has(at) ? (excluded === undefined ? characters(ranges) : rawCharacters(ranges, excluded)) : '';
     return text.length > LONG_SET ? gbnf.rule('set', text) : text;
   });
   const arrivals = states.map(() => 0);
@@ -34,7 +37,7 @@ export function textRule(gbnf: Gbnf, { sets, states }: Automaton): string {
       const name = names.get(at);
       const move = states[at]?.moves[0];
       if (name !== undefined || move === undefined)
-        return [...chain.map(({ set, count }) => (count === 1 ? set : `${set}{${count}}`)), name ?? QUOTE].join(' ');
+        return [...chain.map(({ set, count }) => (count === 1 ? set : `${set}{${count}}`)), name ?? quote].join(' ');
       const set = written[move.by] ?? '';
       const last = chain.at(-1);
       if (last?.set === set) last.count += 1;
@@ -46,10 +49,10 @@ export function textRule(gbnf: Gbnf, { sets, states }: Automaton): string {
   for (const [at, name] of names) {
     const { ends = false, moves = [] } = states[at] ?? {};
     const ways = moves.map(({ by, to }) => `${written[by]} ${behind(to)}`);
-    gbnf.define(name, [...ways, ...(ends ? [QUOTE] : [])].join(' | '));
+    gbnf.define(name, [...ways, ...(ends ? [quote] : [])].join(' | '));
   }
   const paths = states.reduce((widest, state) => Math.max(widest, waysOut(state)), 1);
-  return gbnf.value('string', `${QUOTE} ${names.get(0) ?? QUOTE}`, { type: 'string', paths });
+  return gbnf.value('string', `${quote} ${names.get(0) ?? quote}`, { type: 'string', paths, automaton });
 }
 
 function waysOut(state: State | undefined): number {
@@ -62,6 +65,13 @@ function characters(ranges: readonly Range[]): string {
   const plain = without([...without(ranges), ...ESCAPED.map(([code]): Range => [code, code])]);
   const ways = [...(plain.length === 0 ? [] : [`[${plain.map(rangeText).join('')}]`]), ...escaped.map(([, written]) => written)];
   return ways.length === 1 ? (ways[0] ?? '') : `(${ways.join(' | ')})`;
+}
+
+/** A set that has only the excluded character keeps it, or no text would fit. */
+function rawCharacters(ranges: readonly Range[], excluded: string): string {
+  const code = excluded.codePointAt(0) ?? 0;
+  const others = without([...without(ranges), [code, code]]);
+  return `[${(others.length === 0 ? ranges : others).map(rangeText).join('')}]`;
 }
 
 function rangeText([from, to]: Range): string {

@@ -1,3 +1,5 @@
+import type { Automaton } from './automaton.ts';
+
 /** A member of an object, or an item of an array with its index as the name. */
 export interface Member {
   readonly name: string;
@@ -12,6 +14,9 @@ export interface Container {
   readonly members: readonly Member[];
   /** The rule of the values that may follow the members; undefined: none may. */
   readonly other: string | undefined;
+  /** The bounds on an array's length. */
+  readonly least?: number;
+  readonly most?: number;
 }
 
 export interface Scalar {
@@ -21,7 +26,11 @@ export interface Scalar {
   readonly values?: readonly string[];
   /** The most alternatives that the rule offers at one character. */
   readonly paths: number;
+  /** The limits of a string: its pattern, or else the bounds on its length. */
+  readonly automaton?: Automaton;
+  readonly least?: number;
+  readonly most?: number;
 }
 
-/** The structure of the JSON values that a rule allows, as far as `parse-paths.ts` needs it. */
+/** The structure of the JSON values that a rule allows, for counting parse paths and for writing the same values in another syntax. */
 export type ValueShape = Container | Scalar | { readonly type: 'union'; readonly branches: readonly string[] };

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { canAudit } from '#actors/device/spoken-version.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { session } from '../device/scene.ts';
@@ -138,5 +139,46 @@ describe('an answer of an agent that tells no thoughts apart', () => {
       await stage.host.settle();
       expect(old.asked).toHaveLength(1);
     });
+  });
+});
+
+describe("a completion with the model's own template", () => {
+  const tool = { name: 'f', parameters: '{}' };
+  const generic = {
+    ...REQUEST,
+    thinking: 'auto',
+    grammar: 'root ::= "a"',
+    toolUse: { tools: [tool], choice: 'auto', parallel: true },
+  } as const;
+  const native = { ...generic, nativeTemplate: true, toolUse: { ...generic.toolUse, tools: [{ ...tool, strict: true }] } } as const;
+  const OLD = ['generation-2', 'thoughts', 'receipts'];
+
+  it('uses the generic format if it starts on an older agent', async () => {
+    await withSystem(async (stage) => {
+      const { device, sent } = session(stage, { features: OLD });
+      const play = await setUp(stage, [{ ...heldDevice(stage, 'a'), name: 'one', ref: device }]);
+      play.ask(1, 'key', {}, { work: { request: native } });
+      await stage.host.settle();
+      const asked = sent.filter(({ type }) => type === 'generate');
+      expect(asked).toMatchObject([generic]);
+      expect(JSON.stringify(asked)).not.toMatch(/nativeTemplate|strict/);
+    });
+  });
+
+  it('keeps its request when it moves, and is neither continued nor audited by an older agent', async () => {
+    await withSystem(async (stage) => {
+      const young = heldDevice(stage, 'a');
+      const { device, sent } = session(stage, { features: OLD });
+      const play = await setUp(stage, [young, { ...heldDevice(stage, 'b'), name: 'one', ref: device }]);
+      play.ask(1, 'key', {}, { work: { request: native } });
+      await stage.host.settle();
+      young.emit(2);
+      await stage.host.settle();
+      young.end(LOST);
+      await stage.host.advance(5_000);
+      expect(sent.filter(({ type }) => type === 'generate')).toEqual([]);
+      expect(young.asked.at(-1)?.request).toMatchObject({ ...native, resume: { tokens: [100, 101] } });
+    });
+    expect([OLD, [...OLD, 'native-templates']].map((features) => canAudit(native, new Set(features)))).toEqual([false, true]);
   });
 });

@@ -1,0 +1,88 @@
+import { overlap } from '#contract/inference/thought-text.ts';
+
+/** Converts a tool's arguments to JSON as they arrive. The joined output does not depend on how the input was split. */
+export interface ArgumentReader {
+  /** `rest` is the input that follows the arguments, and undefined until they have ended. */
+  push(text: string): { readonly json: string; readonly rest?: string };
+}
+
+const PYTHON_WORDS: ReadonlyMap<string, string> = new Map([['True', 'true'], ['False', 'false'], ['None', 'null']]); // prettier-ignore
+
+/** Text as the inside of a JSON string. */
+export function escaped(text: string): string {
+  return JSON.stringify(text).slice(1, -1);
+}
+
+/** Reads one value. JSON passes unchanged; Python's literals, bare keys and raw strings are converted. */
+export class LiteralReader implements ArgumentReader {
+  readonly #rawQuote: string | undefined;
+  /** The brackets that are open. */
+  readonly #open: string[] = [];
+  #held = '';
+  #json = '';
+  /** The mark that ends the current string. */
+  #quote: string | undefined;
+  #expectsKey = false;
+  #isDone = false;
+
+  constructor(rawQuote?: string) {
+    this.#rawQuote = rawQuote;
+  }
+
+  push(text: string): { json: string; rest?: string } {
+    this.#held += text;
+    this.#json = '';
+    while (!this.#isDone && this.#held !== '' && (this.#quote === undefined ? this.#readStructure() : this.#readString(this.#quote)));
+    return this.#isDone ? { json: this.#json, rest: this.#held } : { json: this.#json };
+  }
+
+  #take(length: number, json: string): true {
+    this.#held = this.#held.slice(length);
+    this.#json += json;
+    return true;
+  }
+
+  #endValue(length: number, json: string): true {
+    this.#isDone = this.#open.length === 0;
+    return this.#take(length, json);
+  }
+
+  /** Returns false when it needs more input. */
+  #readStructure(): boolean {
+    const held = this.#held;
+    const char = held.charAt(0);
+    const quote = [this.#rawQuote, '"', "'"].find((mark) => mark !== undefined && held.startsWith(mark));
+    if (quote !== undefined) {
+      this.#quote = quote;
+      return this.#take(quote.length, '"');
+    }
+    if (this.#rawQuote?.startsWith(held) === true) return false;
+    if (/\s/.test(char)) return this.#take(1, this.#open.length === 0 ? '' : char);
+    if ('{[]},:'.includes(char)) {
+      if (char === '{' || char === '[') this.#open.push(char);
+      if (char === '}' || char === ']') this.#open.pop();
+      this.#expectsKey = (char === '{' || char === ',') && this.#open.at(-1) === '{';
+      return this.#endValue(1, char);
+    }
+    const end = this.#expectsKey ? held.indexOf(':') : held.slice(1).search(/[^\w.+-]/) + 1;
+    if (end <= 0) return false;
+    const word = held.slice(0, end);
+    return this.#endValue(end, this.#expectsKey ? JSON.stringify(word.trim()) : (PYTHON_WORDS.get(word) ?? word));
+  }
+
+  #readString(quote: string): boolean {
+    const held = this.#held;
+    if (held.startsWith(quote)) {
+      this.#quote = undefined;
+      return this.#endValue(quote.length, '"');
+    }
+    if (quote === this.#rawQuote) {
+      const end = held.includes(quote) ? held.indexOf(quote) : held.length - overlap(held, quote);
+      return end > 0 && this.#take(end, escaped(held.slice(0, end)));
+    }
+    if (held.startsWith('\\')) return held.length > 1 && this.#take(2, held[1] === "'" ? "'" : held.slice(0, 2));
+    const stop = held.search(quote === '"' ? /["\\]/ : /['\\]/);
+    const text = stop < 0 ? held : held.slice(0, stop);
+    return this.#take(text.length, escaped(text));
+  }
+}

@@ -1,0 +1,150 @@
+import type { GenerationRequest, Thinking } from '#contract/inference/generation.ts';
+
+import { type Place, thinkingParameters } from '../thoughts.ts';
+import { HERMES } from './call-formats.ts';
+import { createShields, type PromptText, type Shield, type Vocabulary } from './control-names.ts';
+import { compileTemplate, type Render, TemplateTooSlow } from './jinja.ts';
+import { type Output, outputOf } from './output-grammar.ts';
+import { framingOf } from './reasoning-formats.ts';
+import { templateVariables } from './template-messages.ts';
+import { type TemplateTraits, traitsOf } from './template-traits.ts';
+
+export type ChatRequest = Pick<GenerationRequest, 'messages' | 'toolUse' | 'thinking' | 'templateArguments' | 'grammar' | 'jsonSchema'>;
+
+export interface ChatPrompt {
+  readonly texts: readonly PromptText[];
+  /** Where the prompt leaves the model. */
+  readonly place: Place;
+}
+
+/** Coding agents send the same tools with every turn, and compiling them takes tens of milliseconds. */
+const KEPT_OUTPUTS = 16;
+/** Stands at the end of an assistant's message that is continued, where the prompt is cut. */
+const CUT = 'cgxcutxz';
+
+/** A model's own chat template and reply syntax, for any engine that takes tokens and a grammar. */
+export class ModelChat {
+  readonly traits: TemplateTraits;
+  /** The control tokens that the parser needs to see. Engines leave all others out of the text. */
+  readonly marks: readonly string[];
+  /** The control token or text with which the template ends an assistant's turn. */
+  readonly turnEnd: string | undefined;
+  readonly #render: Render;
+  readonly #newShield: () => Shield;
+  readonly #outputs = new Map<string, Output>();
+
+  /** Null for a model without a template, and for a template that cannot render even one message. Engines then use their own renderer. */
+  static of(source: string, vocabulary: Vocabulary): ModelChat | null {
+    try {
+      const chat = new ModelChat(source, vocabulary);
+      const { texts } = chat.prompt({ messages: [{ role: 'user', content: 'probeUser' }] });
+      return texts.some(({ text }) => text.includes('probeUser')) ? chat : null;
+    } catch {
+      return null;
+    }
+  }
+
+  private constructor(source: string, vocabulary: Vocabulary) {
+    const render = compileTemplate(source);
+    this.#render = (variables) => render({ ...dates(), bos_token: vocabulary.bos, eos_token: vocabulary.eos, ...variables });
+    this.#newShield = createShields(vocabulary);
+    this.traits = traitsOf(source, this.#render);
+    const { calls = HERMES, reasoning, turnEnd } = this.traits;
+    const syntax = stringsIn([calls, HERMES, reasoning]).join(' ');
+    this.marks = vocabulary.controlNames.filter((name) => syntax.includes(name));
+    const end = framingOf(reasoning)
+      .reduce((text, mark) => text.replace(mark, ''), turnEnd)
+      .trim();
+    const name = vocabulary.controlNames.find((each) => end.startsWith(each)) ?? /^<[^<>\s]+>/.exec(end)?.[0];
+    this.turnEnd = name === undefined || syntax.includes(name) ? undefined : name;
+  }
+
+  /**
+   * An assistant's message at the end is continued; otherwise a new one begins.
+   *
+   * @throws whatever the template raises about the messages
+   */
+  prompt(request: ChatRequest): ChatPrompt {
+    const { messages = [], toolUse, thinking = 'auto' } = request;
+    const last = messages.at(-1);
+    const continues = last?.role === 'assistant' && (last.toolCalls ?? []).length === 0;
+    const conversation = {
+      messages: continues ? [...messages.slice(0, -1), { ...last, content: last.content + CUT }] : messages,
+      tools: toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools,
+    };
+    const shield = this.#newShield();
+    const options = this.#variables(thinking, shield.protect(JSON.parse(request.templateArguments ?? '{}') as Record<string, unknown>));
+    const write = (alternates: boolean): string =>
+      this.#render({ ...options, ...templateVariables(conversation, this.traits, shield, alternates), add_generation_prompt: !continues });
+    let text: string;
+    try {
+      text = write(false);
+    } catch (error) {
+      if (error instanceof TemplateTooSlow) throw error;
+      text = write(true);
+    }
+    if (continues) return { texts: shield.restore(text.slice(0, text.includes(CUT) ? text.lastIndexOf(CUT) : undefined)), place: 'closed' };
+    // After text, a call and its result, Gemma 4's template ends the turn and starts no new one.
+    const { turnEnd, turnStart } = this.traits;
+    if (last?.role === 'tool' && this.turnEnd !== undefined && text.endsWith(turnEnd)) text += turnStart;
+    const { more, place } = this.#leadIn(text, thinking, conversation.tools.length > 0);
+    return { texts: shield.restore(text + more), place };
+  }
+
+  /** @throws Error for schemas that cannot be compiled */
+  output({ toolUse, grammar, jsonSchema }: ChatRequest, place: Place): Output {
+    const key = JSON.stringify([place, toolUse, jsonSchema, toolUse === undefined || toolUse.choice === 'none' ? grammar : null]);
+    const { calls = HERMES, reasoning } = this.traits;
+    const output = this.#outputs.get(key) ?? outputOf({ toolUse, grammar, jsonSchema, calls, reasoning, place });
+    this.#outputs.delete(key);
+    this.#outputs.set(key, output);
+    const [oldest] = this.#outputs.keys();
+    if (this.#outputs.size > KEPT_OUTPUTS && oldest !== undefined) this.#outputs.delete(oldest);
+    return output;
+  }
+
+  /** As with llama-server, a model that can reason does so by default, and two variables also set their names in other families. */
+  #variables(thinking: Thinking, given: Readonly<Record<string, unknown>>): object {
+    const all: Record<string, unknown> = {
+      enable_thinking: this.traits.reasoning !== undefined,
+      ...thinkingParameters(thinking),
+      ...given,
+    };
+    const { reasoning_effort: effort, preserve_reasoning: keep } = all;
+    return {
+      ...(effort === undefined ? {} : { reasoning_strength: effort }),
+      ...(typeof keep === 'boolean' && {
+        preserve_thinking: keep,
+        clear_thinking: !keep,
+        truncate_history_thinking: !keep,
+        drop_thinking: !keep,
+      }),
+      ...all,
+    };
+  }
+
+  /** Ends the reasoning in the prompt for a request that wants none, if the template has not. */
+  #leadIn(prompt: string, thinking: Thinking, hasTools: boolean): { more: string; place: Place } {
+    const { reasoning, hasThinkingSwitch } = this.traits;
+    if (reasoning === undefined) return { more: '', place: 'closed' };
+    const { open, close, resume, direct } = reasoning;
+    const end = prompt.trimEnd();
+    const place = end.endsWith(open) ? 'open' : end.endsWith(close) ? 'closed' : 'free';
+    if (thinking !== 'none' || place === 'closed') return { more: '', place };
+    if (place === 'free' && hasThinkingSwitch) return { more: '', place: 'closed' };
+    if (direct !== undefined && !hasTools) return { more: direct, place: 'closed' };
+    const start = place === 'open' ? '' : open;
+    return { more: resume === undefined ? `${start}${start && '\n'}\n${close}\n\n` : start + close + resume, place: 'closed' };
+  }
+}
+
+function stringsIn(value: unknown): string[] {
+  if (typeof value === 'string') return [value.replace('^', '')];
+  return typeof value === 'object' && value !== null ? Object.values(value).flatMap(stringsIn) : [];
+}
+
+/** Templates that have no `strftime_now` read the date from these. It is in UTC, so that every device renders the same prompt. */
+function dates(): { date_string: string; datetime: string } {
+  const [, day, month, year] = new Date().toUTCString().split(' ');
+  return { date_string: `${day} ${month} ${year}`, datetime: `${month} ${day} ${year}` };
+}

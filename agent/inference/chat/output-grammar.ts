@@ -1,0 +1,144 @@
+import { type GenerationRequest, MOST_GRAMMAR, type ToolUse } from '#contract/inference/generation.ts';
+import { Effort, TooComplex } from '#contract/inference/grammar/effort.ts';
+import { either, Gbnf, literal, TooLong } from '#contract/inference/grammar/gbnf.ts';
+import { AmbiguousSchema, SchemaWriter, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+
+import type { Place } from '../thoughts.ts';
+import { ArgumentGrammar, parameterTypes, patternGrammar } from './argument-grammar.ts';
+import { type CallFormat, HERMES } from './call-formats.ts';
+import { callPatterns, openingsOf, withName } from './call-patterns.ts';
+import { OutputSyntax } from './output-reader.ts';
+import { framingOf, type ReasoningFormat } from './reasoning-formats.ts';
+import { textThen, textUntil } from './text-until.ts';
+
+/** Builds the grammar and the parser for a whole reply, reasoning included, in the syntax of the model's family. */
+
+export interface OutputRequest extends Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> {
+  readonly calls: CallFormat;
+  readonly reasoning: ReasoningFormat | undefined;
+  readonly place: Place;
+}
+
+export interface Output {
+  /** Undefined: the reply may be any text. */
+  readonly grammar: string | undefined;
+  readonly syntax: OutputSyntax;
+}
+
+/** The gateway has compiled the same schemas within one budget. The rest is for their rewritten rules. */
+const MAX_EFFORT = 60_000;
+const SPACE = String.raw`[ \n]{0,3}`;
+
+/** @throws UnsupportedSchema, TooComplex for strict schemas that the gateway should have refused */
+export function outputOf(request: OutputRequest): Output {
+  const { toolUse, reasoning, grammar } = request;
+  if (toolUse === undefined || toolUse.choice === 'none')
+    return {
+      grammar: grammar === undefined ? undefined : withReasoning(grammar, request),
+      syntax: new OutputSyntax(reasoning, [], new Map()),
+    };
+  try {
+    return withTools(new Gbnf(new Effort(MAX_EFFORT), 2 * MOST_GRAMMAR), request, toolUse, false);
+  } catch (error) {
+    if (!(error instanceof TooLong || error instanceof TooComplex || error instanceof UnsupportedSchema)) throw error;
+    return withTools(new Gbnf(new Effort(MAX_EFFORT)), request, toolUse, true);
+  }
+}
+
+/** Puts the reasoning and the framing marks around a required answer. */
+function replyRule(gbnf: Gbnf, answer: string, { reasoning, place }: OutputRequest): string {
+  if (reasoning === undefined) return answer;
+  const marks = framingOf(reasoning).map(literal);
+  const framing = marks.length === 0 ? '' : gbnf.rule('framing', `${either(marks)}{0,3}`);
+  const rest = `${textThen(gbnf, reasoning.close)} ${SPACE}`;
+  const before = { open: rest, free: `(${SPACE} ${literal(reasoning.open)} ${rest})?`, closed: '' }[place];
+  return `${before} ${framing} ${answer} ${framing}`;
+}
+
+/** A rule's name, or a part of a grammar in which words are no names. */
+const GBNF_WORD = /"(?:[^"\\]|\\.)*"|\[(?:[^\]\\]|\\.)*\]|\{[^}]*\}|<[^>\s]*>|#.*|([\w-]+)/g;
+
+function withReasoning(grammar: string, request: OutputRequest): string {
+  const gbnf = new Gbnf();
+  const root = replyRule(gbnf, 'answer-root', request);
+  if (root.trim() === 'answer-root') return grammar;
+  gbnf.define('root', root);
+  return gbnf.toString() + grammar.replaceAll(GBNF_WORD, (part, name?: string) => (name === undefined ? part : `answer-${name}`));
+}
+
+function schemaRule(gbnf: Gbnf, schema: unknown): string {
+  const writer = new SchemaWriter(gbnf, schema, false);
+  try {
+    return writer.write();
+  } catch (error) {
+    if (error instanceof AmbiguousSchema) return writer.writeTypeOnly();
+    throw error;
+  }
+}
+
+interface Tool {
+  readonly name: string;
+  readonly isStrict: boolean;
+  /** The JSON rule of its parameters. */
+  readonly rule: string;
+}
+
+/** @param isLoose only strict tools are held to their schemas, because all together are too large */
+function withTools(gbnf: Gbnf, request: OutputRequest, { tools: given, choice, parallel }: ToolUse, isLoose: boolean): Output {
+  const { calls: format, reasoning, jsonSchema, place } = request;
+  gbnf.define('root', '""');
+  const tools = given
+    .filter(({ name }) => typeof choice === 'string' || name === choice.name)
+    .map(({ name, parameters, strict: isStrict = false }): Tool => {
+      const schema: unknown = JSON.parse(parameters);
+      return { name, isStrict, rule: schemaRule(gbnf, isLoose && !isStrict ? typesOnly(schema) : schema) };
+    });
+  const isFree = choice === 'auto' && jsonSchema === undefined;
+  // The gateway reads the common mark as a call in any text, so a valid call has to follow it.
+  const hasCommonMark = openingsOf(format).some(({ trigger }) => trigger === openingsOf(HERMES)[0]?.trigger);
+  const formats = isFree && !hasCommonMark ? [format, HERMES] : [format];
+  // A model that does not know when to stop would call a named tool until its last token.
+  const triggers = new Map(formats.flatMap((each) => triggersOf(gbnf, each, tools, parallel && typeof choice === 'string')));
+  if (isFree) {
+    const text = textUntil(gbnf, triggers, true);
+    // A trigger within the reasoning starts no call, and the reply may end there.
+    const thought = reasoning === undefined ? text : textUntil(gbnf, new Map([[reasoning.close, text]]), true);
+    const optional = reasoning === undefined ? text : `${text} | ${SPACE} ${literal(reasoning.open)} ${thought}`;
+    gbnf.define('root', place === 'open' ? thought : optional);
+  } else {
+    const answers = Array.from(triggers, ([trigger, rest]) => `" "? ${literal(trigger)} ${rest}`);
+    if (choice === 'auto' && jsonSchema !== undefined) answers.push(schemaRule(gbnf, JSON.parse(jsonSchema)));
+    gbnf.define('root', replyRule(gbnf, gbnf.rule('answer', either(answers)), request));
+  }
+  const types = new Map(tools.map(({ name, rule }) => [name, parameterTypes(gbnf, rule)]));
+  return { grammar: gbnf.toString(), syntax: new OutputSyntax(reasoning, formats, types) };
+}
+
+/** Maps each trigger to the rule for the rest of the reply. */
+function triggersOf(gbnf: Gbnf, format: CallFormat, tools: readonly Tool[], isParallel: boolean): [string, string][] {
+  const writers = [new ArgumentGrammar(gbnf, false), new ArgumentGrammar(gbnf, true)];
+  const callers = tools.map(({ name, isStrict, rule }) => {
+    const filled = { $name: literal(name), $arguments: writers[Number(isStrict)]?.write(format.arguments, rule) ?? rule };
+    return { name, write: (pattern: string): string => patternGrammar(pattern, filled) };
+  });
+  const { separator, close = '' } = format;
+  const later = (): string =>
+    gbnf.rule('call', either(callPatterns(format).flatMap((pattern) => callers.map(({ write }) => write(pattern)))));
+  const more = isParallel && separator !== undefined ? `(${patternGrammar(separator)} ${later()})*` : '';
+  const end = gbnf.rule('end', `${more} ${patternGrammar(close)}`);
+  const firsts = openingsOf(format).flatMap(({ trigger, rest }) =>
+    callers.map(({ name, write }) => ({ trigger: withName(trigger, name), rest: write(rest) })),
+  );
+  return Array.from(
+    Map.groupBy(firsts, ({ trigger }) => trigger),
+    ([trigger, ways]) => [trigger, gbnf.rule('calls', `${either(ways.map(({ rest }) => rest))} ${end}`)],
+  );
+}
+
+/** Keeps the names and types of the parameters, which the parser needs for raw values. */
+function typesOnly(schema: unknown): unknown {
+  const { properties } = (schema ?? {}) as { readonly properties?: Record<string, { readonly type?: unknown } | null> | null };
+  const isText = (type: unknown): boolean => type === 'string';
+  const texts = Object.entries(properties ?? {}).map(([key, value]) => [key, isText(value?.type) ? { type: 'string' } : true]);
+  return { type: 'object', properties: Object.fromEntries(texts) as unknown };
+}

@@ -1,0 +1,202 @@
+import { overlap, THOUGHT_CLOSE, THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
+import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/inference/tool-text.ts';
+
+import type { Place, Translator } from '../thoughts.ts';
+import type { CallFormat } from './call-formats.ts';
+import { anyOf, callPatterns, openingsOf, partsOf, regExpOf, withName } from './call-patterns.ts';
+import { type ArgumentReader, LiteralReader } from './literal-reader.ts';
+import { ParameterReader, type TypesOf } from './parameter-reader.ts';
+import { framingOf, type ReasoningFormat } from './reasoning-formats.ts';
+
+/** Longer than the text between a trigger and the arguments, or between the arguments of one call and those of the next. */
+const MAX_HEAD = 1_000;
+/** More whitespace than this is the start of the answer. */
+const MAX_LEADING_SPACE = 64;
+
+/** What a reply may contain, compiled once for all replies with the same tools. */
+export class OutputSyntax {
+  readonly reasoning: ReasoningFormat | undefined;
+  readonly #tools: ReadonlyMap<string, TypesOf>;
+  readonly #triggers = new Map<string, CallFormat>();
+  readonly #heads = new Map<CallFormat, { readonly first: RegExp; readonly later: RegExp }>();
+  readonly #marks: RegExp;
+  readonly #prefixes = new Set<string>();
+  readonly #longest: number;
+
+  constructor(reasoning: ReasoningFormat | undefined, formats: readonly CallFormat[], tools: ReadonlyMap<string, TypesOf>) {
+    this.reasoning = reasoning;
+    this.#tools = tools;
+    const names = [...tools.keys()];
+    // The lookahead waits for the character after a name, because one name may be the start of another.
+    const name = String.raw`(?:${anyOf(names)})(?=[^\w.-])`;
+    const headOf = (pattern: string): string => regExpOf(pattern.slice(0, pattern.indexOf('$arguments')).trimEnd(), name);
+    for (const format of formats) {
+      const openings = openingsOf(format);
+      for (const { trigger } of openings) for (const each of names) this.#triggers.set(withName(trigger, each), format);
+      const first = new RegExp(`^(?:${openings.map(({ trigger, rest }) => headOf(trigger + rest)).join('|')})`);
+      this.#heads.set(format, { first, later: new RegExp(callPatterns(format).map(headOf).join('|')) });
+    }
+    const marks = [...this.#triggers.keys(), ...framingOf(reasoning), ...(reasoning === undefined ? [] : [reasoning.open])];
+    this.#marks = new RegExp(anyOf(marks));
+    this.#longest = Math.max(0, ...marks.map(({ length }) => length));
+    for (const mark of marks) for (let length = 1; length < mark.length; length++) this.#prefixes.add(mark.slice(0, length));
+  }
+
+  /** The first mark in the text, or else the position from which the text could still become one. */
+  findMark(text: string, isFinal: boolean): { readonly at: number; readonly mark?: string } {
+    let at = isFinal ? text.length : Math.max(0, text.length - this.#longest);
+    while (at < text.length && !this.#prefixes.has(text.slice(at))) at += 1;
+    const found = this.#marks.exec(text);
+    return found !== null && found.index < at ? { at: found.index, mark: found[0] } : { at };
+  }
+
+  formatOf(trigger: string): CallFormat | undefined {
+    return this.#triggers.get(trigger);
+  }
+
+  /** Finds the part of a call before its arguments. */
+  findHead(format: CallFormat, which: 'first' | 'later', text: string): { name: string; end: number; reader: ArgumentReader } | null {
+    const found = this.#heads.get(format)?.[which].exec(text);
+    const name = found?.slice(1).find(Boolean);
+    const typesOf = this.#tools.get(name ?? '');
+    if (found == null || name === undefined || typesOf === undefined) return null;
+    return { name, end: found.index + found[0].length, reader: argumentReader(format, typesOf) };
+  }
+}
+
+function argumentReader(format: CallFormat, typesOf: TypesOf): ArgumentReader {
+  const syntax = format.arguments;
+  if (syntax?.type === 'python') return ParameterReader.forPython();
+  if (syntax?.type !== 'tags') return new LiteralReader(syntax?.quote);
+  const parts = partsOf(callPatterns(format)[0] ?? '');
+  return ParameterReader.forTags(syntax.parameter, parts[parts.indexOf('$arguments') + 1] ?? '', typesOf);
+}
+
+type State =
+  | { readonly in: 'text' | 'reasoning' }
+  | { readonly in: 'first head' | 'later head'; readonly format: CallFormat }
+  | { readonly in: 'arguments'; readonly format: CallFormat; readonly reader: ArgumentReader };
+
+/** Converts a model's own reasoning marks and tool calls, in pieces of any size, to the forms of thought-text.ts and tool-text.ts. */
+export class OutputReader implements Translator {
+  readonly #syntax: OutputSyntax;
+  #state: State;
+  #held = '';
+  #output: string;
+  /** Whitespace at the start, which is dropped unless text follows it. Null once the answer has begun. */
+  #space: string | null = '';
+
+  /** @param place where the prompt left the model */
+  constructor(syntax: OutputSyntax, place: Place) {
+    this.#syntax = syntax;
+    this.#state = { in: place === 'open' ? 'reasoning' : 'text' };
+    this.#output = place === 'open' ? THOUGHT_OPEN : '';
+  }
+
+  push(text: string): string {
+    this.#held += text;
+    return this.#read(false);
+  }
+
+  end(): string {
+    const text = this.#read(true);
+    const space = this.#space ?? '';
+    this.#space = null;
+    return text + space;
+  }
+
+  #read(isFinal: boolean): string {
+    while (this.#held !== '' && this.#step(isFinal));
+    const output = this.#output;
+    this.#output = '';
+    return output;
+  }
+
+  /** Returns false when it needs more input. */
+  #step(isFinal: boolean): boolean {
+    const state = this.#state;
+    switch (state.in) {
+      case 'text':
+        return this.#readText(isFinal);
+      case 'reasoning':
+        return this.#readReasoning(isFinal);
+      case 'arguments':
+        return this.#readArguments(state.format, state.reader);
+      default:
+        return this.#readHead(state.format, state.in === 'first head');
+    }
+  }
+
+  #take(length: number): string {
+    const text = this.#held.slice(0, length);
+    this.#held = this.#held.slice(length);
+    return text;
+  }
+
+  #say(text: string): void {
+    const all = (this.#space ?? '') + text;
+    const isSpace = this.#space !== null && all.length <= MAX_LEADING_SPACE && all.trim() === '';
+    this.#space = isSpace ? all : null;
+    if (!isSpace) this.#output += all;
+  }
+
+  #readText(isFinal: boolean): boolean {
+    const { at, mark } = this.#syntax.findMark(this.#held, isFinal);
+    this.#say(this.#take(at));
+    if (mark === undefined) return false;
+    const format = this.#syntax.formatOf(mark);
+    if (format !== undefined) {
+      this.#state = { in: 'first head', format };
+      return true;
+    }
+    this.#take(mark.length);
+    if (mark !== this.#syntax.reasoning?.open) return true;
+    // Within the answer the mark is a word like any other.
+    if (this.#space === null) this.#say(mark);
+    else {
+      this.#space = '';
+      this.#output += THOUGHT_OPEN;
+      this.#state = { in: 'reasoning' };
+    }
+    return true;
+  }
+
+  #readReasoning(isFinal: boolean): boolean {
+    const close = this.#syntax.reasoning?.close ?? THOUGHT_CLOSE;
+    const at = this.#held.indexOf(close);
+    const partial = isFinal ? 0 : Math.max(overlap(this.#held, close), overlap(this.#held, THOUGHT_CLOSE));
+    // Reasoning that mentions the common closing mark must not end there for the client.
+    this.#output += this.#take(at >= 0 ? at : this.#held.length - partial).replaceAll(THOUGHT_CLOSE, '</ think>');
+    if (at < 0) return false;
+    this.#take(close.length);
+    this.#output += THOUGHT_CLOSE;
+    this.#state = { in: 'text' };
+    return true;
+  }
+
+  /** The grammar allows only more calls after a call, so all other text there is the family's punctuation. */
+  #readHead(format: CallFormat, isFirst: boolean): boolean {
+    const head = this.#syntax.findHead(format, isFirst ? 'first' : 'later', this.#held);
+    if (head === null) {
+      if (this.#held.length <= MAX_HEAD) return false;
+      const skipped = this.#take(1);
+      if (!isFirst) return true;
+      this.#say(skipped);
+      this.#state = { in: 'text' };
+      return true;
+    }
+    this.#take(head.end);
+    this.#space = null;
+    this.#output += `${isFirst ? '' : '\n'}${CALL_OPEN}${CALL_NAME}${JSON.stringify(head.name)}${CALL_ARGUMENTS}`;
+    this.#state = { in: 'arguments', format, reader: head.reader };
+    return true;
+  }
+
+  #readArguments(format: CallFormat, reader: ArgumentReader): boolean {
+    const { json, rest } = reader.push(this.#held);
+    this.#output += rest === undefined ? json : json + CALL_CLOSE;
+    this.#held = rest ?? '';
+    if (rest !== undefined) this.#state = { in: 'later head', format };
+    return rest !== undefined;
+  }
+}

@@ -1,0 +1,102 @@
+import { overlap } from '#contract/inference/thought-text.ts';
+
+import { parameterTags, regExpOf } from './call-patterns.ts';
+import { type ArgumentReader, escaped, LiteralReader } from './literal-reader.ts';
+
+export type JsonType = 'string' | 'number' | 'boolean' | 'null' | 'object' | 'array';
+
+/** The types that a tool's schema allows for a parameter. They decide whether the raw value `17` is a string or a number. */
+export type TypesOf = (key: string) => ReadonlySet<JsonType>;
+
+export function typeOf(value: unknown): JsonType {
+  if (value === null) return 'null';
+  return Array.isArray(value) ? 'array' : (typeof value as JsonType);
+}
+
+/** Reads arguments that are written one parameter after another, and joins them to a JSON object. */
+export class ParameterReader implements ArgumentReader {
+  readonly #head: RegExp;
+  readonly #end: string;
+  readonly #valueReader: (key: string) => ArgumentReader;
+  #value: ArgumentReader | undefined;
+  #held = '';
+  #count = 0;
+
+  /** @param head captures a parameter's key, and ends where its value begins @param end the mark after the last parameter */
+  private constructor(head: RegExp, end: string, valueReader: (key: string) => ArgumentReader) {
+    this.#head = head;
+    this.#end = end;
+    this.#valueReader = valueReader;
+  }
+
+  static forTags(pattern: string, end: string, typesOf: TypesOf): ParameterReader {
+    const { head, before, after, close } = parameterTags(pattern);
+    const expression = new RegExp(String.raw`^\s*${regExpOf(head, '.+?')}`);
+    return new ParameterReader(expression, end, (key) => rawValueReader({ before, after, close }, typesOf(key)));
+  }
+
+  static forPython(): ParameterReader {
+    return new ParameterReader(/^[\s,]*([^=)]+)=/, ')', () => new LiteralReader());
+  }
+
+  push(text: string): { json: string; rest?: string } {
+    let json = '';
+    this.#held += text;
+    for (;;) {
+      if (this.#value !== undefined) {
+        const read = this.#value.push(this.#held);
+        json += read.json;
+        this.#held = read.rest ?? '';
+        if (read.rest === undefined) return { json };
+        this.#value = undefined;
+      }
+      if (this.#held.trimStart().startsWith(this.#end)) return { json: json + (this.#count === 0 ? '{}' : '}'), rest: this.#held };
+      const [head, key = ''] = this.#head.exec(this.#held) ?? [];
+      if (head === undefined) return { json };
+      json += `${this.#count++ === 0 ? '{' : ', '}${JSON.stringify(key)}: `;
+      this.#held = this.#held.slice(head.length);
+      this.#value = this.#valueReader(key);
+    }
+  }
+}
+
+interface RawDelimiters {
+  readonly before: string;
+  readonly after: string;
+  readonly close: string;
+}
+
+/** A value that can only be a string is streamed. Any other is converted when it is complete. */
+function rawValueReader({ before, after, close }: RawDelimiters, types: ReadonlySet<JsonType>): ArgumentReader {
+  const isStreamed = types.size === 1 && types.has('string');
+  const parts: string[] = [];
+  let held = '';
+  let isStarted = false;
+  return {
+    push(text) {
+      held += text;
+      if (!isStarted && held.length < Math.max(1, before.length)) return { json: '' };
+      const start = isStreamed && !isStarted ? '"' : '';
+      if (!isStarted && held.startsWith(before)) held = held.slice(before.length);
+      isStarted = true;
+      const at = held.indexOf(close);
+      const raw = held.slice(0, at >= 0 ? at : held.length - Math.max(overlap(held, after + close), overlap(held, close)));
+      const value = at >= 0 && after !== '' && raw.endsWith(after) ? raw.slice(0, -after.length) : raw;
+      held = held.slice(raw.length);
+      if (!isStreamed) parts.push(value);
+      if (at < 0) return { json: isStreamed ? start + escaped(value) : '' };
+      return { json: isStreamed ? `${start}${escaped(value)}"` : typed(parts.join(''), types), rest: held.slice(close.length) };
+    },
+  };
+}
+
+function typed(raw: string, types: ReadonlySet<JsonType>): string {
+  const { json, rest } = new LiteralReader().push(`${raw} `);
+  if (rest?.trim() !== '') return JSON.stringify(raw);
+  try {
+    const type = typeOf(JSON.parse(json));
+    return type !== 'string' && (types.has(type) || !types.has('string')) ? json : JSON.stringify(raw);
+  } catch {
+    return JSON.stringify(raw);
+  }
+}

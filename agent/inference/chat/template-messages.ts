@@ -1,0 +1,131 @@
+import type { ChatMessage, ToolSpec } from '#contract/inference/generation.ts';
+import { toolInstructions } from '#contract/inference/tool-text.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+
+import { HERMES } from './call-formats.ts';
+import { argumentsOf, writeCalls } from './call-patterns.ts';
+import type { Shield } from './control-names.ts';
+import { assistantMessage, contentOf, type TemplateTraits } from './template-traits.ts';
+
+/** Converts a conversation to the variables of a chat template. What the template cannot render is written into the messages' text. */
+
+export interface Conversation {
+  readonly messages: readonly ChatMessage[];
+  readonly tools: readonly ToolSpec[];
+}
+
+/** @param alternates join consecutive messages of the user, as the templates that raise for them require */
+export function templateVariables({ messages, tools }: Conversation, traits: TemplateTraits, shield: Shield, alternates: boolean): object {
+  const isListed = traits.calls !== undefined && traits.showsTools;
+  const told = tools.length === 0 || isListed ? messages : withInstructions(messages, tools, traits);
+  const turns = withSystemRole(withOneCallPerTurn(told, traits), traits);
+  const names = new Map<string, string>();
+  const separate = turns.map((message): Record<string, unknown> => {
+    for (const { id, name } of message.toolCalls ?? []) names.set(id, name);
+    return templateMessage(message, names, traits, shield);
+  });
+  const converted = traits.shape.inlineResults ? withInlineResults(separate) : separate;
+  const listed = (isListed ? tools : []).map(({ name, description = '', parameters }) =>
+    shield.protect({ type: 'function', function: { name, description, parameters: JSON.parse(parameters) as unknown } }),
+  );
+  return {
+    messages: alternates || !traits.showsResults || traits.calls === undefined ? joinedUsers(converted) : converted,
+    ...(listed.length === 0 ? {} : { tools: listed }),
+  };
+}
+
+function templateMessage(
+  message: ChatMessage,
+  names: ReadonlyMap<string, string>,
+  traits: TemplateTraits,
+  shield: Shield,
+): Record<string, unknown> {
+  const { role, toolCalls = [], toolCallId = '' } = message;
+  const { shape, calls: format } = traits;
+  const content = shield.protect(message.content);
+  const idOf = (id: string): string =>
+    shape.shortIds && !/^[A-Za-z0-9]{9}$/.test(id) ? sha256Hex(new TextEncoder().encode(id)).slice(0, 9) : shield.protect(id);
+  if (role === 'tool') {
+    if (format === undefined || !traits.showsResults)
+      return { role: 'user', content: contentOf(`<tool_response>\n${content}\n</tool_response>`, shape) };
+    const name = names.get(toolCallId);
+    return { role, content: contentOf(content, shape), ...(name === undefined ? {} : { name }), tool_call_id: idOf(toolCallId) };
+  }
+  if (role !== 'assistant') return { role, content: contentOf(content, shape) };
+  const reasoning = shield.protect(message.thoughts);
+  if (toolCalls.length > 0 && (format === undefined || !traits.showsCalls)) {
+    const written = writeCalls(format ?? HERMES, shield.protect(toolCalls));
+    return { ...assistantMessage({ content: content === '' ? written : `${content}\n${written}`, reasoning }, shape) };
+  }
+  const calls = toolCalls.map(({ id, name, arguments: json }) => ({
+    id: idOf(id),
+    name,
+    arguments: shield.protect(shape.textArguments ? json : argumentsOf(json)),
+  }));
+  return { ...assistantMessage({ content, reasoning, calls }, shape) };
+}
+
+function withInstructions(messages: readonly ChatMessage[], tools: readonly ToolSpec[], { calls }: TemplateTraits): ChatMessage[] {
+  const instructions = toolInstructions(tools, calls && writeCalls(calls, [{ name: 'name', arguments: '{}' }]));
+  const [first, ...rest] = messages;
+  if (first?.role !== 'system') return [{ role: 'system', content: instructions }, ...messages];
+  return [{ ...first, content: `${first.content}\n\n${instructions}` }, ...rest];
+}
+
+/** The templates of families without parallel calls drop or refuse a turn's other calls, so each call is followed by its result. */
+function withOneCallPerTurn(messages: readonly ChatMessage[], { calls: format }: TemplateTraits): readonly ChatMessage[] {
+  if (format === undefined || format.separator !== undefined) return messages;
+  const moved = new Set<ChatMessage>();
+  return messages.flatMap((message, index) => {
+    const { toolCalls = [] } = message;
+    if (moved.has(message)) return [];
+    if (toolCalls.length <= 1) return [message];
+    const following = messages.slice(index + 1, index + 1 + toolCalls.length);
+    return toolCalls.flatMap((call, at): ChatMessage[] => {
+      const result = following.find((other) => other.toolCallId === call.id && !moved.has(other));
+      if (result !== undefined) moved.add(result);
+      return [
+        { ...(at === 0 ? message : { role: 'assistant', content: '' }), toolCalls: [call] },
+        ...(result === undefined ? [] : [result]),
+      ];
+    });
+  });
+}
+
+/** A system message that the template would drop or refuse becomes the user's. */
+function withSystemRole(messages: readonly ChatMessage[], { showsSystem, showsLaterSystem }: TemplateTraits): ChatMessage[] {
+  const told = messages.map((message, index): ChatMessage =>
+    message.role === 'system' && index > 0 && !showsLaterSystem ? { ...message, role: 'user' } : message,
+  );
+  const [first, second, ...rest] = told;
+  if (showsSystem || first?.role !== 'system') return told;
+  if (second?.role !== 'user') return [{ ...first, role: 'user' }, ...told.slice(1)];
+  return [{ ...second, content: `${first.content}\n${second.content}` }, ...rest];
+}
+
+/** The text that follows the results belongs to the same message too. */
+function withInlineResults(messages: readonly Record<string, unknown>[]): Record<string, unknown>[] {
+  const joined: Record<string, unknown>[] = [];
+  for (const message of messages) {
+    const { role, name, content } = message;
+    const before = joined.at(-1) ?? {};
+    const results = (before['tool_responses'] ?? []) as readonly object[];
+    if (role === 'tool' && 'tool_calls' in before) before['tool_responses'] = [...results, { name, response: content }];
+    else if (role === 'assistant' && results.length > 0 && before['content'] === '' && !('tool_calls' in message))
+      before['content'] = content;
+    else joined.push(message);
+  }
+  return joined;
+}
+
+function joinedUsers(messages: readonly Record<string, unknown>[]): Record<string, unknown>[] {
+  const joined: Record<string, unknown>[] = [];
+  for (const message of messages) {
+    const before = joined.at(-1);
+    const [first, second] = [before?.['content'], message['content']];
+    if (before?.['role'] !== 'user' || message['role'] !== 'user') joined.push(message);
+    else if (typeof first !== 'string' || typeof second !== 'string') before['content'] = [first, second].flat();
+    else before['content'] = `${first}\n${second.startsWith('<tool_response>') ? '' : '\n'}${second}`;
+  }
+  return joined;
+}

@@ -1,0 +1,120 @@
+import { CALL_FORMATS, type CallFormat } from './call-formats.ts';
+import type { Render } from './jinja.ts';
+import { REASONING_FORMATS, type ReasoningFormat } from './reasoning-formats.ts';
+
+/** What a chat template can do. It is found by rendering sample conversations, since templates declare nothing. */
+export interface TemplateTraits {
+  /** Undefined: the family's calls are unknown or it has none. Tools then use the generic format. */
+  readonly calls: CallFormat | undefined;
+  readonly reasoning: ReasoningFormat | undefined;
+  /** Whether the template renders each of these parts of a conversation. */
+  readonly showsTools: boolean;
+  readonly showsCalls: boolean;
+  readonly showsResults: boolean;
+  readonly showsSystem: boolean;
+  readonly showsLaterSystem: boolean;
+  /** `enable_thinking: false` changes the prompt. */
+  readonly hasThinkingSwitch: boolean;
+  /** How the template wants an assistant's message. */
+  readonly shape: MessageShape;
+  /** What it writes after an assistant's answer. */
+  readonly turnEnd: string;
+  /** What it writes to start an assistant's turn. */
+  readonly turnStart: string;
+}
+
+export interface MessageShape {
+  /** Content is a list of typed blocks. */
+  readonly blocks: boolean;
+  /** A call's arguments are JSON text instead of a mapping. */
+  readonly textArguments: boolean;
+  /** A message with calls and no text has null as its content. */
+  readonly nullContent: boolean;
+  /** Call ids have nine letters or digits. */
+  readonly shortIds: boolean;
+  readonly reasoningField: 'reasoning_content' | 'thinking' | 'reasoning' | 'blocks';
+  /** Results are `tool_responses` of the message with the calls, as in the first templates of Gemma 4. */
+  readonly inlineResults: boolean;
+  /** A message with calls may have both text and reasoning. */
+  readonly textBesideReasoning: boolean;
+}
+
+export interface AssistantTurn {
+  readonly content: string;
+  readonly reasoning?: string | undefined;
+  readonly calls?: readonly { readonly id: string; readonly name: string; readonly arguments: unknown }[];
+}
+
+export function contentOf(text: string, { blocks }: Pick<MessageShape, 'blocks'>): unknown {
+  return blocks ? [{ type: 'text', text }] : text;
+}
+
+export function assistantMessage({ content, reasoning = '', calls = [] }: AssistantTurn, shape: MessageShape): object {
+  const text = calls.length > 0 && reasoning !== '' && !shape.textBesideReasoning ? '' : content;
+  const message: Record<string, unknown> = { role: 'assistant', content: contentOf(text, shape) };
+  if (calls.length > 0) {
+    message['tool_calls'] = calls.map(({ id, name, arguments: given }) => ({ type: 'function', function: { name, arguments: given }, id }));
+    if (text === '' && shape.nullContent) message['content'] = null;
+  }
+  if (reasoning === '') return message;
+  if (shape.reasoningField !== 'blocks') return { ...message, [shape.reasoningField]: reasoning };
+  return { ...message, content: [{ type: 'thinking', thinking: reasoning }, { type: 'text', text }] }; // prettier-ignore
+}
+
+const PARAMETERS = { type: 'object', properties: { probeKey: { type: 'string', description: 'A key.' } }, required: ['probeKey'] };
+const TOOLS = [{ type: 'function', function: { name: 'probeTool', description: 'probeDescription', parameters: PARAMETERS } }];
+const SHORT_ID = 'probeId01';
+
+export function traitsOf(source: string, render: Render): TemplateTraits {
+  const attempt = (messages: readonly object[], variables: object = {}): string => {
+    try {
+      return render({ messages, add_generation_prompt: true, enable_thinking: true, ...variables });
+    } catch {
+      return '';
+    }
+  };
+  const blocks = !attempt([{ role: 'user', content: 'probeUser' }]).includes('probeUser');
+  const say = (role: string, text: string): object => ({ role, content: contentOf(text, { blocks }) });
+  const user = say('user', 'probeUser');
+  const usual: MessageShape = {
+    blocks, textArguments: false, nullContent: false, shortIds: false, inlineResults: false, reasoningField: 'reasoning_content', textBesideReasoning: true,
+  }; // prettier-ignore
+  const exchange = (shape: MessageShape, turn: Partial<AssistantTurn> = {}, id = SHORT_ID): string => {
+    const calls = [{ id, name: 'probeTool', arguments: shape.textArguments ? '{"probeKey": "probeValue"}' : { probeKey: 'probeValue' } }];
+    const result = { ...say('tool', 'probeResult'), name: 'probeTool', tool_call_id: id };
+    return attempt([user, assistantMessage({ content: '', calls, ...turn }, shape), result], { tools: TOOLS });
+  };
+  const answered = (shape: MessageShape): string =>
+    attempt([user, assistantMessage({ content: 'probeAnswer', reasoning: 'probeReasoning' }, shape)], { add_generation_prompt: false });
+
+  const callShape = [{}, { nullContent: true }, { textArguments: true }, { textArguments: true, nullContent: true }]
+    .map((change) => ({ ...usual, ...change }))
+    .find((shape) => exchange(shape).includes('probeValue'));
+  const base = callShape ?? usual;
+  const reasoningShape = (['reasoning_content', 'thinking', 'reasoning', 'blocks'] as const)
+    .map((reasoningField) => ({ ...base, reasoningField }))
+    .find((shape) => /(?<!['"])probeReasoning/.test(answered(shape) + exchange(shape, { reasoning: 'probeReasoning' })));
+  const sample = exchange(base);
+  const shape: MessageShape = {
+    ...(reasoningShape ?? base),
+    inlineResults: source.includes('tool_responses') && !sample.includes('response:probeTool'),
+    shortIds: sample !== '' && exchange(base, {}, 'call_with_a_longer_id') === '',
+    textBesideReasoning: sample === '' || exchange(reasoningShape ?? base, { content: 'probeAnswer', reasoning: 'probeReasoning' }) !== '',
+  };
+  const answer = answered(shape);
+  const evidence = [source, sample, answer].join('\n');
+  const later = [say('system', 'probeSystem'), user, say('assistant', 'probeAnswer'), say('system', 'probeLater'), user];
+  return {
+    calls: CALL_FORMATS.find(({ detect }) => detect.every((text) => evidence.includes(text))),
+    reasoning: REASONING_FORMATS.find(({ detect, close }) => evidence.includes(detect ?? close)),
+    showsTools: attempt([user], { tools: TOOLS }).includes('probeDescription'),
+    showsCalls: callShape !== undefined,
+    showsResults: sample.includes('probeResult'),
+    showsSystem: attempt([say('system', 'probeSystem'), user]).includes('probeSystem'),
+    showsLaterSystem: attempt(later).includes('probeLater'),
+    hasThinkingSwitch: attempt([user]) !== attempt([user], { enable_thinking: false, thinking: false }),
+    shape,
+    turnStart: attempt([user]).slice(attempt([user], { add_generation_prompt: false }).length),
+    turnEnd: answer.split('probeAnswer')[1] ?? '',
+  };
+}

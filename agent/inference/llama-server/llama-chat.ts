@@ -1,0 +1,68 @@
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+
+import type { ModelChat } from '../chat/model-chat.ts';
+import { OutputReader } from '../chat/output-reader.ts';
+import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import { shortReason } from '../host-protocol.ts';
+import { plainText, type ShownText, thoughtfulText } from '../shown-text.ts';
+import type { ThoughtForm } from '../thoughts.ts';
+import { llamaPrompt } from './llama-prompt.ts';
+import { tokenize } from './llama-tokens.ts';
+
+/** How a llama-server's model writes. */
+export interface LlamaManner {
+  readonly thoughts: ThoughtForm | null;
+  /** Its vocabulary puts a space before whatever it reads, and the server leaves it in what the model writes. */
+  readonly isSpaced: boolean;
+  /** Undefined if the model has no template, or only the server can render it. */
+  readonly native?: { readonly chat: ModelChat; readonly bos: string } | undefined;
+}
+
+/** A request as llama-server's `/completion` takes it, and the reader of its text. */
+export interface PreparedCompletion {
+  readonly prompt: readonly number[];
+  readonly grammar: string | undefined;
+  /** The control tokens that the server must keep in the text. */
+  readonly marks: readonly string[];
+  readonly shownText: ShownText;
+}
+
+/** The agent renders the template itself, so that a completion has the same prompt here as in the built-in engine. */
+export async function prepareCompletion(
+  http: HttpClient,
+  request: GenerationRequest,
+  { thoughts, native }: LlamaManner,
+  signal: AbortSignal,
+): Promise<PreparedCompletion> {
+  const { stop, includeStop } = request.sampling;
+  if (native === undefined || request.nativeTemplate !== true || request.messages === undefined) {
+    const form = request.thinking === undefined ? null : thoughts;
+    const { tokens, place } = await llamaPrompt(http, request, signal, form);
+    const stops = { stop, includeStop, turnEnds: [] };
+    const shownText = request.thinking === undefined ? plainText(stops) : thoughtfulText(stops, form?.translate(place), place);
+    return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText };
+  }
+  const { chat, bos } = native;
+  const { texts, place } = refusing('PROMPT', "The model's chat template refuses the messages", () => chat.prompt(request));
+  const { grammar, syntax } = refusing('GRAMMAR', 'The grammar cannot be compiled', () => chat.output(request, place));
+  const parts: number[][] = [];
+  for (const { text, special } of texts) {
+    const begin = parts.length === 0 && !(special && bos !== '' && text.startsWith(bos));
+    parts.push(await tokenize(http, text, { special, begin }, signal));
+  }
+  const turnEnds = chat.turnEnd === undefined ? [] : [chat.turnEnd];
+  return {
+    prompt: parts.flat(),
+    grammar,
+    marks: chat.marks,
+    shownText: thoughtfulText({ stop, includeStop, turnEnds }, new OutputReader(syntax, place), place),
+  };
+}
+
+function refusing<T>(code: 'PROMPT' | 'GRAMMAR', what: string, work: () => T): T {
+  try {
+    return work();
+  } catch (error) {
+    throw new ServedError(code, `${what}: ${shortReason(error)}`);
+  }
+}
