@@ -11,6 +11,11 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 export const MODEL = 'babbler';
 export const CONTEXT = 2_048;
+/** It has the marks of Qwen3-Coder, so calls are written in tags and reach the client as JSON. */
+const TEMPLATE =
+  "{% for tool in tools %}{{ tool.function.name + ' ' + tool.function.description }}: <tool_call><function=NAME><parameter=KEY>\n{% endfor %}" +
+  "{% for message in messages %}{{ '<|im_start|>' + message.role + '\\n' + message.content + '<|im_end|>\\n' }}{% endfor %}" +
+  "{% if add_generation_prompt %}{{ '<|im_start|>assistant\\n' }}{% endif %}";
 const READY_MS = 60_000;
 export const FAULTS = ['host killed', 'agent killed', 'line cut', 'drained', 'on battery'] as const;
 /** A dead line passes nothing and tells nobody: unlike the others it is noticed only by its silence. */
@@ -53,7 +58,7 @@ export async function startFleet(names: readonly string[]): Promise<Fleet> {
   const grid = await startGrid({ logLevel: 'info', environment: { CORPGRID_AUDIT_SHARE: '1' } });
   const machines: Machine[] = [];
   const file = path.join(grid.folder, `${MODEL}.gguf`);
-  writeTinyLlama(file, { contextLength: CONTEXT });
+  writeTinyLlama(file, { contextLength: CONTEXT, template: TEMPLATE });
 
   async function startAgent(name: string, proxy: Proxy, root: string): Promise<AgentProcess> {
     return grid.startAgent(name, { slots: 0, models: [file], contextSize: CONTEXT, sequences: 4, url: proxy.url, systemRoot: root });

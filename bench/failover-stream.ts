@@ -72,6 +72,9 @@ function faultOf({ kind, logprobs, tokens: wanted }: Asked, answer: Streamed, wh
 function faultOfTokens(answer: Streamed): string | null {
   const { tokens, completionTokens } = answer;
   if (completionTokens !== tokens.length) return `${tokens.length} tokens came, and usage says ${completionTokens}`;
+  // A call is converted from the model's own syntax, which keeps its numbers.
+  const numbers = (text: string): string => String(text.match(/\d+/g));
+  if (answer.calls.length > 0) return numbers(writtenOf(answer)) === numbers(textOf(tokens)) ? null : 'the call is not what the tokens say';
   // The first word's space is not shown.
   return writtenOf(answer).trimStart() === textOf(tokens).trimStart() ? null : 'the text is not what the tokens say';
 }

@@ -7,6 +7,7 @@ import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { type Benchmark, median, rounded } from './benchmark.ts';
 import { MODEL } from './inference/completions-client.ts';
 import { bareLibrary, type Contender, llamaServer, ourGrid, ourHost, SEQUENCES } from './inference/contenders.ts';
+import { longChat } from './inference/long-chat.ts';
 import { FIRST_WORD, VOCABULARY, writeRandomModel } from './inference/random-model.ts';
 
 const STREAMS = [1, 4, SEQUENCES];
@@ -24,11 +25,12 @@ const RATIOS = {
 const PROGRAM = process.env['CORPGRID_LLAMA_SERVER'] ?? 'llama-server';
 
 /**
- * Tokens per second of a model made on the spot: a real grid through its door, its host alone, the bare library, and llama-server of the
+ * Tokens per second of a model made on the spot: a real grid through its gateway, its host alone, the bare library, and llama-server of the
  * same release where CORPGRID_LLAMA_SERVER names one. One thread each, in turn, so that a busy machine disturbs all alike.
  */
 export const inference: Benchmark = {
-  about: 'tokens per second of a grid at 1, 4 and 8 streams, beside its host alone, the bare library and llama-server',
+  about:
+    'tokens per second of a grid at 1, 4 and 8 streams, and its first token in a long chat with tools, beside its host alone, the bare library and llama-server',
   async run({ quick, note }) {
     const folder = await mkdtemp(path.join(os.tmpdir(), 'corpgrid-inference-'));
     const contenders = new Map<string, Contender>();
@@ -45,7 +47,16 @@ export const inference: Benchmark = {
         absent['llama-server'] = error instanceof Error ? error.message : String(error);
       }
       const measured = await measure(contenders, { rounds: quick ? 1 : 5, repeats: quick ? 1 : 4, answer: quick ? 12 : 96, note });
-      return { ...findingsOf(measured), absent };
+      const program = contenders.has('server') ? PROGRAM : undefined;
+      for (const contender of contenders.values()) await contender.end();
+      contenders.clear();
+      const [speed, chat] = [findingsOf(measured), await longChat(folder, program, quick)];
+      return {
+        figures: { ...speed.figures, ...chat.figures },
+        ratios: { ...speed.ratios, ...chat.ratios },
+        targets: { ...speed.targets, ...chat.targets },
+        absent,
+      };
     } finally {
       for (const contender of contenders.values()) await contender.end();
       await rm(folder, { recursive: true });

@@ -27,15 +27,22 @@ export interface Contender {
   end(): Promise<void>;
 }
 
-/** The pool end to end: the door of a coordinator, the link, an agent and its host, with receipts and usage as they are by default. */
-export async function ourGrid(modelPath: string): Promise<Contender> {
+/** A contender with an OpenAI API. */
+export interface Served extends Contender {
+  readonly url: string;
+  readonly key: string;
+}
+
+const SHAPE = { contextSize: CONTEXT, sequences: SEQUENCES };
+
+/** The pool end to end: the gateway of a coordinator, the link, an agent and its host, with receipts and usage as they are by default. */
+export async function ourGrid(modelPath: string, shape = SHAPE): Promise<Served> {
   const grid = await startGrid();
   try {
-    const shape = { contextSize: CONTEXT, sequences: SEQUENCES, threads: THREADS };
-    const { device } = await grid.startAgent('worker', { slots: 0, models: [modelPath], ...shape });
+    const { device } = await grid.startAgent('worker', { slots: 0, models: [modelPath], threads: THREADS, ...shape });
     await untilLoaded(grid, device, MODEL);
     const { key } = (await grid.client.post('/api/keys', { name: 'bench', tenant: 'bench' })) as { key: string };
-    return { generate: (prompt, maxTokens) => complete(grid.url, key, prompt, maxTokens), end: () => grid.end() };
+    return { url: grid.url, key, generate: (prompt, maxTokens) => complete(grid.url, key, prompt, maxTokens), end: () => grid.end() };
   } catch (error) {
     await grid.end();
     throw error;
@@ -92,22 +99,32 @@ export async function bareLibrary(modelPath: string): Promise<Contender> {
 }
 
 /** @throws Error when there is no such program here */
-export async function llamaServer(modelPath: string, program: string): Promise<Contender> {
+export async function llamaServer(
+  modelPath: string,
+  program: string,
+  { contextSize, sequences, cachesPrompts } = { ...SHAPE, cachesPrompts: false },
+): Promise<Served> {
   if (!existsSync(program)) throw new Error(`there is no ${program}`);
   const port = await freePort();
   const options: Readonly<Record<string, string | number>> = {
     '--model': modelPath,
     '--host': '127.0.0.1',
     '--port': port,
-    '--ctx-size': CONTEXT * SEQUENCES,
-    '--parallel': SEQUENCES,
+    '--ctx-size': contextSize * sequences,
+    '--parallel': sequences,
     '--threads': THREADS,
     '--threads-batch': THREADS,
     '--batch-size': BATCH,
     '--ubatch-size': BATCH,
     '--cache-ram': 0,
   };
-  const args = [...Object.entries(options).flat().map(String), '--no-cache-prompt', '--offline', '--no-ui'];
+  const args = [
+    ...Object.entries(options).flat().map(String),
+    cachesPrompts ? '--cache-prompt' : '--no-cache-prompt',
+    '--jinja',
+    '--offline',
+    '--no-ui',
+  ];
   const child = spawn(program, args, { stdio: 'ignore' });
   // As our host does it: else whatever else runs here would take time from ours alone.
   if (child.pid !== undefined) setPriority(child.pid, constants.priority.PRIORITY_BELOW_NORMAL);
@@ -121,7 +138,7 @@ export async function llamaServer(modelPath: string, program: string): Promise<C
     if (why === null) await ended(child);
     throw new Error(`llama-server did not start: ${why ?? 'it was silent for a minute'}`);
   }
-  return { generate: (prompt, maxTokens) => complete(url, 'none', prompt, maxTokens), end: () => ended(child) };
+  return { url, key: 'none', generate: (prompt, maxTokens) => complete(url, 'none', prompt, maxTokens), end: () => ended(child) };
 }
 
 async function healthy(url: string): Promise<boolean> {

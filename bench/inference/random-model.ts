@@ -16,6 +16,7 @@ export const CONTEXT = 1_024;
 /** 1 / 127 · 0.06 as a 16-bit float, about what trained weights of this width have. */
 const SCALE = 0x0fbe;
 const NORMAL = 1;
+const PLAIN = "{% for message in messages %}{{ message['content'] }}{% endfor %}";
 
 /** Bytes of a linear congruential generator: speed matters here, and no statistics. The first `zeros` weights are 0. */
 function quantised(count: number, seed: number, zeros: number): { q8: Buffer } {
@@ -35,7 +36,10 @@ function quantised(count: number, seed: number, zeros: number): { q8: Buffer } {
  * With `wordsOnly` a greedy answer has no token before `FIRST_WORD`, whose logits are 0 then. So it never ends early, and has no half of a
  * character, at which llama-server fails a completion.
  */
-export function writeRandomModel(path: string, { wordsOnly = false } = {}): void {
+export function writeRandomModel(
+  path: string,
+  { wordsOnly = false, layers = LAYERS, contextLength = CONTEXT, template = PLAIN } = {},
+): void {
   let seed = 1;
   const matrix = (name: string, columns: number, rows: number, emptyRows = 0): GgufTensor => ({
     name: `${name}.weight`,
@@ -55,12 +59,12 @@ export function writeRandomModel(path: string, { wordsOnly = false } = {}): void
     matrix('token_embd', WIDTH, VOCABULARY),
     norm('output_norm'),
     matrix('output', WIDTH, VOCABULARY, wordsOnly ? FIRST_WORD : 0),
-    ...Array.from({ length: LAYERS }, (_, n) => layer(n)).flat(),
+    ...Array.from({ length: layers }, (_, n) => layer(n)).flat(),
   ];
-  writeFileSync(path, encodeGguf({ metadata: metadata(), tensors }));
+  writeFileSync(path, encodeGguf({ metadata: metadata(layers, contextLength, template), tensors }));
 }
 
-function metadata(): [string, GgufValue][] {
+function metadata(layers: number, contextLength: number, template: string): [string, GgufValue][] {
   const { tokens, scores, types } = tinyVocabulary();
   const more = Array.from({ length: VOCABULARY - tokens.length }, (_, n) => `\u2581w${n}`);
   const u32 = (value: number): GgufValue => ({ type: 'u32', value });
@@ -69,9 +73,9 @@ function metadata(): [string, GgufValue][] {
     ['general.architecture', text('llama')],
     ['general.name', text('random')],
     ['general.file_type', u32(7)],
-    ['llama.context_length', u32(CONTEXT)],
+    ['llama.context_length', u32(contextLength)],
     ['llama.embedding_length', u32(WIDTH)],
-    ['llama.block_count', u32(LAYERS)],
+    ['llama.block_count', u32(layers)],
     ['llama.feed_forward_length', u32(HIDDEN)],
     ['llama.attention.head_count', u32(HEADS)],
     ['llama.attention.head_count_kv', u32(HEADS)],
@@ -87,6 +91,6 @@ function metadata(): [string, GgufValue][] {
     ['tokenizer.ggml.unknown_token_id', u32(UNKNOWN_TOKEN)],
     ['tokenizer.ggml.add_bos_token', { type: 'bool', value: true }],
     ['tokenizer.ggml.add_eos_token', { type: 'bool', value: false }],
-    ['tokenizer.chat_template', text("{% for message in messages %}{{ message['content'] }}{% endfor %}")],
+    ['tokenizer.chat_template', text(template)],
   ];
 }

@@ -76,7 +76,16 @@ export interface PromptTokens {
 /** What a prompt depends on. */
 export type PromptRequest = Pick<
   GenerationRequest,
-  'nativeTemplate' | 'templateArguments' | 'messages' | 'prompt' | 'suffix' | 'controlTokens' | 'toolUse' | 'thinking' | 'grammar' | 'resume'
+  | 'nativeTemplate'
+  | 'templateArguments'
+  | 'messages'
+  | 'prompt'
+  | 'suffix'
+  | 'controlTokens'
+  | 'toolUse'
+  | 'thinking'
+  | 'grammar'
+  | 'resume'
 >;
 
 /** @throws whatever the template raises about the messages */

@@ -1,0 +1,97 @@
+import path from 'node:path';
+
+import { chatTemplates } from '#tests/support/llama-source.ts';
+
+import { median, rounded, type Target } from '../benchmark.ts';
+import { MODEL } from './completions-client.ts';
+import { llamaServer, ourGrid, type Served } from './contenders.ts';
+import { writeRandomModel } from './random-model.ts';
+
+/** A coding agent's conversation: a long system prompt with tools, then short turns that extend it. */
+
+const TOOLS = Array.from({ length: 20 }, (_, index) => ({
+  type: 'function',
+  function: {
+    name: `tool_${index}`,
+    description: 'Reads a file.',
+    parameters: { type: 'object', properties: { path: { type: 'string' }, line: { type: 'integer' } }, required: ['path'] },
+  },
+}));
+/** The model's vocabulary has about one token per character. The tools and the template take about this many. */
+const FIXED_TOKENS = 4_700;
+const SENTENCE = 'Keep each change small. ';
+const LATER_TURNS = 5;
+
+interface Turn {
+  readonly ms: number;
+  readonly promptTokens: number;
+}
+
+async function firstToken({ url, key }: Served, messages: readonly object[]): Promise<Turn> {
+  const from = performance.now();
+  const response = await fetch(`${url}/v1/chat/completions`, {
+    method: 'POST',
+    headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json' },
+    body: JSON.stringify({
+      model: MODEL,
+      messages,
+      tools: TOOLS,
+      max_tokens: 2,
+      temperature: 0,
+      stream: true,
+      stream_options: { include_usage: true },
+    }),
+  });
+  let text = '';
+  let ms: number | undefined;
+  for await (const part of response.body?.pipeThrough(new TextDecoderStream()) ?? []) {
+    text += part;
+    if (/"content":"[^"]/.test(text)) ms ??= performance.now() - from;
+  }
+  const promptTokens = Number(/"prompt_tokens":(\d+)/.exec(text)?.[1]);
+  if (ms === undefined || Number.isNaN(promptTokens)) throw new Error(`${url} answered ${response.status}: ${text.slice(-300)}`);
+  return { ms, promptTokens };
+}
+
+export interface LongChat {
+  readonly figures: Record<string, number>;
+  readonly ratios: Record<string, number>;
+  readonly targets: Record<string, Target>;
+}
+
+/** The model has one layer, which shortens the first turn and so makes both targets harder. @param program undefined: no llama-server */
+export async function longChat(folder: string, program: string | undefined, quick: boolean): Promise<LongChat> {
+  const tokens = quick ? 5_000 : 16_000;
+  const shape = { contextSize: tokens + 1_024, sequences: 1 };
+  const model = path.join(folder, `${MODEL}.gguf`);
+  const template = chatTemplates().get('Qwen-Qwen2.5-7B-Instruct') ?? '';
+  writeRandomModel(model, { wordsOnly: true, layers: 1, contextLength: shape.contextSize, template });
+  await using stack = new AsyncDisposableStack();
+  const start = async (starting: Promise<Served>): Promise<Served> => stack.adopt(await starting, (served) => served.end());
+  const contenders = [await start(ourGrid(model, shape))];
+  if (program !== undefined) contenders.push(await start(llamaServer(model, program, { ...shape, cachesPrompts: true })));
+
+  const messages = [{ role: 'system', content: SENTENCE.repeat((tokens - FIXED_TOKENS) / SENTENCE.length) }];
+  const turns = contenders.map((): Turn[] => []);
+  for (let turn = 0; turn <= LATER_TURNS; turn++) {
+    messages.push({ role: 'user', content: `Now look at the next file, number ${turn}, and tell me what it does.` });
+    for (const [index, served] of contenders.entries()) turns[index]?.push(await firstToken(served, messages));
+    messages.push({ role: 'assistant', content: 'It reads the settings.' });
+  }
+  const [grid, server] = turns.map(([first, ...later]) => ({ ...first, laterMs: median(later.map(({ ms }) => ms)) }));
+  const { ms = Number.NaN, promptTokens = 0, laterMs = Number.NaN } = grid ?? {};
+  return {
+    figures: {
+      chatPromptTokens: promptTokens,
+      gridFirstTurnMs: rounded(ms),
+      gridLaterTurnMs: rounded(laterMs),
+      ...(server && {
+        serverPromptTokens: server.promptTokens ?? 0,
+        serverFirstTurnMs: rounded(server.ms ?? 0),
+        serverLaterTurnMs: rounded(server.laterMs),
+      }),
+    },
+    ratios: { firstToLaterTurn: rounded(ms / laterMs), ...(server && { gridToServerLaterTurn: rounded(laterMs / server.laterMs) }) },
+    targets: { firstToLaterTurn: { atLeast: 10 }, gridToServerLaterTurn: { atMost: 1.2 } },
+  };
+}
