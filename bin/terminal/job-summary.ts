@@ -1,6 +1,7 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { counted } from '#sdk/client/pack/amounts.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
 import { decidedWord, progressNote } from './job-progress.ts';
@@ -18,7 +19,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null): string
   const unverified = job.verified ? '' : ' (unverified: nobody checked the results)';
   const reasons = job.reasons.map(({ reason, shards }) => `${shards > 1 && job.state !== 'failed' ? `${shards} shards: ` : ''}${reason}`);
   const details = [
-    `${job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${job.votes} votes, ${rule}${unverified}`,
+    `${job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
     progressNote(job) ?? [],
     job.inherited === undefined ? [] : `${job.inherited.shards} results are inherited from job ${job.inherited.job}`,
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
@@ -59,12 +60,12 @@ export async function failureLines(job: JobSummary, pages: AsyncIterable<readonl
 
 /** The lines that describe a download. */
 export function resultsLines({ folder, outputs, receipts, missing, files, relocated = 0, empty = 0, replaced }: FetchedResults): string[] {
-  const what = files === undefined ? `${outputs} outputs` : `${files} output files of ${outputs} shards`;
+  const what = files === undefined ? counted(outputs, 'output') : `${counted(files, 'output file')} of ${counted(outputs, 'shard')}`;
   const lines =
     missing === undefined || receipts > 0
       ? [
-          `${what} and ${receipts} receipts in ${folder}`,
-          missing === undefined ? [] : `  ${missing} shards have no result; shards.json names them`,
+          `${what} and ${counted(receipts, 'receipt')} in ${folder}`,
+          missing === undefined ? [] : `  ${missing === 1 ? '1 shard has' : `${missing} shards have`} no result; see shards.json`,
         ]
       : [
           `PARTIAL: ${what} in ${folder}; ${missing} are missing (partial.json names them)`,
@@ -75,7 +76,7 @@ export function resultsLines({ folder, outputs, receipts, missing, files, reloca
     relocated === 0
       ? []
       : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,
-    empty === 0 ? [] : `  warning: in ${empty} shards no new or changed file matched the declared outputs`,
+    empty === 0 ? [] : `  warning: in ${counted(empty, 'shard')} no new or changed file matched the declared outputs`,
     replaced === undefined ? [] : `  they replace the results of job ${replaced}, which \`corpgrid results\` can download again`,
   ].flat();
 }

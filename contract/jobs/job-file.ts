@@ -15,7 +15,7 @@ import { Constraints, Resources, RunnableKind } from './requirements.ts';
  */
 
 /** Jobs in one file. */
-const MAX_JOBS = 100;
+export const MAX_JOBS = 100;
 /** One bundle is the working directory. */
 const MAX_INPUTS = MAX_BUNDLES - 1;
 

@@ -45,7 +45,7 @@ export interface PackedJob {
   close(): void;
 }
 
-const MAX_JOB_FILE_BYTES = MIB;
+export const MAX_JOB_FILE_BYTES = MIB;
 const SEE = 'docs/job-spec.md describes each field';
 
 /**

@@ -23,6 +23,10 @@ import { MAX_PARSE_PATHS } from '#contract/inference/grammar/parse-paths.ts';
 import { MAX_PATTERN_DEPTH, MAX_PATTERN_LENGTH } from '#contract/inference/grammar/pattern.ts';
 import { MAX_STREAM_READERS } from '#gateway/inference/stream-routes.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
+import { MAX_JOBS } from '#contract/jobs/job-file.ts';
+import { MAX_JOB_FILE_BYTES } from '#sdk/client/pack-job.ts';
+import { MAX_ALIASES, MAX_EXPANDED_SIZE } from '#sdk/client/pack/read-job-file.ts';
+import { MAX_LINE_BYTES } from '#sdk/client/pack/read-lines.ts';
 
 const LIMITS = {
   'JSON request body': MAX_JSON_BYTES,
@@ -32,6 +36,11 @@ const LIMITS = {
   'WebAssembly module': MAX_MODULE_BYTES,
   'native program': MAX_PROGRAM_BYTES,
   'GPU kernel': MAX_KERNEL_BYTES,
+  'job file': MAX_JOB_FILE_BYTES,
+  'job file with its YAML aliases expanded': MAX_EXPANDED_SIZE,
+  'uses of a YAML anchor': MAX_ALIASES,
+  'jobs in a job file': MAX_JOBS,
+  'line of a CSV or JSONL file': MAX_LINE_BYTES,
   'shards of a job': MAX_SHARDS,
   'input objects listed in a spec': MAX_INLINE_SHARDS,
   'jobs that one job needs': MAX_NEEDS,

@@ -5,9 +5,9 @@ import { GridError } from '#runtime/errors.ts';
 
 import { lineError, readLines, type TextSource } from './read-lines.ts';
 
-const MAX_ALIASES = 10_000;
+export const MAX_ALIASES = 10_000;
 /** Of the document with its aliases expanded: one for each node and each character. */
-const MAX_EXPANDED_SIZE = 8 * MIB;
+export const MAX_EXPANDED_SIZE = 8 * MIB;
 
 /** The fields whose numbers and booleans are text to the program. */
 const TEXT_FIELDS = ['name', 'run', 'args', 'env', 'inputs', 'outputs', 'merge.args', 'shards.grid', 'shards.array', 'shards.each'];

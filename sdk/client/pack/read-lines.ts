@@ -17,7 +17,7 @@ export interface TextSource {
   readonly warn: (text: string) => void;
 }
 
-const MAX_LINE_BYTES = 256 * MIB;
+export const MAX_LINE_BYTES = 256 * MIB;
 const HEAD_BYTES = 512;
 const [LF, CR] = [0x0a, 0x0d];
 const LINE_END = /\r\n|\r|\n/;
