@@ -29,6 +29,8 @@ export class ModelChat {
   readonly marks: readonly string[];
   /** The control token or text with which the template ends an assistant's turn. */
   readonly turnEnd: string | undefined;
+  /** `turnEnd` if it is no control token. A reply may spell the name of a control token, such as `</s>`, and go on. */
+  readonly endTexts: readonly string[];
   readonly #render: Render;
   readonly #newShield: () => Shield;
   readonly #outputs = new Map<string, Output>();
@@ -57,6 +59,7 @@ export class ModelChat {
       .trim();
     const name = vocabulary.controlNames.find((each) => end.startsWith(each)) ?? /^<[^<>\s]+>/.exec(end)?.[0];
     this.turnEnd = name === undefined || syntax.includes(name) ? undefined : name;
+    this.endTexts = this.turnEnd === undefined || vocabulary.controlNames.includes(this.turnEnd) ? [] : [this.turnEnd];
   }
 
   /**

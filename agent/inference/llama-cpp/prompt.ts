@@ -232,7 +232,7 @@ function nativeTemplateOf(model: LlamaModel, source: string): NativeTemplate | n
     chat,
     marks: tokensOf(model, chat.marks),
     stopTokens,
-    stopTexts: ends,
+    stopTexts: chat.endTexts,
     prompt(request) {
       const { texts, place } = chat.prompt(request);
       const parts = texts.map((text): PromptPart => ({ ...text, option: undefined }));

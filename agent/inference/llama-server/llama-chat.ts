@@ -50,7 +50,7 @@ export async function prepareCompletion(
     const begin = parts.length === 0 && !(special && bos !== '' && text.startsWith(bos));
     parts.push(await tokenize(http, text, { special, begin }, signal));
   }
-  const turnEnds = chat.turnEnd === undefined ? [] : [chat.turnEnd];
+  const turnEnds = chat.endTexts;
   return {
     prompt: parts.flat(),
     grammar,

@@ -83,6 +83,11 @@ it('Gemma 4 gets a new turn after text, a call and its result', () => {
   );
 });
 
+it('the end of a turn is a stop string only if it is no control token', () => {
+  const endsOf = (template: string) => ModelChat.of(templates.get(template) ?? '', VOCABULARY)?.endTexts;
+  expect([endsOf('Qwen-Qwen3-0.6B'), endsOf('poolside-Laguna-XS.2')]).toEqual([[], ['</assistant>']]);
+});
+
 it("templates have Python's semantics", () => {
   const render = compileTemplate(
     "{{ a }} {{ b|string }} {{ missing ~ 'x' }} {% for k, v in b.items() %}{{ k }}{% endfor %} {{ [2, 1]|min }}",
