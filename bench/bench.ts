@@ -7,6 +7,7 @@ import { type Benchmark, type BenchmarkOptions, type Findings, missedOf, partOf 
 import { bridge } from './bridge.ts';
 import { cli } from './cli.ts';
 import { commands } from './commands.ts';
+import { convert } from './convert.ts';
 import { dispatch } from './dispatch.ts';
 import { failover } from './failover.ts';
 import { fairModels } from './fair-models.ts';
@@ -33,6 +34,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   bridge,
   cli,
   commands,
+  convert,
   dispatch,
   failover,
   'fair-models': fairModels,

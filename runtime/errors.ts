@@ -9,7 +9,7 @@ export const ERRORS = {
   BAD_SPEC: { status: 400, meaning: 'The job spec is invalid; the message names the field and the fix.' },
   BAD_EXPORT: { status: 400, meaning: 'The file is not a grid export that this version can read, or it is damaged.' },
   BAD_BUNDLE: { status: 400, meaning: "The job's module is invalid or unsupported." },
-  BAD_MODEL: { status: 400, meaning: 'The file is not a valid GGUF model or adapter, or the adapter does not fit its base.' },
+  BAD_MODEL: { status: 400, meaning: 'The model or adapter is damaged or unsupported, or the adapter does not fit its base.' },
   BAD_CONFIGURATION: { status: 400, meaning: 'A setting, flag or environment variable is invalid.' },
   BAD_URL: { status: 400, meaning: 'The URL of the grid is invalid.' },
   BAD_TOKEN: { status: 401, meaning: 'The enrolment token is unknown, used up, expired or revoked.' },

@@ -79,6 +79,20 @@ const TOOLS: readonly Tool[] = [
     without: 'models on a real llama-server (tests/integration/inference)',
   },
   {
+    name: 'gguf-split',
+    command: (process.env['CORPGRID_LLAMA_SERVER'] ?? 'llama-server').replace(/llama-server$/, 'llama-gguf-split'),
+    args: ['--version'],
+    without: 'pulls of multi-part and converted models into a real grid',
+    files: ['tests/integration/gateway/getting-models.slow.test.ts'],
+  },
+  {
+    name: 'tokenizers',
+    command: process.env['CORPGRID_TOKENIZERS_PYTHON'] ?? 'python3',
+    args: ['-c', 'import tokenizers'],
+    without: 'the tokens of converted models against Hugging Face’s tokenizers library',
+    files: ['tests/integration/inference/converted-tokens.slow.test.ts'],
+  },
+  {
     name: 'postgresql-15',
     command: '/usr/lib/postgresql/15/bin/postgres',
     args: ['--version'],

@@ -18,6 +18,7 @@ const DEFAULTS = 'Q4_K_M Q4_K Q4_K_XL Q4_K_S MXFP4 MXFP4_MOE Q4_0 IQ4_XS IQ4_NL 
 const QUANTIZATION = /(?<=^|[-._/])(?:UD-)?(?:[IT]?Q\d(?:_[A-Z\d]{1,2})*|BF16|FP?(?:16|32)|(?:MX|NV)FP4(?:_MOE)?)(?=$|[-._/])/g;
 /** Files that accompany a model: vision projectors and draft models for speculative decoding. */
 const COMPANION = /mmproj|^(?:mtp|eagle3|dflash|dspark)-/i;
+const PROJECTOR_TYPES = ['F16', 'BF16', 'Q8_0', 'F32'];
 const MAX_LISTED = 40;
 
 /**
@@ -39,6 +40,15 @@ export function chooseModelFile(repository: string, paths: readonly string[], wa
   const names = [...new Set(all.map(({ path, quantization }) => quantization ?? fileNameOf(path)))].sort();
   const missing = wanted === undefined ? 'none of the default quantizations' : `no quantization ${wanted}`;
   throw refusal(`${repository} has ${missing}; it has ${listed(names)}`, `choose one, as in hf:${repository}:${names[0]}`);
+}
+
+/** The path of the vision projector in the model's folder, or else in the nearest folder above it. */
+export function chooseProjector(paths: readonly string[], model: string): string | undefined {
+  const folderOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
+  const rankOf = (path: string): number => PROJECTOR_TYPES.toReversed().indexOf(quantizationOf(path) ?? '');
+  return paths
+    .filter((path) => /mmproj[^/]*\.gguf$/i.test(path) && model.startsWith(folderOf(path)))
+    .sort((a, b) => folderOf(b).length - folderOf(a).length || rankOf(b) - rankOf(a))[0];
 }
 
 function candidatesOf(paths: readonly string[]): Candidate[] {

@@ -42,6 +42,10 @@ export interface ReplicaReport {
   /** Of a ready replica, if its agent reports them: its parallel sequences, and the main memory that it takes beside its GPUs. */
   readonly sequences?: number | undefined;
   readonly cpuBytes?: number | undefined;
+  /** While it is downloading or loading: the finished share of that step, from 0 to 1, if the agent reports it. */
+  readonly progress?: number;
+  /** Why it failed. */
+  readonly reason?: string;
 }
 
 /** Who wants a replica: a generation, for a key, not on these devices. */
@@ -108,7 +112,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
     memoryBytes: number;
     engine?: ModelEngine | null;
     reason?: string;
-    /** Of the file that it fetches. */
+    /** The bytes of the file that it has downloaded, or loaded. */
     receivedBytes?: number | undefined;
     sequences?: number | undefined;
     cpuBytes?: number | undefined;

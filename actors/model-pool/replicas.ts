@@ -11,6 +11,7 @@ import { deliveryOf } from './model-delivery.ts';
 import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
 import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, mayLoad, RETRY_MS, type Replica, retired, retryAt } from './model-pool.state.ts';
+import { replicaReport } from './replica-report.ts';
 import { WarmPrompts } from './warm-prompts.ts';
 
 /** A replica that may be tried again within this time is worth waiting for. */
@@ -34,6 +35,8 @@ export type Entry = Replica & {
   cpuBytes?: number | undefined;
   /** Of its last load. */
   arrival: Arrival;
+  /** The bytes of the file that it has downloaded or loaded, as last reported. */
+  doneBytes?: number | undefined;
   /** So it says: it need not fetch it. */
   hasFile: boolean;
   crashes: number;
@@ -229,6 +232,7 @@ export class Replicas {
     const { context, services, model, changed } = this.#args;
     entry.state = 'loading';
     entry.arrival = this.#arrival();
+    entry.doneBytes = undefined;
     services.log.info({ model: model.name, device: entry.device }, 'loading model');
     const order = { model: model.name, sha256: model.sha256, pool: context.self, ...this.#needAt(entry.device) };
     if (this.stored === null) return void entry.ref.loadModel(order);
@@ -245,6 +249,9 @@ export class Replicas {
 
   /** What a device says of its replica. */
   state(entry: Entry, { state, reason = 'unknown', receivedBytes, sequences, cpuBytes }: StateOfReplica): void {
+    entry.doneBytes = receivedBytes;
+    // A report of the engine's progress changes no state, and does not extend the time that a load may take.
+    if (state === 'loading' && receivedBytes !== undefined) return;
     entry.sequences = sequences;
     entry.cpuBytes = cpuBytes;
     if (sequences !== undefined && sequences !== entry.capacity) {
@@ -341,15 +348,7 @@ export class Replicas {
       minBytes: needed,
       fitsOn: fitting.map((d) => d.name).sort(),
       fitsGpusOf: fitting.flatMap((d) => (this.#gpusHold(d.device) ? [d.name] : [])).sort(),
-      replicas: this.all.map(({ device, state, memoryBytes, engine, active, sequences, cpuBytes }) => ({
-        device,
-        state,
-        memoryBytes,
-        engine,
-        active,
-        sequences,
-        cpuBytes,
-      })),
+      replicas: this.all.map((entry) => replicaReport(entry, (this.stored ?? model).size)),
       room: {
         waiting,
         slots: new Map(this.open.map(({ device, capacity }) => [device, capacity])),

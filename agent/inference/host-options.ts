@@ -25,6 +25,8 @@ export interface InferenceHostOptions {
   readonly environment?: Readonly<Record<string, string | undefined>>;
   readonly log: HostLog;
   onState(state: ModelState, memoryBytes: number, reason?: string): void;
+  /** Called while the model is loading, with the share of the weights that is read. Only the built-in engine reports it. */
+  onLoadProgress?(share: number): void;
   /** Default: node-llama-cpp in a process of its own. */
   readonly engine?: StartEngine | undefined;
   /** What the file must hash to; anything else is not loaded. Default: what `file` says. */

@@ -89,6 +89,8 @@ export type GenerationEnd = z.infer<typeof GenerationEnd>;
 export const FromHost = z.discriminatedUnion('type', [
   /** What loading will take, before it begins. */
   z.strictObject({ type: z.literal('estimated'), memoryBytes: Count }),
+  /** The share of the weights that the engine has read. */
+  z.strictObject({ type: z.literal('loadProgress'), share: z.number().min(0).max(1) }),
   z.strictObject({ type: z.literal('loaded'), memoryBytes: Count, contextSize: z.number().int().positive() }),
   z.strictObject({ type: z.literal('loadFailed'), reason: Reason }),
   /** The loaded model takes more than it did: what it was asked for the first time needed a context of its own. */

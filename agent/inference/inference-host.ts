@@ -148,6 +148,8 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     switch (message.type) {
       case 'estimated':
         return options.onState('loading', message.memoryBytes);
+      case 'loadProgress':
+        return own.phase === 'loading' ? options.onLoadProgress?.(message.share) : undefined;
       case 'loaded':
         memoryBytes = message.memoryBytes;
         return own.loaded.resolve();

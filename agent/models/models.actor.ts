@@ -64,6 +64,8 @@ interface Coming {
   wanted: LoadOrder | null;
 }
 
+const PROGRESS_EVERY_MS = 500;
+
 /** Loads, serves and unloads the offered models; each loaded one is an inference host process. */
 export const modelsActor = defineActor({
   protocol: ModelsProtocol,
@@ -101,6 +103,7 @@ export const modelsActor = defineActor({
     });
 
     function serve(model: string, offer: OfferedModel | OfferedUpstream, use: ModelUse): Served {
+      let reported = { at: 0, memoryBytes: 0 };
       const inference = createInferenceHost({
         host,
         ...('engine' in offer
@@ -113,7 +116,14 @@ export const modelsActor = defineActor({
         log,
         // Another one may have its name by now.
         onState(state, memoryBytes, reason) {
+          reported = { at: host.clock.now(), memoryBytes };
           if (hosts.get(model)?.inference === inference) tellState(model, state, memoryBytes, reason);
+        },
+        onLoadProgress(share) {
+          if ('engine' in offer || hosts.get(model)?.inference !== inference || host.clock.now() - reported.at < PROGRESS_EVERY_MS) return;
+          reported.at = host.clock.now();
+          const receivedBytes = Math.round(share * offer.file.size);
+          send({ type: 'modelState', model, state: 'loading', memoryBytes: reported.memoryBytes, receivedBytes });
         },
       });
       const served = { offer, use, inference };

@@ -6,12 +6,14 @@ import { kindOf } from '#contract/inference/model-kind.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 
 import { withGrid } from './job-commands.ts';
+import { arrivalsOf, untilLoaded } from './load-model.ts';
 import { modelSettingsCommand, settingsText } from './model-settings.ts';
 import { pullCommand } from './pull/pull-command.ts';
 import { clientOf, type GridOptions } from './settings.ts';
 
 interface LoadOptions extends GridOptions {
   readonly device?: string;
+  readonly wait?: boolean;
 }
 
 export function modelCommands(program: Command): void {
@@ -25,6 +27,8 @@ export function modelCommands(program: Command): void {
 
   withGrid(models.command('load').argument('<name>').description('load a model now instead of on its first request'))
     .option('--device <id>', 'load it on this device, even if it is loaded elsewhere (default: the best device)')
+    .option('--wait', 'show progress until the model is ready (default on a terminal)')
+    .option('--no-wait', 'return as soon as the load has started')
     .action(async (name: string, options: LoadOptions) => act(name, 'load', options));
 
   withGrid(models.command('unload').argument('<name>').description('unload a model to free its memory; the next request loads it again'))
@@ -62,7 +66,7 @@ function sayModels(models: readonly ModelReport[]): void {
       gib(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
       needsOf(m),
       contextOf(m),
-      `${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`,
+      [`${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`, ...arrivalsOf(m.replicas)].join(', '),
       m.stored ? fitsOn(m) || 'no connected device' : 'where the file lies',
       ...(hasSettings ? [settingsText(m) || null] : []),
     ]),
@@ -86,7 +90,11 @@ function contextOf({ contextSize, facts }: ModelReport): string {
 
 async function act(name: string, action: 'load' | 'unload', options: LoadOptions): Promise<void> {
   const body = options.device === undefined ? {} : { device: options.device };
-  const model = (await clientOf(options).post(`/api/models/${encodeURIComponent(name)}/${action}`, body)) as ModelReport;
+  const client = clientOf(options);
+  const started = (await client.post(`/api/models/${encodeURIComponent(name)}/${action}`, body)) as ModelReport;
+  // Existing scripts rely on a load that returns at once.
+  const waits = action === 'load' && (options.wait ?? process.stderr.isTTY);
+  const model = waits ? await untilLoaded(client, started.name, options.device) : started;
   if (options.json) sayJson(model);
   else sayModels([model]);
 }

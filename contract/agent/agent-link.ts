@@ -395,7 +395,7 @@ export const FromAgent = z.discriminatedUnion('type', [
     /** Of a ready model whose order in this session had a plan: its parallel sequences, and the main memory that it takes beside its GPUs. */
     sequences: z.number().int().min(1).max(4096).optional(),
     cpuBytes: z.number().int().positive().optional(),
-    /** Bytes that are here already, while it downloads. */
+    /** The bytes of the file that the agent has downloaded, or in state `loading`, that the engine has read. */
     receivedBytes: z.number().int().nonnegative().optional(),
     reason: z.string().max(2000).optional(),
   }),

@@ -143,5 +143,9 @@ export interface ModelReport {
     /** Of a ready replica, if its agent reports them: its parallel sequences, and the main memory that it takes beside its GPUs. */
     readonly sequences?: number | undefined;
     readonly cpuBytes?: number | undefined;
+    /** While it is downloading or loading: the finished share of that step, from 0 to 1, if the agent reports it. */
+    readonly progress?: number;
+    /** Why it failed. */
+    readonly reason?: string;
   }[];
 }

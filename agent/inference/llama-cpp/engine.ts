@@ -69,6 +69,8 @@ export interface EngineOptions {
   readonly log: (level: 'info' | 'warn', text: string) => void;
   /** The loaded model takes more than it did: so many bytes in all. */
   readonly grown: (memoryBytes: number) => void;
+  /** Receives the share of the weights that is loaded, from 0 to 1. */
+  readonly onLoadProgress: (share: number) => void;
 }
 
 /** The engine itself, started but without a model. One per process: parts of llama.cpp are global. */
@@ -103,12 +105,12 @@ async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
   return bytesOf([own, { ram: cache.cpuRam, vram: cache.gpuVram }], options);
 }
 
-async function load(llama: Llama, given: LoadOptions, { evaluating, grown }: EngineOptions): Promise<LoadedModel> {
+async function load(llama: Llama, given: LoadOptions, { evaluating, grown, onLoadProgress }: EngineOptions): Promise<LoadedModel> {
   const { adapter, offload, kvCache = 'f16' } = given;
   const purpose = readModelPurpose(given.modelPath);
   // The ledger has given it room on its GPUs for these layers. Metal works in the machine's memory and may have less of that than there is.
   const layers = given.gpu === 'cuda' || given.gpu === 'vulkan' ? { gpuLayers: offload?.gpuLayers ?? ('max' as const) } : {};
-  const model = await llama.loadModel({ modelPath: given.modelPath, checkTensors: true, ...layers });
+  const model = await llama.loadModel({ modelPath: given.modelPath, checkTensors: true, onLoadProgress, ...layers });
   try {
     const template = createChatTemplate(model);
     // What reads texts as a whole has a table of places, and the engine would read behind its end.

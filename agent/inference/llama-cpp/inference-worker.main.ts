@@ -44,6 +44,7 @@ export async function serve({ control, stream }: WorkerPorts): Promise<void> {
   const evaluating = new Evaluating(host, (count, computes) => send({ type: 'tick', evaluating: count, computes }));
   const log = (level: 'info' | 'warn', text: string): void => send({ type: 'log', level, text: text.slice(0, 2000) });
   const grown = (memoryBytes: number): void => send({ type: 'grown', memoryBytes });
+  const onLoadProgress = (share: number): void => send({ type: 'loadProgress', share: Math.min(share, 1) });
   let engine: Engine | undefined;
   let loaded: LoadedModel | undefined;
   let generations: Generations | undefined;
@@ -52,7 +53,8 @@ export async function serve({ control, stream }: WorkerPorts): Promise<void> {
   process.on('uncaughtException', (error) => send({ type: 'defect', reason: shortReason(error) }));
   process.on('unhandledRejection', (error) => send({ type: 'defect', reason: shortReason(error) }));
 
-  const start = async (gpu: LoadOptions['gpu']): Promise<Engine> => (engine ??= await startEngine(gpu, { host, evaluating, log, grown }));
+  const start = async (gpu: LoadOptions['gpu']): Promise<Engine> =>
+    (engine ??= await startEngine(gpu, { host, evaluating, log, grown, onLoadProgress }));
 
   const api: WorkerControl = {
     estimate: async (options) => (await start(options.gpu)).estimate(options),

@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { download, type Download, forget } from '#actors/model-download/download.ts';
 import { serveFile, type FileServer } from '#tests/support/file-server.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import { refuseTruncationByHandle } from '#tests/support/windows-files.ts';
 
 const MIB = 1024 * 1024;
 const file = randomBytes(3 * MIB);
@@ -44,7 +45,7 @@ describe('a download', () => {
   it('brings the file and its hash', async () => {
     const seen: number[] = [];
     expect(await download(order({ onProgress: (received) => seen.push(received) }))).toEqual({ sha256, size: file.length });
-    expect(readFileSync(part)).toEqual(file);
+    expect(readFileSync(part).equals(file)).toBe(true);
     expect(seen.at(-1)).toBe(file.length);
     await forget(part);
     expect(existsSync(part) || existsSync(`${part}.json`)).toBe(false);
@@ -106,7 +107,8 @@ describe('a download', () => {
     expect(await download(order())).toEqual({ sha256: other, size: 2 * MIB });
   });
 
-  it('is not put together of two files when the server gets another one while it goes on', async () => {
+  it('is not put together of two files when the server gets another one while it goes on, also on Windows', async () => {
+    await refuseTruncationByHandle();
     server.cutAfter = MIB;
     const next = randomBytes(file.length);
     const onProgress = (received: number): void => {
@@ -115,7 +117,7 @@ describe('a download', () => {
       server.cutAfter = undefined;
     };
     expect(await download(order({ onProgress }))).toEqual({ sha256: createHash('sha256').update(next).digest('hex'), size: next.length });
-    expect(readFileSync(part)).toEqual(next);
+    expect(readFileSync(part).equals(next)).toBe(true);
   });
 
   it('takes the hash that a hub names, and refuses a file that has another', async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { parseModelSource } from '#actors/model-download/model-source.ts';
+import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';
 
 describe('where a model comes from', () => {
   it('reads the name of a file of a hub, with its revision and its folders', () => {
@@ -10,6 +10,22 @@ describe('where a model comes from', () => {
       name: 'Qwen3-8B-Q4_K_M',
     });
     expect(parseModelSource('hf:a/b/q8/x.gguf@v1.2', 'http://mirror:8080').url).toBe('http://mirror:8080/a/b/resolve/v1.2/q8/x.gguf');
+  });
+
+  it.each([
+    ['hf:Qwen/Qwen3-8B-GGUF', { repository: 'Qwen/Qwen3-8B-GGUF', revision: 'main', quantization: undefined, name: 'Qwen3-8B' }],
+    ['hf:a/b:Q8_0@refs/pr/1', { repository: 'a/b', revision: 'refs/pr/1', quantization: 'Q8_0', name: 'b:Q8_0' }],
+    ['https://hf.co/a/b/tree/v1', { hubUrl: 'https://huggingface.co', repository: 'a/b', revision: 'v1' }],
+    ['hf:a/b/x-00001-of-00003.gguf@refs/pr/1', { url: expect.stringContaining('/a/b/resolve/refs%2Fpr%2F1/x-00001'), name: 'x' }],
+    ['https://huggingface.co/a/b/blob/main/blob/x.gguf', { url: 'https://huggingface.co/a/b/resolve/main/blob/x.gguf' }],
+    ['https://files.example/a/b/blob/main/x.gguf', { url: 'https://files.example/a/b/blob/main/x.gguf' }],
+  ])('reads %s', (text, source) => {
+    expect(parseModelSource(text)).toMatchObject(source);
+  });
+
+  it('takes an empty HF_ENDPOINT as unset, ignores its trailing slash, and names it when it is invalid', () => {
+    expect([hubOf('', ''), hubOf('http://mirror/hf/').url]).toEqual([{ url: 'https://huggingface.co' }, 'http://mirror/hf']);
+    expect(() => parseModelSource('hf:a/b', hubOf('mirror.example').url)).toThrow('HF_ENDPOINT');
   });
 
   it('reads an address', () => {
@@ -29,6 +45,8 @@ describe('where a model comes from', () => {
     'hf:a/b/c.gguf@../main',
     'hf:a//c.gguf',
     'file:///etc/model.gguf',
+    'https://a/%ff.gguf',
+    'hf:a/b:',
     'ftp://a/b.gguf',
     'https://a/b.bin',
     'https://a/a%20b.gguf',

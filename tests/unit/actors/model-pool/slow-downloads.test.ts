@@ -263,3 +263,21 @@ describe('who waits for a machine to cool down', () => {
     });
   });
 });
+
+it('a pool reports the progress of a download and of a load', () =>
+  withSystem(async (stage) => {
+    const { pool, connect } = await (await setUp(stage)).coordinator('only');
+    await connect('a', { memoryGib: 16, bytesPerSecond: () => SIZE / 4 });
+    const replicaAfter = async (ms: number): Promise<unknown> => {
+      await stage.host.advance(ms);
+      const report = pool.report(undefined, ASK);
+      await stage.host.settle();
+      return (await report).replicas[0];
+    };
+    await pool.load({ device: 'a' }, ASK);
+    expect(await replicaAfter(2_500)).toMatchObject({ state: 'downloading', progress: 0.5 });
+    expect(await replicaAfter(2_000)).not.toHaveProperty('progress');
+    pool.state({ device: 'a', state: 'loading', memoryBytes: 0, receivedBytes: SIZE / 10 });
+    expect(await replicaAfter(0)).toMatchObject({ state: 'loading', progress: 0.1 });
+    expect(await replicaAfter(LOAD_MS)).toEqual({ device: 'a', state: 'ready', memoryBytes: 6, engine: null, active: 0 });
+  }));

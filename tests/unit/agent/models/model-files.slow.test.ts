@@ -16,6 +16,7 @@ import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { randomAdapter, recitingAdapter } from '#tests/support/gguf/tiny-adapter.ts';
 import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import { refuseTruncationByHandle } from '#tests/support/windows-files.ts';
 
 const CHUNK = 8 * 1024 * 1024;
 
@@ -69,6 +70,11 @@ const fetchModel = (bytes: Uint8Array = model, by = files) => {
 const hashes = (bytes: Uint8Array) => ({ file: expect.objectContaining({ sha256: sha256Of(bytes), size: bytes.length }) });
 
 describe('model files that the grid gives', () => {
+  it('could not be fetched on Windows', async () => {
+    await refuseTruncationByHandle();
+    expect(await fetchModel()).toMatchObject(hashes(model));
+  });
+
   it('are fetched, checked and there again after a start', async () => {
     expect(await fetchModel()).toMatchObject({ name: 'tiny', contextSize: 512, ...hashes(model) });
     expect(progress).toEqual([0, CHUNK, 2 * CHUNK, model.length]);

@@ -58,7 +58,7 @@
   {:else if chosen === undefined && view.current.problem}
     <!-- Whether there are any is not known. -->
   {:else if chosen === undefined}
-    <Empty title="No models yet" apiKey={session.key} commands={['npm run corpgrid -- models pull hf:OWNER/REPOSITORY/FILE.gguf --name my-model']}>
+    <Empty title="No models yet" apiKey={session.key} commands={['npm run corpgrid -- models pull hf:OWNER/REPOSITORY --name my-model']}>
       The grid stores one copy of each model. Devices with enough memory download it on the first request and serve it to any OpenAI client. The source can also be a URL or a local file.
     </Empty>
   {:else}

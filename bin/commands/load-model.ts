@@ -1,0 +1,41 @@
+import { showFollowing } from '#bin/terminal/progress.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
+import { GridError } from '#runtime/errors.ts';
+import { follow } from '#sdk/client/follow.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+
+type Replica = ModelReport['replicas'][number];
+
+/** The replicas that are on their way, as in `downloading 42 %, loading`. */
+export function arrivalsOf(replicas: readonly Replica[]): string[] {
+  return replicas
+    .filter(isArriving)
+    .map(({ state, progress }) => (progress === undefined ? state : `${state} ${Math.floor(100 * progress)} %`));
+}
+
+/**
+ * Shows the progress of a load until a replica is ready.
+ *
+ * @param device the id of the device to wait for; undefined: any
+ * @throws GridError MODEL_FAILED when no replica is ready or on its way any more
+ */
+export async function untilLoaded(client: GridClient, name: string, device: string | undefined): Promise<ModelReport> {
+  const replicasOf = ({ replicas }: ModelReport): Replica[] => replicas.filter((replica) => (device ?? replica.device) === replica.device);
+  const isReady = (model: ModelReport): boolean => replicasOf(model).some(({ state }) => state === 'ready');
+  const poll = async (): Promise<ModelReport> => {
+    const model = ((await client.get('/api/models')) as ModelReport[]).find((listed) => listed.name === name);
+    if (model === undefined) throw new GridError('MODEL_FAILED', `${name} was removed while it was being loaded`);
+    return model;
+  };
+  const model = await showFollowing(
+    (now: ModelReport) => `${name}: ${isReady(now) ? 'ready' : arrivalsOf(replicasOf(now)).join(', ') || 'not loaded'}`,
+    (listener) => follow(poll, (now) => isReady(now) || !replicasOf(now).some(isArriving), listener),
+  );
+  if (isReady(model)) return model;
+  const reason = replicasOf(model).find(({ state }) => state === 'failed')?.reason ?? 'it was unloaded, or its device disconnected';
+  throw new GridError('MODEL_FAILED', `${name} could not be loaded: ${reason}`, { fix: 'see the log of the device’s agent' });
+}
+
+function isArriving({ state }: Replica): boolean {
+  return state === 'downloading' || state === 'loading';
+}
