@@ -4,7 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { type Attempt, get, type HttpSession, withRetries } from './http-session.ts';
 import { type ModelSource, type RepositorySource, resolveUrl } from './model-source.ts';
-import { chooseModelFile } from './quantizations.ts';
+import { chooseModelFile, chooseProjector } from './quantizations.ts';
 
 /** A page of `GET /api/models/{repository}/tree/{revision}` (https://huggingface.co/docs/hub/api). */
 const TreePage = z.array(z.object({ type: z.string(), path: z.string() }));
@@ -13,16 +13,31 @@ const TreePage = z.array(z.object({ type: z.string(), path: z.string() }));
 const MAX_PAGES = 100;
 const MAX_PAGE_BYTES = 16 * 1024 ** 2;
 
+export interface RemoteFile {
+  readonly url: string;
+  /** Its path, if it was chosen from a repository. */
+  readonly file?: string;
+}
+
 /**
- * The URL to download. For a repository, it lists the files and also returns the path of the chosen one.
+ * The file to download. From a repository, that is a model with its projector if it has one, or with `asProjector` only the projector.
  *
  * @throws GridError BAD_REQUEST when the repository is not accessible or has no matching file; MODEL_FAILED when the hub fails
  */
-export async function resolveSource(session: HttpSession, source: ModelSource): Promise<{ url: string; file?: string }> {
+export async function resolveSource(
+  session: HttpSession,
+  source: ModelSource,
+  asProjector = false,
+): Promise<RemoteFile & { readonly projector?: RemoteFile }> {
   if ('url' in source) return { url: source.url };
   const { hubUrl, repository, revision, quantization } = source;
-  const file = chooseModelFile(repository, await listFiles(session, source), quantization);
-  return { url: resolveUrl(hubUrl, repository, revision, file), file };
+  const remote = (file: string): RemoteFile => ({ url: resolveUrl(hubUrl, repository, revision, file), file });
+  const paths = await listFiles(session, source);
+  const model = chooseModelFile(repository, paths, quantization);
+  const projector = chooseProjector(paths, model);
+  if (!asProjector) return { ...remote(model), ...(projector !== undefined && { projector: remote(projector) }) };
+  if (projector !== undefined) return remote(projector);
+  throw new GridError('BAD_REQUEST', `${repository} has no projector (mmproj) file`, { path: 'source', fix: 'give the projector’s file' });
 }
 
 async function listFiles(session: HttpSession, { hubUrl, repository, revision }: RepositorySource): Promise<string[]> {

@@ -17,7 +17,7 @@ import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
 import { missingRoom } from './disk-room.ts';
 import { downloadModel } from './download-model.ts';
 import type { HttpSession } from './http-session.ts';
-import { resolveSource } from './hub-repository.ts';
+import { type RemoteFile, resolveSource } from './hub-repository.ts';
 import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from './inspect-object.ts';
 import { ModelDownloadProtocol, type Uploader } from './model-download.protocol.ts';
 import { refreshHeaders } from './refresh-headers.ts';
@@ -112,7 +112,6 @@ export const modelDownloadActor = defineActor({
     }
 
     async function fetchModel(id: string, wanted: PullModel & { name: string }, source: ModelSource): Promise<StoredModelRow> {
-      const { name, sha256, base } = wanted;
       const session: HttpSession = {
         hub,
         signal: stopping.signal,
@@ -120,8 +119,29 @@ export const modelDownloadActor = defineActor({
         random: () => host.random(),
         onRateLimit: (ms) => void update(id, { resumesAt: ms === null ? undefined : context.clock.wall() + ms }),
       };
-      const { url, file: chosen } = await resolveSource(session, source);
-      if (chosen !== undefined) update(id, { file: chosen });
+      const { projector, ...remote } = await resolveSource(session, source, wanted.asProjector);
+      const row = await fetchFile(id, session, wanted, remote);
+      if (projector === undefined || wanted.withProjector === false || wanted.base !== undefined) return row;
+      try {
+        return await fetchFile(id, session, { source: wanted.source, name: row.name, asProjector: true }, projector);
+      } catch (error) {
+        if (!(error instanceof GridError)) throw error;
+        const reason = `${row.name} is stored without its projector ${projector.file}: ${error.message}`;
+        // Such as a projector for audio. The model still serves text.
+        if (error.code === 'BAD_MODEL') update(id, { reason });
+        else throw new GridError(error.code, reason, { fix: `pull it again with --projector ${wanted.source}`, cause: error });
+        return row;
+      }
+    }
+
+    async function fetchFile(
+      id: string,
+      session: HttpSession,
+      wanted: PullModel & { name: string },
+      { url, file: chosen }: RemoteFile,
+    ): Promise<StoredModelRow> {
+      const { name, sha256, base } = wanted;
+      update(id, { state: 'downloading', received: 0, size: null, ...(chosen !== undefined && { file: chosen }) });
       const file = await downloadModel(session, {
         url,
         sha256,
@@ -135,7 +155,10 @@ export const modelDownloadActor = defineActor({
           await objects.put(bytes, ref);
         },
       });
-      const row = await keep({ ...wanted, file }, wanted.source);
+      const row = await keep({ ...wanted, file }, wanted.source).catch(async (error: unknown) => {
+        if (error instanceof GridError && error.code === 'BAD_MODEL') await deletePartialFiles(folder, name);
+        throw error;
+      });
       await deletePartialFiles(folder, name);
       return row;
     }

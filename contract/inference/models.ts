@@ -30,6 +30,8 @@ export const PullModel = z.strictObject({
   contextSize: ContextSize.optional(),
   ...Adapting,
   ...AsProjector,
+  /** False: do not download the projector that the repository has for the model. */
+  withProjector: z.boolean().optional(),
 });
 export type PullModel = z.infer<typeof PullModel>;
 
@@ -99,6 +101,7 @@ export interface PullReport {
   readonly received: number;
   /** Null until the server said it. */
   readonly size: number | null;
+  /** Why it failed; for a pull that is done, what it left out. */
   readonly reason: string | null;
   readonly fix: string | null;
   /** The file that was chosen from a repository; the first part of a multi-part model. */

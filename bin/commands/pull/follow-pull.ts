@@ -1,4 +1,5 @@
 import { gib } from '#bin/terminal/gib.ts';
+import { shown } from '#bin/terminal/print.ts';
 import { showFollowing } from '#bin/terminal/progress.ts';
 import type { PullReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -15,6 +16,7 @@ export async function followPull(client: GridClient, { id }: PullReport, doing: 
     (pull: PullReport) => pullLine(pull, doing),
     (listener) => follow(poll, ({ state }) => state === 'done' || state === 'failed', listener),
   );
+  if (report.state === 'done' && report.reason !== null) process.stderr.write(shown(`corpgrid: ${report.reason}\n`));
   if (report.state !== 'failed') return report.name;
   const code = BAD_INPUT.find((known) => known === report.code) ?? 'MODEL_FAILED';
   throw new GridError(code, report.reason ?? 'the model could not be pulled', report.fix === null ? {} : { fix: report.fix });

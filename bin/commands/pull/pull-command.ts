@@ -16,7 +16,7 @@ interface PullOptions extends GridOptions {
   readonly base?: string;
   readonly scale?: number;
   readonly context?: string;
-  readonly projector?: string;
+  readonly projector?: string | false;
 }
 
 const SOURCES =
@@ -31,6 +31,7 @@ export function pullCommand(models: Command, sayModels: (models: readonly ModelR
     .option('--base <model>', 'add the file as a LoRA adapter for this base model')
     .option('--scale <number>', 'scale of the adapter (default: 1)', parseScale)
     .option('--projector <source>', 'the projector (mmproj) file with which the model reads images: a file, an address or an hf: path')
+    .option('--no-projector', 'do not download the projector that an hf:OWNER/REPOSITORY has for the model')
     .action(async (source: string, options: PullOptions) => {
       const model = await pull(source, options);
       if (options.json) sayJson(model);
@@ -43,8 +44,8 @@ async function pull(source: string, options: PullOptions): Promise<ModelReport> 
   const contextSize = options.context === undefined ? undefined : parseWhole(options.context, '--context', 64, 1_048_576);
   // Undefined fields are not sent.
   const wanted = { source, name: options.name, sha256: options.sha256, contextSize, base: options.base, scale: options.scale };
-  const name = await addFile(client, wanted);
-  if (options.projector !== undefined) await addFile(client, { source: options.projector, name, asProjector: true });
+  const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false });
+  if (typeof options.projector === 'string') await addFile(client, { source: options.projector, name, asProjector: true });
   const model = ((await client.get('/api/models')) as ModelReport[]).find((m) => m.name === name);
   if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
   return model;

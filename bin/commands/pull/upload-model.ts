@@ -12,7 +12,8 @@ import { followPull } from './follow-pull.ts';
 import { openLocalModel } from './local-model.ts';
 
 /** Uploads a model from this machine and returns its name. Everything that is quick to check is checked before the weights are read. */
-export async function uploadModel(client: GridClient, { source, sha256, ...wanted }: PullModel): Promise<string> {
+export async function uploadModel(client: GridClient, given: PullModel): Promise<string> {
+  const { source, sha256, withProjector: _withProjector, ...wanted } = given;
   if (wanted.scale !== undefined && wanted.base === undefined) {
     throw new GridError('BAD_REQUEST', 'a scale applies only to an adapter', {
       path: '--scale',

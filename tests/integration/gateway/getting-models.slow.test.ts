@@ -10,9 +10,10 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { tinyProjector } from '#tests/support/gguf/tiny-projector.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { HUB_TOKEN, type HubDouble, startHubDouble } from '#tests/support/hub-double.ts';
-import { writeModelFolder } from '#tests/support/safetensors/model-folder.ts';
+import { CHAT_TEMPLATE, writeModelFolder } from '#tests/support/safetensors/model-folder.ts';
 
 /** llama.cpp's own tool, which is installed beside its server. */
 const GGUF_SPLIT = (process.env['CORPGRID_LLAMA_SERVER'] ?? 'llama-server').replace(/llama-server$/, 'llama-gguf-split');
@@ -68,6 +69,21 @@ describe('getting models', () => {
     });
   });
 
+  it('brings the projector of a repository, unless it is not wanted or does not fit', async () => {
+    const [fitting, unfit] = [encodeGguf(tinyProjector()), encodeGguf(tinyProjector({ width: 8 }))];
+    const model = { 'm-Q8_0.gguf': readFileSync(whole) };
+    hub.repositories.set('acme/vision', { files: { ...model, 'mmproj-F32.gguf': unfit, 'mmproj-F16.gguf': fitting } });
+    hub.repositories.set('acme/unfit', { files: { ...model, 'mmproj-F16.gguf': unfit } });
+    const projector = { sha256: sha256Hex(fitting) };
+    expect(await pull('hf:acme/vision')).toMatchObject({ name: 'vision', projector });
+    expect(await pull('hf:acme/vision', '--name', 'text', '--no-projector')).toMatchObject({ projector: null });
+    expect(await pull('hf:acme/vision', '--name', 'text', '--projector', 'hf:acme/vision')).toMatchObject({ projector });
+    expect(await grid.corpgrid('models', 'pull', 'hf:acme/unfit')).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining('unfit is stored without its projector mmproj-F16.gguf'),
+    });
+  });
+
   it('joins local parts, given one of them or their folder', async () => {
     const [, second = ''] = split('local');
     const sha256 = sha256Hex(readFileSync(whole));
@@ -83,12 +99,13 @@ describe('getting models', () => {
   it('converts a safetensors folder, loads it with progress, and chats with its template', async () => {
     const folder = path.join(grid.folder, 'Qwen3-tiny');
     writeModelFolder(folder, { config: { architectures: ['Qwen3ForCausalLM'], head_dim: 32 }, type: 'BF16', shards: 2 });
+    writeFileSync(path.join(folder, 'chat_template.jinja'), CHAT_TEMPLATE.replace('}}\n', '}}:\n').replace('assistant', 'assistant:'));
     expect(await pull(`${folder}/`)).toMatchObject({ name: 'Qwen3-tiny', facts: { architecture: 'qwen3', hasChatTemplate: true } });
     const loaded = await grid.corpgrid('models', 'load', 'Qwen3-tiny', '--wait', '--json');
     expect(loaded).toMatchObject({ code: 0, stderr: expect.stringMatching(/^Qwen3-tiny: (downloading|loading)[^]*ready\n$/) });
     expect(JSON.parse(loaded.stdout)).toMatchObject({ replicas: [{ state: 'ready' }] });
-    // Three control tokens, "user\n", "he" "ll" "o", "\n" and "assistant\n".
-    expect((await chat('Qwen3-tiny')).usage).toMatchObject({ prompt_tokens: 3 + 5 + 3 + 1 + 10 });
+    // Three control tokens, "user:\n", "he" "ll" "o", "\n" and "assistant:\n".
+    expect((await chat('Qwen3-tiny')).usage).toMatchObject({ prompt_tokens: 3 + 6 + 3 + 1 + 11 });
   });
 
   it('reports why a model could not be loaded', async () => {
