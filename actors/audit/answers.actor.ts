@@ -13,17 +13,7 @@ import type { DeviceRow } from '#store/rows.ts';
 
 import { falsehoodOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';
-import {
-  disputed,
-  engineOf,
-  judge,
-  toleranceBetween,
-  UNLIKE,
-  whyNotMore,
-  type Judgement,
-  type Opinion,
-  type Tolerance,
-} from './judgement.ts';
+import { disputed, engineOf, judge, toleranceBetween, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
 import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
 
 /**
@@ -250,9 +240,8 @@ export const answersActor = defineActor({
       const tolerance = async (auditor: string): Promise<Tolerance> => {
         const now = await pool.report(undefined, ASK);
         const replica = now.replicas.find(({ device, state }) => device === auditor && state === 'ready');
-        // A model that a GPU and the CPU share computes like no other replica.
         const isOffloaded = replica?.cpuBytes !== undefined || (engine !== null && traitsOf(receipt.statement.engine).isOffloaded);
-        return isOffloaded ? UNLIKE : toleranceBetween(engine, replica?.engine);
+        return toleranceBetween(engine, replica?.engine, isOffloaded);
       };
       const closely = unlike.length === 0 ? null : await compute(answer, { notOn: [...notOn, ...unlike], readyOnly: true }, tolerance);
       return closely ?? compute(answer, { notOn, readyOnly: answer.quorum === undefined }, tolerance);

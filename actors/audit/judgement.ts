@@ -49,9 +49,12 @@ export function engineOf(signed: string, gpus: Capabilities['gpus']): ModelEngin
   return gpus.find(({ engine }) => engine !== undefined && engine === claimed)?.engine ?? null;
 }
 
-/** @param auditor what its GPUs compute with; null: its processor does; undefined: nobody knows any more */
-export function toleranceBetween(engine: ModelEngine | null, auditor: ModelEngine | null | undefined): Tolerance {
-  return engine === auditor ? ALIKE : UNLIKE;
+/**
+ * @param auditor the engine of the auditor's GPUs; null: it computes on its CPU; undefined: no longer known
+ * @param isOffloaded one of the two has a part of the model in main memory, and so computes like no other replica
+ */
+export function toleranceBetween(engine: ModelEngine | null, auditor: ModelEngine | null | undefined, isOffloaded = false): Tolerance {
+  return engine === auditor && !isOffloaded ? ALIKE : UNLIKE;
 }
 
 /** What one auditor found. */

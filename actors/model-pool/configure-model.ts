@@ -14,14 +14,14 @@ const ASK = { timeoutMs: 10_000 };
  * Changes the settings that `change` names, stores them and notifies the models of all coordinators.
  *
  * @param given the model's name or one of its aliases
- * @returns the model's name
+ * @returns the model's own name and its new settings
  * @throws GridError NOT_FOUND; BAD_REQUEST for a setting that the model cannot have; CONFLICT for an alias that is taken
  */
 export async function configureModel(
   { store, models }: { readonly store: Services['store']; readonly models: ModelsRef },
   given: string,
   change: ConfigureModel,
-): Promise<string> {
+): Promise<ModelSettingsRow> {
   const served = (await models.names(undefined, ASK)).map(({ model }) => model.name);
   const [rows, storedModels] = await refuseWhileAway(() => Promise.all([store.listModelSettings(), store.listStoredModels()]));
   // The settings of a model whose agents are gone can still be changed, so that its aliases can be freed.
@@ -39,7 +39,7 @@ export async function configureModel(
     }),
   );
   models.configured({ name, settings });
-  if (stored === undefined || change.contextSize === undefined) return name;
+  if (stored === undefined || change.contextSize === undefined) return { name, settings };
   const use = { sequences: settings.sequences ?? undefined, kvCache: settings.kvCache };
   const contextSize =
     change.contextSize === 'auto'
@@ -47,7 +47,7 @@ export async function configureModel(
       : change.contextSize;
   const row = await refuseWhileAway(() => store.updateStoredModel(stored, { contextSize }));
   if (row !== null) models.stored(row);
-  return name;
+  return { name, settings };
 }
 
 function changed(before: ModelSettings, change: ConfigureModel): ModelSettings {

@@ -47,9 +47,14 @@ export function modelSettingsCommand(models: Command): void {
     const change = changeOf(options);
     const path = `/api/models/${encodeURIComponent(name)}/settings`;
     const client = clientOf(options);
-    const model = (await (Object.keys(change).length === 0 ? client.get(path) : client.put(path, change))) as ModelReport;
+    const model = (await (Object.keys(change).length === 0 ? client.get(path) : client.put(path, change))) as Pick<
+      ModelReport,
+      'name' | 'settings'
+    > &
+      Partial<ModelReport>;
     if (options.json) sayJson(model);
-    else sayTable(['MODEL', 'CONTEXT', 'SETTINGS'], [[model.name, String(model.contextSize), settingsText(model) || 'defaults']]);
+    else
+      sayTable(['MODEL', 'CONTEXT', 'SETTINGS'], [[model.name, model.contextSize?.toString() ?? null, settingsText(model) || 'defaults']]);
   });
 }
 

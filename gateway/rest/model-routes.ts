@@ -83,8 +83,10 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
   app.put('/api/models/:name/settings', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { name } = parse(ByName, request.params);
-    const pool = await poolOf(await configureModel({ store: services.store, models }, name, parse(ConfigureModel, request.body)));
-    return modelReport(await pool.report(undefined, ASK));
+    const changed = await configureModel({ store: services.store, models }, name, parse(ConfigureModel, request.body));
+    const found = await models.find(changed.name, ASK);
+    // Of a model that no agent offers any more, only the settings are left.
+    return found === null ? changed : modelReport(await found.pool.report(undefined, ASK));
   });
 
   app.post('/api/models/:name/load', async (request) => {

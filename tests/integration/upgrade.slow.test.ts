@@ -3,6 +3,9 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
+import type { ModelReport } from '#contract/inference/models.ts';
+import { SMALL, writeArchitecture } from '#tests/support/gguf/architectures.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { SAME_OWNER_WARNING } from '#contract/receipts/same-owner.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
@@ -23,6 +26,7 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
   let model: string;
   let key: string;
   let oldJob: JobSummary;
+  let oldModel: ModelReport;
   let oldChat: Awaited<ReturnType<typeof chat>>;
   const file = (name: string): string => path.join(grid.folder, name);
 
@@ -69,6 +73,8 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
     oldJob = await json<JobSummary>(released, 'submit', 'job.json');
     await json(released, 'results', oldJob.id, '--out', 'before');
     oldChat = await chat();
+    writeArchitecture(file('windowed.gguf'), 'sliding-window', { ...SMALL, layers: 6, width: 64, hidden: 64, vocabulary: 512 });
+    oldModel = await json<ModelReport>(released, 'models', 'pull', 'windowed.gguf');
     await json(released, 'db', 'export', 'grid.export', '--data', 'data');
 
     expect(await grid.coordinator.stop()).toBe(0);
@@ -98,6 +104,37 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
       for (const program of [released, CORPGRID])
         expect(await json(program, 'verify', 'answer.json', '--grid-key', grid.gridKey)).toMatchObject({ valid: 1, invalid: 0 });
     }
+  });
+
+  it('corrects the estimate of a stored model, keeps its context, and serves it with settings from the released agent', async () => {
+    const report = (url = grid.url): Promise<ModelReport> => json(CORPGRID, 'models', 'set', 'windowed', '--url', url);
+    // Five of its six layers cache 1,536 instead of 4,096 tokens: 25 MiB less, and up to 5 MiB more to compute.
+    await waitUntil(
+      'its header is read again',
+      async () => ((await report()).needsBytes ?? 0) < (oldModel.needsBytes ?? 0) - 20 * 1024 ** 2,
+    );
+    expect([oldModel.contextSize, (await report()).contextSize]).toEqual([4_096, 4_096]);
+    const { settings } = await json<ModelReport>(
+      CORPGRID,
+      'models',
+      'set',
+      'windowed',
+      '--kv-cache',
+      'q8_0',
+      '--sequences',
+      '2',
+      '--alias',
+      'short',
+    );
+    expect(await grid.client.post('/v1/completions', { model: 'short', prompt: 'a', max_tokens: 1, temperature: 0 })).toMatchObject({
+      model: 'windowed',
+    });
+    expect(await json<unknown[]>(released, 'models', 'list')).toHaveLength(2);
+
+    await json(CORPGRID, 'db', 'export', 'settings.export', '--data', 'data');
+    await json(CORPGRID, 'db', 'import', 'settings.export', '--data', 'with-settings');
+    const { url } = await grid.joinCoordinator({ folder: 'with-settings' });
+    expect((await report(url)).settings).toEqual(settings);
   });
 
   it('runs a job from the released CLI on which a released and a current agent agree', async () => {

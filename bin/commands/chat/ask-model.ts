@@ -10,7 +10,7 @@ const QUIET_MS = 1_000;
 async function reasonToWait(client: GridClient, name: string): Promise<string | null> {
   // A key that may not list the models still gets its reply.
   const models = (await client.get('/api/models').catch(() => [])) as ModelReport[];
-  const model = models.find((known) => known.name === name);
+  const model = models.find((known) => known.name === name || known.settings?.aliases.includes(name));
   if (model === undefined) return `waiting for ${name} ...`;
   return model.replicas.some(({ state }) => state === 'ready') ? null : `loading ${name} ...`;
 }

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import { describe, expect, it } from 'vitest';
 
+import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import { FAR } from '#agent/inference/llama-cpp/token-deviation.ts';
@@ -41,11 +42,11 @@ function answer(model: InferenceHost, request: GenerationRequest): Promise<Answe
 }
 
 /** Of all places and the end, and the last one of the likelihoods where the answer has some. */
-function gapsOf(model: InferenceHost, { request, tokens, outcome, likelihoods }: Answer): Promise<number[]> {
+function gapsOf(model: InferenceHost, { request, tokens, outcome, likelihoods }: Answer, kvCache?: KvCacheType): Promise<number[]> {
   const gaps: number[] = [];
   return new Promise((resolve, reject) => {
     model.compute(
-      { generation: randomUUID(), task: { kind: 'audit', request, tokens, outcome, likelihoods } },
+      { generation: randomUUID(), task: { kind: 'audit', request, tokens, outcome, likelihoods, kvCache } },
       {
         tokens: () => expect.unreachable('a task has no tokens'),
         values: (v) => gaps.push(...(v.gaps ?? [])),
@@ -274,5 +275,31 @@ describe('audits of answers', () => {
     expect(stopped.outcome).toBe('stop');
     expect(worst(await gapsOf(model, stopped))).toBeLessThan(NEAR);
     expect(worst(await gapsOf(model, { ...honest, request }))).toBe(FAR);
+  });
+});
+
+describe.each(['q8_0', 'q4_0'] as const)('a quantized KV cache, %s', (kvCache) => {
+  async function replica(type: KvCacheType): Promise<InferenceHost> {
+    const { model } = await modelOnTrial({ wideHeads: true }, { kvCache: type, isDedicated: true });
+    await model.load();
+    return model;
+  }
+
+  it('is audited by its own type only, which accepts an honest completion and finds an altered token', async () => {
+    const [author, auditor, other] = await Promise.all([replica(kvCache), replica(kvCache), replica('f16')]);
+    const honest = await answer(author, { prompt: PROMPT, sampling: sampling() });
+    expect(worst(await gapsOf(auditor, honest, kvCache))).toBeLessThan(NEAR);
+    const altered = { ...honest, likelihoods: undefined, tokens: honest.tokens.with(10, FIRST_BYTE_TOKEN + 1) };
+    expect(worst(await gapsOf(auditor, altered, kvCache))).toBeGreaterThan(1);
+    await expect(gapsOf(other, honest, kvCache)).rejects.toThrow('UNSUPPORTED');
+    await expect(gapsOf(auditor, honest)).rejects.toThrow('UNSUPPORTED');
+  });
+
+  it('resumes a completion on another replica with the same tokens', async () => {
+    const [first, second] = await Promise.all([replica(kvCache), replica(kvCache)]);
+    const request = { prompt: PROMPT, sampling: sampling({ temperature: 1, seed: 7, seedPerPosition: true }) };
+    const { tokens } = await answer(first, request);
+    const rest = await answer(second, { ...request, resume: { tokens: tokens.slice(0, 15), textLength: 0 } });
+    expect(rest.tokens).toEqual(tokens.slice(15));
   });
 });

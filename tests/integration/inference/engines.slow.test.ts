@@ -39,6 +39,15 @@ const program = LLAMA_SERVER;
 // Its protocol is tested without it, too, by what one really said.
 if (program !== undefined) {
   describe('a llama-server', () => {
+    it('generates with a quantized cache', async () => {
+      const modelPath = path.join(await temporaryFolder('engine'), 'wide.gguf');
+      writeTinyLlama(modelPath, { wideHeads: true });
+      const engine = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath), isDedicated: true });
+      const { model, generate } = await modelOnTrial(modelPath, { engine, kvCache: 'q8_0' });
+      await model.load();
+      expect(await generate('Hello').ended).toMatchObject({ outcome: 'length', completionTokens: 40 });
+    });
+
     engineContract(async (): Promise<EngineOnTrial> => {
       const modelPath = await tinyFile();
       const file = await inspectModelFile(modelPath);

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { traitsOf, traitWords } from '#contract/inference/model-settings.ts';
 import {
   ALIKE,
   disputed,
@@ -77,6 +78,14 @@ describe('an audit by another engine', () => {
     expect([between(gpu, 'cuda'), between(processor, null)]).toEqual([ALIKE, ALIKE]);
     expect([between(gpu, null), between(processor, 'cuda'), between(gpu, 'vulkan')]).toEqual([UNLIKE, UNLIKE, UNLIKE]);
     expect([between(gpu, undefined), between(processor, undefined)]).toEqual([UNLIKE, UNLIKE]);
+  });
+
+  it('includes a replica on the same GPU engine that is partly in main memory', () => {
+    const traits = { kvCache: 'q8_0', isOffloaded: true } as const;
+    const signed = ['llama.cpp b1 linux-x64', ...traitWords(traits), 'cuda'].join(' ');
+    expect([traitsOf(signed), traitsOf('llama.cpp b1 linux-x64 cuda')]).toEqual([traits, { kvCache: 'f16', isOffloaded: false }]);
+    expect(engineOf(signed, [CARD])).toBe('cuda');
+    expect(toleranceBetween('cuda', 'cuda', true)).toBe(UNLIKE);
   });
 
   it('is strict with a processor that signs for a GPU which its device never registered, or which computes no models', () => {

@@ -76,6 +76,21 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
     expect(await threadsOf(false)).toBe(String(cores));
   });
 
+  it('is told the cache type and which layers and experts stay in main memory', async () => {
+    const [program, modelPath] = await silentServer('echo "$@"');
+    const line = Promise.withResolvers<string>();
+    const exit = Promise.withResolvers<string>();
+    const start = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath), isDedicated: true });
+    const engine = start({ onMessage() {}, onNonsense() {}, onLine: line.resolve, onExit: exit.resolve });
+    const offload = { gpuLayers: 31, cpuExpertLayers: 12, gpuBytes: 2 ** 30, cpuBytes: 2 ** 30 };
+    engine.send({
+      type: 'load',
+      options: { modelPath, contextSize: 64, sequences: 1, threads: 1, gpu: 'cuda', kvCache: 'q8_0', offload, overheadBytes: 0 },
+    });
+    await exit.promise;
+    expect(await line.promise).toContain('--n-gpu-layers 31 --n-cpu-moe 12 --cache-type-k q8_0 --cache-type-v q8_0');
+  });
+
   it('runs at the priority of the agent on a dedicated machine', async () => {
     const [program, modelPath] = await silentServer('sleep 1000');
     const exit = Promise.withResolvers<string>();
