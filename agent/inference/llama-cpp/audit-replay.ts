@@ -1,5 +1,6 @@
 import { GgmlType, type Token } from 'node-llama-cpp';
 
+import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { type GenerationRequest, type ModelTask, positionSeed } from '#contract/inference/generation.ts';
 
 import { PenaltyHistory } from '../penalty-history.ts';
@@ -40,6 +41,12 @@ const ROUNDING: ReadonlyMap<GgmlType | undefined, Rounding> = new Map([
  * and an auditor reads it as a whole.
  */
 const TO_EIGHT_BITS: Rounding = { place: 0.2, likelihoods: 0.3 };
+/** A quantized cache turns the smallest difference in a key or value into a whole quantization step. Measured as `ROUNDING` was. */
+const CACHE_ROUNDING: Readonly<Record<KvCacheType, Rounding>> = {
+  f16: { place: 0, likelihoods: 0 },
+  q8_0: { place: 0.1, likelihoods: 0.2 },
+  q4_0: { place: 1, likelihoods: 1 },
+};
 /** Share of a distribution that no draw is measurably moved by. */
 const NEGLIGIBLE = 1e-7;
 /** So many of the likeliest that a grammar refuses may have been drawn on another machine where ours drew another token. */
@@ -72,7 +79,9 @@ export function createReplay(
   const text = createAnswerText({ loaded, request, place });
   let grammar = text.thinking ? undefined : ofAnswer;
   const history = new PenaltyHistory(sampling, prompt);
-  const rounding = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
+  const ofWeights = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
+  const ofCache = CACHE_ROUNDING[loaded.options.kvCache ?? 'f16'];
+  const rounding = { place: ofWeights.place + ofCache.place, likelihoods: ofWeights.likelihoods + ofCache.likelihoods };
   // To a grammar an end that only the chat template knows is text: it may have refused the end that was drawn, and allowed another.
   const isAnyEndGood = ofAnswer === undefined || [...text.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
   let position = 0;
