@@ -14,10 +14,12 @@ import { gpuCapabilities, type GpuWish, planGpus } from '#agent/inference/gpu-pl
 import { tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
 import { inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
-import { upstream, upstreamModels } from '#agent/inference/upstream/upstream.ts';
+import { upstreamModels } from '#agent/inference/upstream/upstream-models.ts';
+import { upstream } from '#agent/inference/upstream/upstream.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import type { OfferedModel, OfferedUpstream } from '#agent/models/offered-model.ts';
+import { isProjectorName, withProjectors } from '#agent/models/own-projectors.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { logSandbox } from '#agent/sandbox/log-sandbox.ts';
@@ -142,7 +144,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const modelFolder = path.join(folder.root, 'models');
     const fetched = new ModelFiles({ folder: modelFolder, quotaBytes: 0, inUse: () => new Set() });
     const own = await readModels(options);
-    const others = [...(await fetched.list()), ...(await readUpstreams(options, host))];
+    const loadsProjectors = options.llamaServer !== undefined;
+    const kept = (await fetched.list()).map((model) => (loadsProjectors ? model : { ...model, projector: undefined }));
+    const others = [...kept, ...(await readUpstreams(options, host))];
     const membership = await join(folder.root, key, options);
     joined = true;
     const found = await searching;
@@ -177,6 +181,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       slots: options.slots,
       models,
       takesModels: options.modelsDiskBytes > 0,
+      loadsProjectors,
       sequences,
       gpus: usableGpus,
       site: options.site,
@@ -376,21 +381,26 @@ function sized(model: UnsizedModel, gpus: Capabilities['gpus'], { contextSize, s
   return { ...model, ...defaultUseOf(model.file.header, [{ memoryBytes: memoryBytes(), gpuBytes }], { sequences }) };
 }
 
-async function readModels({ models, log }: AgentOptions): Promise<UnsizedModel[]> {
+async function readModels({ models, llamaServer: program, log }: AgentOptions): Promise<UnsizedModel[]> {
   const offered: UnsizedModel[] = [];
+  const projectors: string[] = [];
   for (const given of models) {
     for (const file of await ggufFiles(given)) {
+      if (isProjectorName(file)) {
+        projectors.push(file);
+        continue;
+      }
       const inspected = await inspectModelFile(file);
       const name = path.basename(file, '.gguf');
       log.info({ model: name, bytes: inspected.size }, 'model offered');
       offered.push({ name, file: inspected });
     }
   }
+  if (program !== undefined) return withProjectors(offered, projectors, log);
+  if (projectors.length > 0) log.warn({ projectors }, 'projectors not used: only an agent with --llama-server reads images');
   return offered;
 }
 
-/** How long an upstream may take to say what it has. */
-const UPSTREAM_MS = 10_000;
 /** Listed for an upstream that does not report its context. The upstream enforces its own limit. */
 const UPSTREAM_CONTEXT = 32_768;
 
@@ -400,19 +410,25 @@ async function readUpstreams(
 ): Promise<OfferedUpstream[]> {
   const offered: OfferedUpstream[] = [];
   for (const url of upstreams) {
-    const ids = await upstreamModels(url, upstreamKey, AbortSignal.timeout(UPSTREAM_MS)).catch((cause: unknown) => {
+    const listed = await upstreamModels(url, upstreamKey).catch((cause: unknown) => {
       throw new GridError('BAD_CONFIGURATION', `the upstream ${url} does not list its models: ${messageOf(cause)}`, {
         path: '--upstream',
         fix: 'give the base URL (ending in /v1) of a running server, and its API key in CORPGRID_UPSTREAM_KEY',
         cause,
       });
     });
-    for (const id of ids) {
-      log.info({ model: id, url }, 'model of an upstream offered');
+    for (const { id, ...traits } of listed) {
+      log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'model of an upstream offered');
       const sha256 = createHash('sha256').update(`upstream:${id}`).digest('hex');
-      const engine = upstream({ host, url, key: upstreamKey, model: id });
+      const engine = upstream({ host, url, key: upstreamKey, model: id, traits });
       // What stands before a slash is whose it is; names of the grid have none.
-      offered.push({ name: (id.split('/').at(-1) ?? id).slice(0, 120), file: { sha256, size: 1 }, contextSize, engine });
+      offered.push({
+        name: (id.split('/').at(-1) ?? id).slice(0, 120),
+        file: { sha256, size: 1 },
+        contextSize: traits.contextSize ?? contextSize,
+        takesImages: traits.takesImages,
+        engine,
+      });
     }
   }
   return offered;

@@ -93,6 +93,12 @@ const TOOLS: readonly Tool[] = [
     files: ['tests/integration/inference/converted-tokens.slow.test.ts'],
   },
   {
+    name: 'ollama',
+    command: process.env['CORPGRID_OLLAMA'] ?? 'ollama',
+    args: ['--help'],
+    without: 'a real Ollama as an upstream (tests/integration/inference)',
+  },
+  {
     name: 'postgresql-15',
     command: '/usr/lib/postgresql/15/bin/postgres',
     args: ['--version'],

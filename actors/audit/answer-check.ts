@@ -1,6 +1,7 @@
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
+import { hasImages } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { requestDigestOf } from '#contract/receipts/request-digest.ts';
+import { imageDigestsOf, requestDigestOf } from '#contract/receipts/request-digest.ts';
 import { answerBytes, type SignedAnswer, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
@@ -38,6 +39,9 @@ export function falsehoodOf({ statement }: SignedAnswer, seen: SeenAnswer): stri
     device: [statement.device, seen.device],
     model: [modelIdentityOf(statement.model, statement.adapter, sha256), seen.model],
     request: [statement.request, requestDigestOf(seen.request, sha256)],
+    'list of images': [statement.images?.join() ?? '', imageDigestsOf(seen.request, sha256).join()],
+    // Only a request with images has no prompt tokens to sign, and is not audited.
+    'kind of prompt': [Number(statement.prompt === undefined), Number(hasImages(seen.request))],
     seed: [statement.seed, sampling.seed],
     temperature: [statement.temperature, sampling.temperature],
     'number of prompt tokens': [statement.promptTokens, seen.promptTokens],

@@ -121,7 +121,8 @@ export const answersActor = defineActor({
         await services.store.recordAnswers(batch.map(({ row }) => row));
         rows = rows.slice(batch.length);
         for (const { answer } of batch) {
-          if (answer.quorum !== undefined) context.pipe(audit(answer), (result) => judged(answer, result));
+          if (answer.receipt.statement.images !== undefined) tell(answer, 1, 'no engine can recompute a completion with images');
+          else if (answer.quorum !== undefined) context.pipe(audit(answer), (result) => judged(answer, result));
           else if (isAudited(answer.id, 0)) enqueue({ answer, inVain: 0 });
         }
       }

@@ -80,7 +80,7 @@ export interface Found {
 export function opinionOn(
   gaps: readonly number[],
   places: number,
-  prompts: { readonly signed: string; readonly computed: string | undefined },
+  prompts: { readonly signed: string | undefined; readonly computed: string | undefined },
   tolerance = ALIKE,
   from = 0,
 ): Found {

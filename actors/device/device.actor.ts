@@ -8,6 +8,7 @@ import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { isDiskFull, type Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
+import { PROJECTORS } from '#contract/inference/chat-image.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
@@ -173,6 +174,7 @@ export const deviceActor = defineActor({
         gpuBytes: models.gpuBytes,
         offloadBytes: models.offloadBytes,
         capacity: sequences,
+        loadsProjectors: features.has(PROJECTORS),
         draining: condition.takesNothing,
         avoided: condition.wantedBack,
         coolsDown: condition.coolsDown,

@@ -1,5 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { hasImages } from '#contract/inference/chat-image.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -154,7 +155,8 @@ export const generationActor = defineActor({
       notAvoided = forQuiet;
       const exclude = [...unable, ...tried, ...(attempt === null ? [] : [attempt.device])];
       const { readyOnly = false, priority = 0 } = args;
-      const admission = pool.acquire({ owner: context.self, key: args.usage.apiKey, exclude, prompt, readyOnly, priority, notAvoided });
+      const needs = { exclude, readyOnly, notAvoided, ...('request' in work && hasImages(work.request) && { images: true }) };
+      const admission = pool.acquire({ owner: context.self, key: args.usage.apiKey, prompt, priority, ...needs });
       if (admission === 'accepted') return waitIn(pool);
       if (attempt !== null) return;
       if (admission === 'full') fail('the model is overloaded', 'BUSY');

@@ -1,3 +1,4 @@
+import { imagesOf, MAX_IMAGE_TOKENS, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 import { type GenerationFailure, type GenerationRequest, type ModelTask, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
 
 import type { Said } from './said.ts';
@@ -90,6 +91,7 @@ const CHARACTERS_PER_TOKEN = 4;
 export function aboutTokens(asked: unknown): number {
   if (typeof asked === 'string') return Math.floor(asked.length / CHARACTERS_PER_TOKEN);
   if (typeof asked !== 'object' || asked === null) return 0;
+  if ('mediaType' in asked) return USUAL_IMAGE_TOKENS;
   if (Array.isArray(asked) && typeof asked[0] === 'number') return asked.length;
   return Object.values(asked).reduce((sum: number, part) => sum + aboutTokens(part), 0);
 }
@@ -170,8 +172,9 @@ export function chargeable(told: Used, work: Work, { tokens, said }: { readonly 
 /** With all that stands around the texts, which is more than the tokens that a model puts there. */
 function bytesRead(work: Work): number {
   const bytes = Buffer.byteLength(JSON.stringify(work));
+  if ('request' in work) return imagesOf(work.request).reduce((sum, { data }) => sum - data.length + MAX_IMAGE_TOKENS, bytes);
   // A query is read with each of its documents.
-  if (!('task' in work) || work.task.kind !== 'rerank') return bytes;
+  if (work.task.kind !== 'rerank') return bytes;
   return bytes + work.task.documents.length * Buffer.byteLength(work.task.query);
 }
 

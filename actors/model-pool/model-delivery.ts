@@ -12,8 +12,12 @@ const DELIVERY_TTL_SECONDS = 6 * 3_600;
  * @throws GridError OBJECT_MISSING when one of them is gone
  */
 export async function deliveryOf(objects: Objects, row: StoredModelRow, contextSize: number): Promise<ModelDelivery> {
-  const { adapter, sha256: base } = row;
-  const file = { ...(await fileDeliveryOf(objects, row)), contextSize };
+  const { adapter, projector, sha256: base } = row;
+  const file = {
+    ...(await fileDeliveryOf(objects, row)),
+    contextSize,
+    ...(projector && { projector: { sha256: projector.sha256, ...(await fileDeliveryOf(objects, projector)) } }),
+  };
   if (adapter === null) return file;
   return { ...file, adapter: { sha256: adapter.sha256, scale: adapter.scale, base, ...(await fileDeliveryOf(objects, adapter)) } };
 }

@@ -1,4 +1,5 @@
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
+import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { estimateModelMemory, type KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -41,6 +42,6 @@ export function needOf(
   const count = sequences ?? DEFAULT_SEQUENCES;
   const sequenceBytes = perSequence(kvCache);
   const sizing = { sequences, kvCache, cacheBytes: count * sequenceBytes, sequenceBytes, f16SequenceBytes: perSequence('f16') };
-  const needsBytes = bytesOf(count, kvCache) + (adapter?.size ?? 0);
+  const needsBytes = bytesOf(count, kvCache) + (adapter?.size ?? 0) + projectorMemory(stored.projector);
   return { needsBytes, layers: header.layout?.layers.length ?? header.attention?.layers, sizing };
 }

@@ -10,7 +10,7 @@ import { Autoscale, type PoolLoad } from './autoscale.ts';
 import { FairQueue } from './fair-queue.ts';
 import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type ServingDevice } from './model-pool.protocol.ts';
 import { bestFor, runningByKey, victimOf, type Active } from './model-pool.state.ts';
-import { acquireAny, avoidedOf, canServe, hasRoom, mostAble, reportsOf, type ReportedPool } from './pool-choice.ts';
+import { acquireAny, avoidedOf, canServe, excludedAmong, hasRoom, mostAble, reportsOf, type ReportedPool } from './pool-choice.ts';
 import { type Entry, IDLE_IN_QUIET_MS, isComing, Replicas } from './replicas.ts';
 
 /** Acquirers that wait at most in each queue. Of more the key that has most of them is told to come back. */
@@ -107,7 +107,8 @@ export const modelPoolActor = defineActor({
       if (!closed) replicas.keepLoaded();
       const scaling = autoscale.judge(loadNow());
       if (scaling === null) return;
-      if ('grow' in scaling) replicas.grow(scaling.grow);
+      const needsImages = (): boolean => queues.every(({ items }) => items.every(({ images }) => images === true));
+      if ('grow' in scaling) replicas.grow(scaling.grow, needsImages() ? replicas.textOnly : []);
       else replicas.shrink();
     }
 
@@ -126,7 +127,7 @@ export const modelPoolActor = defineActor({
 
     function moveOne(others: readonly ReportedPool[]): boolean {
       for (const { queue, key, next } of inTurn(true)) {
-        const exclude = next.notAvoided === true ? [...next.exclude, ...others.flatMap(avoidedOf)] : next.exclude;
+        const exclude = [...excludedAmong(others, next), ...(next.notAvoided === true ? others.flatMap(avoidedOf) : [])];
         const [best, ...rest] = mostAble(others, exclude);
         if (best === undefined || !(hasRoom(best, exclude) || (isStuck(next) && canServe(best, exclude)))) continue;
         queue.take(key, next);
@@ -173,7 +174,7 @@ export const modelPoolActor = defineActor({
         for (const key of queue.keys(runningByKey(active.values(), queue === later))) {
           const tried = new Set<string>();
           for (const next of queue.line(key)) {
-            const not = `${next.exclude.join()} ${next.notAvoided === true}`;
+            const not = `${next.exclude.join()} ${next.notAvoided === true} ${next.images === true}`;
             if (!tried.has(not)) yield { queue, key, next };
             if (!withOthers) break;
             tried.add(not);
@@ -182,7 +183,8 @@ export const modelPoolActor = defineActor({
       }
     }
 
-    function excludedFor({ exclude, notAvoided }: Acquirer): readonly string[] {
+    function excludedFor({ exclude: given, notAvoided, images }: Acquirer): readonly string[] {
+      const exclude = images === true ? [...given, ...replicas.textOnly] : given;
       const { quarantined } = replicas;
       const avoided = notAvoided === true ? replicas.avoided : [];
       return quarantined.length + avoided.length === 0 ? exclude : [...exclude, ...quarantined, ...avoided];
@@ -221,7 +223,7 @@ export const modelPoolActor = defineActor({
 
     function handOn(acquirer: Acquirer, pools: readonly ModelPoolRef[]): void {
       const asked = [...new Set([...(acquirer.asked ?? []), context.self])];
-      if (acquireAny({ ...acquirer, asked }, pools) === undefined) acquirer.owner.noReplica(replicas.whyNot());
+      if (acquireAny({ ...acquirer, asked }, pools) === undefined) acquirer.owner.noReplica(replicas.whyNot(acquirer.images));
     }
 
     function admit(acquirer: Acquirer, entry: Entry): void {

@@ -24,6 +24,8 @@ export interface ServingDevice {
   readonly offloadBytes?: number;
   /** Generations at once of a model that it is given. */
   readonly capacity: number;
+  /** Its engine reads images with a model's projector. */
+  readonly loadsProjectors?: boolean;
   /** It takes nothing new. */
   readonly draining: boolean;
   /** The device prefers no load (battery, heat or its owner): it gets a model only when no other device can. */
@@ -65,6 +67,8 @@ export interface Acquirer {
   readonly readyOnly?: boolean;
   /** It has a replica on a machine that wants quiet: only one that wants none is better. */
   readonly notAvoided?: boolean;
+  /** Its request has images. */
+  readonly images?: boolean;
   /** Below 0 it can wait: everybody else goes before it. Above 0 it goes before others of its key. Default 0. */
   readonly priority?: number | undefined;
 }
@@ -94,12 +98,14 @@ export interface PoolRoom {
   readonly soon?: readonly string[];
   /** Devices that want quiet, whether or not they have it. */
   readonly avoided?: readonly string[];
+  /** Devices on which the model does not accept images. */
+  readonly textOnly?: readonly string[];
 }
 
 /** One model: its replicas, their memory, and which replica a generation gets. */
 export const ModelPoolProtocol = protocol('model-pool', {
   /** `capacity`: generations at once. `need`: of the device's own file, when it says so. */
-  offered: tell<{ device: string; ref: DeviceRef; capacity: number; need?: ModelNeed }>(),
+  offered: tell<{ device: string; ref: DeviceRef; capacity: number; need?: ModelNeed; images?: boolean }>(),
   /** A session of the device begins. What it was given since its agent started is not among what it offers. */
   back: tell<{ device: string; ref: DeviceRef; capacity: number }>(),
   /** The device takes nothing new (or does again); what runs there goes elsewhere. `coolsDown`: as in `ServingDevice`. */
@@ -158,6 +164,8 @@ export interface OfferedModel extends ModelRow {
   /** Estimates of what it takes there; left out by older agents. */
   readonly needsBytes?: number | undefined;
   readonly layers?: number | undefined;
+  /** It accepts images there. */
+  readonly images?: boolean | undefined;
 }
 
 /** A model that can be asked for. */

@@ -66,9 +66,10 @@ export const modelsActor = defineActor({
     function entryOf(wanted: ModelRow, stored: StoredModelRow | null = null, needsReload = false): Entry {
       const { name, sha256 } = wanted;
       const first = pools.get(name);
-      // Devices reload it when its context size, sequences or cache type change.
+      // Devices reload it when its context size, sequences, cache type or projector change.
       const isChanged = needsReload || ((stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize);
-      if (first?.model.sha256 === sha256 && !isChanged) return first;
+      const hasOtherProjector = stored !== null && first?.stored?.projector?.sha256 !== stored.projector?.sha256;
+      if (first?.model.sha256 === sha256 && !isChanged && !hasOtherProjector) return first;
       const second = secondName(name, sha256);
       if (first !== undefined && stored === null && isHeld(first)) return pools.get(second) ?? open({ ...wanted, name: second }, null);
       const former = [pools.get(name), pools.get(second)];
@@ -97,7 +98,7 @@ export const modelsActor = defineActor({
 
     function tellOffer(offer: Offer): void {
       for (const offered of offer.models) {
-        const { sequences: _sequences, needsBytes: _needsBytes, layers: _layers, ...model } = offered;
+        const { sequences: _sequences, needsBytes: _needsBytes, layers: _layers, images: _images, ...model } = offered;
         entryOf(model).ref.offered(offerOf(offer, offered));
       }
     }
@@ -258,8 +259,14 @@ export const modelsActor = defineActor({
 });
 
 function offerOf({ device, ref }: Offer, offered: OfferedModel): KnownModel['offers'][number] {
-  const { sequences: capacity = Number.POSITIVE_INFINITY, needsBytes, layers } = offered;
-  return { device, ref, capacity, ...(needsBytes === undefined ? {} : { need: { needsBytes, layers } }) };
+  const { sequences: capacity = Number.POSITIVE_INFINITY, needsBytes, layers, images } = offered;
+  return {
+    device,
+    ref,
+    capacity,
+    ...(images === true && { images }),
+    ...(needsBytes === undefined ? {} : { need: { needsBytes, layers } }),
+  };
 }
 
 /** Whether a pool, under either name, is that of an offered file. */

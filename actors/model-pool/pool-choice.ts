@@ -44,6 +44,11 @@ export function avoidedOf({ report }: ReportedPool): readonly string[] {
   return report?.room?.avoided ?? report?.replicas.map(({ device }) => device) ?? [];
 }
 
+/** The devices of these pools that the acquirer must not go to. */
+export function excludedAmong(pools: readonly ReportedPool[], { exclude, images }: Acquirer): readonly string[] {
+  return images === true ? [...exclude, ...pools.flatMap(({ report }) => report?.room?.textOnly ?? [])] : exclude;
+}
+
 const FULL = 1e5;
 const LOADING = 1e6;
 const COULD_LOAD = 2e6;

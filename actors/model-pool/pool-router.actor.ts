@@ -5,7 +5,7 @@ import type { ModelRow } from '#store/rows.ts';
 
 import { answerWhenDone } from './answer-when-done.ts';
 import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type PoolReport } from './model-pool.protocol.ts';
-import { acquireAny, mergedReport, mostAble, type ReportedPool, reportsOf } from './pool-choice.ts';
+import { acquireAny, excludedAmong, mergedReport, mostAble, type ReportedPool, reportsOf } from './pool-choice.ts';
 
 export interface PoolRouterArgs {
   readonly model: ModelRow;
@@ -36,7 +36,7 @@ export const poolRouterActor = defineActor({
     }
 
     function forward(acquirer: Acquirer, among: readonly ReportedPool[]): boolean {
-      const order = mostAble(among, acquirer.exclude);
+      const order = mostAble(among, excludedAmong(among, acquirer));
       const taker = acquireAny(
         acquirer,
         order.map(({ pool }) => pool),

@@ -7,6 +7,7 @@ import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-model-verbs.ts';
 
 import { Arrival } from './arrival.ts';
+import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
 import { deliveryOf } from './model-delivery.ts';
 import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
 import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ServingDevice } from './model-pool.protocol.ts';
@@ -72,6 +73,7 @@ export class Replicas {
   readonly #quieted = new Set<string>();
   /** Of devices that have a file of their own; also when they come back. */
   readonly #needs = new Map<string, ModelNeed>();
+  readonly #offeringImages = new Set<string>();
   /** It was ready somewhere: what keeps it from that now may pass. */
   #hasRun = false;
   /** The grid's own file; null: there is none, or not any more. */
@@ -117,7 +119,19 @@ export class Replicas {
     return known.flatMap(({ device, avoided }) => (avoided ? [device] : []));
   }
 
-  offered({ need, ...session }: Session & { readonly need?: ModelNeed }): void {
+  /** Devices on which the model does not accept images, whether or not they have it. */
+  get textOnly(): string[] {
+    const support = this.#imageSupport;
+    return [...new Set([...this.#args.serving.keys(), ...this.#all.keys()])].filter((device) => !acceptsImages(support, device));
+  }
+
+  get #imageSupport(): ImageSupport {
+    return { stored: this.stored, serving: this.#args.serving, offering: this.#offeringImages };
+  }
+
+  offered({ need, images, ...session }: Session & { readonly need?: ModelNeed; readonly images?: boolean }): void {
+    if (images === true) this.#offeringImages.add(session.device);
+    else this.#offeringImages.delete(session.device);
     const known = this.#all.get(session.device);
     if (need !== undefined) this.#needs.set(session.device, need);
     // `resume` came first.
@@ -199,11 +213,11 @@ export class Replicas {
   }
 
   /** So many more, as far as there are devices for them that do not want quiet. */
-  grow(count: number): void {
+  grow(count: number, exclude: readonly string[] = []): void {
     for (const entry of this.#all.values()) entry.retiring = false;
     const isAvoided = (device: string): boolean => (this.#all.get(device) ?? this.#args.serving.get(device))?.avoided === true;
     for (let n = 0; n < count; n++) {
-      const next = this.#next((device) => !isAvoided(device) && !this.quarantined.includes(device));
+      const next = this.#next((device) => !isAvoided(device) && !this.quarantined.includes(device) && !exclude.includes(device));
       if (next === undefined) return;
       this.load(next);
     }
@@ -237,7 +251,7 @@ export class Replicas {
     const order = { model: model.name, sha256: model.sha256, pool: context.self, ...this.#needAt(entry.device) };
     if (this.stored === null) return void entry.ref.loadModel(order);
     // The file rides along: whether the device still has it is known there and only there.
-    context.pipe(deliveryOf(services.objects, this.stored, model.contextSize), (result) => {
+    context.pipe(deliveryOf(services.objects, this.#storedFor(entry.device, this.stored), model.contextSize), (result) => {
       // The machine may be drained by now, or its memory given to others.
       if (this.#all.get(entry.device) !== entry || entry.state !== 'loading') return;
       if (result.ok) return void entry.ref.loadModel({ ...order, file: result.value });
@@ -325,9 +339,11 @@ export class Replicas {
   }
 
   /** MODEL_FAILED when a load was tried and never succeeded; otherwise UNREACHABLE, so that a caller that can wait retries later. */
-  whyNot(): GridError {
+  whyNot(images = false): GridError {
     const reasons = this.#failures();
     const { name } = this.#args.model;
+    const forImages = images ? whyNoImages(this.#imageSupport, name) : null;
+    if (forImages !== null) return forImages;
     const code = reasons !== '' && !this.#hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
     return new GridError(code, `model ${name} cannot be served now: ${reasons || this.#whyNone()}`, {
       fix: '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
@@ -354,6 +370,7 @@ export class Replicas {
         slots: new Map(this.open.map(({ device, capacity }) => [device, capacity])),
         soon: this.#soon,
         avoided: this.avoided,
+        textOnly: this.textOnly,
       },
     };
   }
@@ -376,7 +393,12 @@ export class Replicas {
   }
 
   #needAt(device: string): ModelNeed {
-    return needOf(this.#args.model, this.stored, this.#needs.get(device), this.settings);
+    return needOf(this.#args.model, this.stored && this.#storedFor(device, this.stored), this.#needs.get(device), this.settings);
+  }
+
+  /** A device that cannot use the projector neither downloads it nor needs its memory. */
+  #storedFor(device: string, stored: StoredModelRow): StoredModelRow {
+    return acceptsImages(this.#imageSupport, device) ? stored : { ...stored, projector: undefined };
   }
 
   #gpusHold(device: string): boolean {

@@ -4,6 +4,7 @@ import { checkAdapter } from '#contract/gguf/gguf-adapter.ts';
 import { BadGguf, type ByteSource } from '#contract/gguf/gguf-bytes.ts';
 import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { type GgufHeader, parseGgufHeader } from '#contract/gguf/gguf-header.ts';
+import { checkProjector } from '#contract/gguf/gguf-projector.ts';
 import { type ModelPurpose, purposeOf } from '#contract/gguf/gguf-purpose.ts';
 import { type GgufTokens, readGgufTokens } from '#contract/gguf/gguf-tokens.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -35,6 +36,12 @@ export function readModelTokens(path: string): GgufTokens {
 export function checkAdapterFile(path: string, modelPath: string): void {
   const model = readFrom(modelPath, readGgufFrame);
   readFrom(path, (source) => checkAdapter(readGgufFrame(source), model));
+}
+
+/** The same for a projector. */
+export function checkProjectorFile(path: string, modelPath: string): void {
+  const model = readFrom(modelPath, readGgufFrame);
+  readFrom(path, (source) => checkProjector(readGgufFrame(source), model));
 }
 
 function readFrom<T>(path: string, parse: (source: ByteSource) => T): T {

@@ -4,7 +4,7 @@ import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import type { StartEngine } from './engine.ts';
-import type { LoadedAdapter, ModelFile } from './model-file.ts';
+import type { CheckedFile, LoadedAdapter, ModelFile } from './model-file.ts';
 
 export interface InferenceHostOptions {
   readonly host: Host;
@@ -35,6 +35,8 @@ export interface InferenceHostOptions {
   readonly file?: ModelFile;
   /** Changes the model, which `checkAdapterFile` has found it to fit. */
   readonly adapter?: LoadedAdapter | undefined;
+  /** The file with which the model reads images. */
+  readonly projector?: CheckedFile | undefined;
   readonly limits?: Partial<HostLimits>;
 }
 

@@ -24,6 +24,8 @@ export interface LoadOptions {
   readonly threads: number;
   readonly gpu: ModelEngine | false;
   readonly adapter?: { readonly path: string; readonly size: number; readonly scale: number } | undefined;
+  /** Only a llama-server gets one. */
+  readonly projector?: { readonly path: string; readonly size: number } | undefined;
   /** What the process may take of the machine's memory beside what the model is reckoned to need. */
   readonly overheadBytes: number;
 }

@@ -8,7 +8,7 @@ import { hostEnvironment } from './host-environment.ts';
 import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } from './host-options.ts';
 import { type FromHost, shortReason, type ToHost } from './host-protocol.ts';
 import { forkHost } from './llama-cpp/forked-host.ts';
-import { type CheckedFile, fileIdentity, inspectFile, inspectModelFile } from './model-file.ts';
+import { type CheckedFile, fileIdentity, inspectModelFile, inspectUnchanged } from './model-file.ts';
 import type { Offload } from './offload.ts';
 import { type GenerationSink, RunningGenerations } from './running-generations.ts';
 import { createWatchdog } from './watchdog.ts';
@@ -91,14 +91,15 @@ interface Session {
 }
 
 export function createInferenceHost(options: InferenceHostOptions): InferenceHost {
-  const { host, name, log, adapter } = options;
+  const { host, name, log, adapter, projector } = options;
   const limits: HostLimits = { ...LIMITS, ...options.limits };
   const running = new RunningGenerations();
   let session: Session | undefined;
   let inspection: AbortController | undefined;
   const expected = options.sha256 ?? options.file?.sha256;
   let file = options.file;
-  let adapterFile = adapter?.file;
+  /** The adapter and the projector. */
+  let otherFiles = [adapter?.file, projector].filter((other) => other !== undefined);
   let memoryBytes = 0;
   let loadedOn = PROCESSOR;
   let threadsNow = options.threads ?? defaultThreads();
@@ -249,22 +250,14 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
 
   /** What is there now, of the right content. */
   async function inspect(modelPath: string, signal: AbortSignal): Promise<CheckedFile[]> {
-    if (adapterFile !== undefined) {
-      const found = await inspectFile(adapterFile.path, adapterFile, signal);
-      if (found.sha256 !== adapterFile.sha256) {
-        throw new GridError('HASH_MISMATCH', `The adapter file ${found.path} has changed.`, {
-          fix: 'Restore the file, or register the model again.',
-        });
-      }
-      adapterFile = found;
-    }
+    otherFiles = await Promise.all(otherFiles.map((other) => inspectUnchanged(other, signal)));
     file = await inspectModelFile(modelPath, file, signal);
     if (expected !== undefined && file.sha256 !== expected) {
       throw new GridError('HASH_MISMATCH', `The model file ${modelPath} has the SHA-256 ${file.sha256}, expected ${expected}.`, {
         fix: 'Restore the file, or register the model again.',
       });
     }
-    return adapterFile === undefined ? [file] : [file, adapterFile];
+    return [file, ...otherFiles];
   }
 
   async function load(device: ComputeDevice = PROCESSOR): Promise<void> {
@@ -300,7 +293,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       type: 'load',
       options: {
         modelPath: modelPath ?? '', contextSize, sequences, threads, gpu: device.engine, adapter: part, overheadBytes: limits.overheadBytes,
-        kvCache, offload: device.offload,
+        projector, kvCache, offload: device.offload,
       }, // prettier-ignore
     });
     await own.loaded.promise;

@@ -57,6 +57,13 @@ export async function inspectFile(path: string, known?: CheckedFile, signal?: Ab
   return inspect({ path, known, signal, read: () => ({}) });
 }
 
+/** @throws GridError HASH_MISMATCH if the file has other content now */
+export async function inspectUnchanged(known: CheckedFile, signal: AbortSignal): Promise<CheckedFile> {
+  const found = await inspectFile(known.path, known, signal);
+  if (found.sha256 === known.sha256) return found;
+  throw new GridError('HASH_MISMATCH', `The file ${found.path} has changed.`, { fix: 'Restore the file, or register the model again.' });
+}
+
 interface Inspection<T> {
   readonly path: string;
   readonly known: (CheckedFile & T) | undefined;

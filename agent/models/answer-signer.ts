@@ -1,6 +1,7 @@
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
+import { hasImages } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { requestDigestOf } from '#contract/receipts/request-digest.ts';
+import { imageDigestsOf, requestDigestOf } from '#contract/receipts/request-digest.ts';
 import { answerBytes, type AnswerStatement, type SignedAnswer, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -16,6 +17,8 @@ export interface Signatory {
 export interface SignedWork extends ModelParts {
   readonly generation: string;
   readonly request: GenerationRequest;
+  /** SHA-256 of the loaded projector. */
+  readonly projector?: string | undefined;
 }
 
 /** Keeps what is said of one answer until it can be signed. */
@@ -25,7 +28,10 @@ export interface AnswerSigner {
   sign(end: GenerationOutcome): SignedAnswer | null;
 }
 
-export function createAnswerSigner({ device, key }: Signatory, { generation, model, adapter, request }: SignedWork): AnswerSigner {
+export function createAnswerSigner(
+  { device, key }: Signatory,
+  { generation, model, adapter, projector, request }: SignedWork,
+): AnswerSigner {
   const { resume, sampling } = request;
   const tokens = [...(resume?.tokens ?? [])];
   let text = '';
@@ -38,6 +44,7 @@ export function createAnswerSigner({ device, key }: Signatory, { generation, mod
       if (end.outcome === 'failed' || end.outcome === 'cancelled' || end.proof === undefined) return null;
       const statement: AnswerStatement = {
         generation, device, model, ...(adapter && { adapter }), ...end.proof,
+        ...(hasImages(request) && { images: imageDigestsOf(request, sha256), ...(projector !== undefined && { projector }) }),
         request: requestDigestOf(request, sha256),
         seed: sampling.seed,
         temperature: sampling.temperature,

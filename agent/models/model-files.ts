@@ -4,10 +4,10 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import { checkAdapterFile } from '#agent/inference/gguf-header.ts';
-import { type CheckedFile, inspectFile, inspectModelFile, type LoadedAdapter, type ModelFile } from '#agent/inference/model-file.ts';
+import { checkAdapterFile, checkProjectorFile } from '#agent/inference/gguf-header.ts';
+import { type CheckedFile, inspectFile, inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
 import { writeDurably } from '#agent/session/durable-file.ts';
-import type { AdapterDelivery, FileDelivery, ModelDelivery } from '#contract/agent/agent-link.ts';
+import type { AdapterDelivery, FileDelivery, ModelDelivery, ProjectorDelivery } from '#contract/agent/agent-link.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import { Label, Sha256 } from '#contract/primitives.ts';
 
@@ -22,6 +22,7 @@ const Note = z.object({
   contextSize: z.number().int().positive(),
   file: z.object({ ...File.shape, header: z.record(z.string(), z.unknown()) }),
   adapter: z.object({ file: File, scale: AdapterScale }).optional(),
+  projector: File.optional(),
 });
 
 export interface ModelFilesOptions {
@@ -44,7 +45,7 @@ export class ModelFiles {
   readonly #options: ModelFilesOptions;
   /** Files on their way, by hash. */
   readonly #models = new Map<string, Promise<ModelFile>>();
-  readonly #adapters = new Map<string, Promise<CheckedFile>>();
+  readonly #companions = new Map<string, Promise<CheckedFile>>();
   /** Bytes that files on their way will have in the end, by hash. */
   readonly #reserved = new Map<string, number>();
   /** Whoever looks for room waits until the one before has reserved his. */
@@ -63,15 +64,23 @@ export class ModelFiles {
       // Another fetch may have found just now that the model is not whole any more.
       const read = Note.safeParse(parseJson(await readFile(note, 'utf8').catch(() => '')));
       if (!read.success) continue;
-      const { file: known, adapter, ...rest } = read.data;
+      const { file: known, adapter, projector: noted, ...rest } = read.data;
       const file = await this.#unchanged(known as unknown as ModelFile, inspectModelFile);
       const changing = adapter && (await this.#unchanged(adapter.file, inspectFile));
       if (file === null || changing === null) {
         await rm(note, { force: true });
         continue;
       }
-      const model: OfferedModel = { ...rest, file, ...(adapter && changing && { adapter: { ...adapter, file: changing } }) };
-      if (file.identity !== known.identity || changing?.identity !== adapter?.file.identity) await this.#noteAgain(note, model);
+      // Without its projector the model still serves text.
+      const projector = (noted && (await this.#unchanged(noted, inspectFile))) ?? undefined;
+      const model: OfferedModel = {
+        ...rest,
+        file,
+        ...(adapter && changing && { adapter: { ...adapter, file: changing } }),
+        ...(projector && { projector }),
+      };
+      const before = [known, adapter?.file, noted];
+      if ([file, changing, projector].some((now, at) => now?.identity !== before[at]?.identity)) await this.#noteAgain(note, model);
       found.push(model);
     }
     return found;
@@ -108,11 +117,11 @@ export class ModelFiles {
    */
   async fetch(name: string, sha256: string, order: ModelDelivery, transfer: Transfer, onProgress: Progress): Promise<OfferedModel> {
     const { folder, own = [] } = this.#options;
-    const { adapter, contextSize } = order;
+    const { adapter, projector, contextSize } = order;
     await mkdir(folder, { recursive: true, mode: 0o700 });
     const here = await this.list();
     const base = adapter?.base ?? sha256;
-    const wanted = { what: `model ${name}`, keep: [base, ...(adapter === undefined ? [] : [adapter.sha256])], transfer };
+    const wanted = { what: `model ${name}`, keep: deliveredHashes(sha256, order), transfer };
     const file =
       [...own, ...here.map((model) => model.file)].find((known) => known.sha256 === base) ??
       (await shared(this.#models, base, () => this.#bring(base, order, { ...wanted, inspect: inspectModelFile, onProgress })));
@@ -120,25 +129,27 @@ export class ModelFiles {
       name,
       contextSize,
       file,
-      ...(adapter && { adapter: await this.#adapterFor(file, adapter, here, wanted) }),
+      ...(adapter && { adapter: { file: await this.#companion(adapter, here, wanted), scale: adapter.scale } }),
+      ...(projector && { projector: await this.#companion(projector, here, wanted) }),
     };
+    if (model.adapter !== undefined) checkAdapterFile(model.adapter.file.path, file.path);
+    if (model.projector !== undefined) checkProjectorFile(model.projector.path, file.path);
     if (identityOf(model) !== sha256) throw new TransferError(`model ${name} is made of other files than promised`);
     await writeFile(path.join(folder, `${sha256}.json`), JSON.stringify(model), { mode: 0o600 });
     return model;
   }
 
-  async #adapterFor(
-    model: ModelFile,
-    order: AdapterDelivery,
+  /** An adapter or a projector. */
+  async #companion(
+    order: AdapterDelivery | ProjectorDelivery,
     here: readonly OfferedModel[],
     wanted: Pick<Wanted<CheckedFile>, 'what' | 'keep' | 'transfer'>,
-  ): Promise<LoadedAdapter> {
-    const { sha256, scale } = order;
-    const file =
-      here.flatMap(({ adapter }) => adapter?.file ?? []).find((known) => known.sha256 === sha256) ??
-      (await shared(this.#adapters, sha256, () => this.#bring(sha256, order, { ...wanted, inspect: inspectFile, onProgress() {} })));
-    checkAdapterFile(file.path, model.path);
-    return { file, scale };
+  ): Promise<CheckedFile> {
+    const { sha256 } = order;
+    return (
+      here.flatMap(filesOf).find((known) => known.sha256 === sha256) ??
+      shared(this.#companions, sha256, () => this.#bring(sha256, order, { ...wanted, inspect: inspectFile, onProgress() {} }))
+    );
   }
 
   async #bring<T extends CheckedFile>(sha256: string, order: FileDelivery, wanted: Wanted<T>): Promise<T> {
@@ -221,6 +232,11 @@ export class ModelFiles {
     for (const ending of ['json', 'gguf', 'gguf.part', 'gguf.part.hashes'])
       await rm(path.join(this.#options.folder, `${sha256}.${ending}`), { force: true });
   }
+}
+
+/** The hashes of all files of a delivery. @param identity of the model, which is its file's hash unless it has an adapter */
+export function deliveredHashes(identity: string, { adapter, projector }: ModelDelivery): string[] {
+  return [adapter?.base ?? identity, adapter?.sha256, projector?.sha256].filter((hash) => hash !== undefined);
 }
 
 interface Wanted<T> {

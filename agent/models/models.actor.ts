@@ -10,15 +10,17 @@ import { createInferenceHost, type GenerationHandle, type InferenceHost } from '
 import type { ModelFile } from '#agent/inference/model-file.ts';
 import type { GenerationOutcome, GenerationSink } from '#agent/inference/running-generations.ts';
 import type { FromAgent, ModelDelivery } from '#contract/agent/agent-link.ts';
+import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
+import { hasImages } from '#contract/inference/chat-image.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { type AnswerSigner, createAnswerSigner, type Signatory } from './answer-signer.ts';
 import type { GenerationLogs } from './generation-logs.ts';
-import type { ModelFiles } from './model-files.ts';
+import { deliveredHashes, type ModelFiles } from './model-files.ts';
 import { type LoadOrder, ModelsProtocol } from './models.protocol.ts';
-import { filesOf, identityOf, partsOf, type OfferedModel, type OfferedUpstream } from './offered-model.ts';
+import { filesOf, identityOf, partsOf, type OfferedModel, type OfferedUpstream, takesImages } from './offered-model.ts';
 import { threadShare } from './thread-share.ts';
 import { TokenOutlet } from './token-outlet.ts';
 
@@ -108,7 +110,13 @@ export const modelsActor = defineActor({
         host,
         ...('engine' in offer
           ? { modelPath: null, engine: offer.engine }
-          : { modelPath: offer.file.path, file: offer.file, adapter: offer.adapter, engine: engineFor?.(offer.file) }),
+          : {
+              modelPath: offer.file.path,
+              file: offer.file,
+              adapter: offer.adapter,
+              projector: offer.projector,
+              engine: engineFor?.(offer.file),
+            }),
         name: model,
         ...use,
         threads,
@@ -142,8 +150,9 @@ export const modelsActor = defineActor({
       const underWay = coming.get(model);
       if (underWay !== undefined) return void (underWay.wanted = order);
       const known = hosts.get(model);
-      if (known !== undefined && !isAsOrdered(known, order)) {
-        // The grid has given the name to another model, or the model other settings.
+      const hasProjector = ({ projector }: Served['offer']): boolean => file === undefined || projector?.sha256 === file.projector?.sha256;
+      if (known !== undefined && !(isAsOrdered(known, order) && hasProjector(known.offer))) {
+        // The grid has given the name to another model, or the model other settings or another projector.
         hosts.delete(model);
         const next: Coming = { hashes: hashesOf(known.offer), wanted: order };
         coming.set(model, next);
@@ -152,7 +161,11 @@ export const modelsActor = defineActor({
           if (next.wanted !== null) load(next.wanted);
         });
       }
-      const offer = offered.find((o) => identityOf(o) === sha256);
+      const same = offered.filter((o) => identityOf(o) === sha256);
+      // The grid's copy of a model may lack the projector that this machine has.
+      const offer = same
+        .map((o) => (file !== undefined && file.projector === undefined ? { ...o, projector: undefined } : o))
+        .find(hasProjector);
       if (offer !== undefined && (known?.inference.ready === true || isHere(offer)))
         return start(model, known ?? serve(model, offer, useOf(offer, order)), order);
       if (file !== undefined) return fetchFiles(order, file);
@@ -177,7 +190,7 @@ export const modelsActor = defineActor({
 
     function offloadOf({ offer, use }: Served, { gpus = [], plan: ordered }: LoadOrder): Offload | undefined {
       if ('engine' in offer || ordered?.gpuBytes === undefined) return undefined;
-      const gpuBytes = ordered.gpuBytes - (offer.adapter?.file.size ?? 0);
+      const gpuBytes = ordered.gpuBytes - (offer.adapter?.file.size ?? 0) - projectorMemory(offer.projector);
       // The built-in engine moves whole layers only.
       return planOffload(offer.file.header, use, { gpuBytes, gpus: gpus.length, movesExperts: engineFor !== undefined });
     }
@@ -196,8 +209,7 @@ export const modelsActor = defineActor({
     function fetchFiles(order: LoadOrder, file: ModelDelivery): void {
       const { model, sha256 } = order;
       const download = new AbortController();
-      const hashes = file.adapter === undefined ? [sha256] : [file.adapter.base, file.adapter.sha256];
-      const underWay: Coming = { download, hashes, wanted: order };
+      const underWay: Coming = { download, hashes: deliveredHashes(sha256, file), wanted: order };
       coming.set(model, underWay);
       const report = (receivedBytes: number): void => {
         if (underWay.wanted?.sha256 === sha256) send({ type: 'modelState', model, state: 'downloading', memoryBytes: 0, receivedBytes });
@@ -262,9 +274,9 @@ export const modelsActor = defineActor({
       logs.ended({ type: 'generationEnded', generation, outcome, promptTokens, completionTokens, ...more, retryable, ...signed });
     }
 
-    function failed(generation: string, reason: string): void {
+    function failed(generation: string, reason: string, code: 'NOT_READY' | 'UNSUPPORTED' = 'NOT_READY'): void {
       const counts = { promptTokens: 0, completionTokens: 0 };
-      send({ type: 'generationEnded', generation, outcome: 'failed', code: 'NOT_READY', ...counts, reason, retryable: true });
+      send({ type: 'generationEnded', generation, outcome: 'failed', code, ...counts, reason, retryable: code === 'NOT_READY' });
     }
 
     function unload(model: string): void {
@@ -292,6 +304,8 @@ export const modelsActor = defineActor({
       generate({ generation, model, request, tenant, note, receipt }) {
         const served = hosts.get(model);
         if (served === undefined) return failed(generation, 'the model is not loaded here');
+        // Its engine would ignore them.
+        if (hasImages(request) && !takesImages(served.offer)) return failed(generation, 'it does not accept images', 'UNSUPPORTED');
         if (note !== undefined) logs.open({ generation, model, request, note, cancel: () => handle.cancel() });
         const outlet = new TokenOutlet({
           generation,
@@ -300,7 +314,9 @@ export const modelsActor = defineActor({
           send: (message, taken) => logs.tokens(message, taken),
           credit: (tokens) => handle.credit(tokens),
         });
-        const signer = receipt && createAnswerSigner(signatory, { generation, ...partsOf(served.offer), request });
+        const signer =
+          receipt &&
+          createAnswerSigner(signatory, { generation, ...partsOf(served.offer), projector: served.offer.projector?.sha256, request });
         const handle = served.inference.generate(
           { generation, request, tenant, likelihoods: receipt === 2 },
           {

@@ -1,5 +1,6 @@
 import type { StartEngine } from '#agent/inference/engine.ts';
 import type { CheckedFile, LoadedAdapter, ModelFile } from '#agent/inference/model-file.ts';
+import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { type AdapterPart, modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -9,6 +10,8 @@ export interface OfferedModel {
   readonly name: string;
   readonly file: ModelFile;
   readonly adapter?: LoadedAdapter | undefined;
+  /** Only where the agent's engine can use one. It is no part of the model's identity. */
+  readonly projector?: CheckedFile | undefined;
   readonly contextSize: number;
   /** Left out: the agent's number. */
   readonly sequences?: number | undefined;
@@ -20,6 +23,8 @@ export interface OfferedUpstream {
   readonly file: Pick<ModelFile, 'sha256' | 'size'>;
   readonly adapter?: undefined;
   readonly sequences?: undefined;
+  readonly projector?: undefined;
+  readonly takesImages?: boolean;
   readonly contextSize: number;
   readonly engine: StartEngine;
 }
@@ -40,7 +45,8 @@ export function needOf(offer: OfferedModel | OfferedUpstream, sequences: number)
   if ('engine' in offer) return {};
   const { file, adapter, contextSize } = offer;
   const layers = file.header.layout?.layers.length;
-  const needsBytes = estimateModelMemory(file.header, { contextSize, sequences }) + (adapter?.file.size ?? 0);
+  const needsBytes =
+    estimateModelMemory(file.header, { contextSize, sequences }) + (adapter?.file.size ?? 0) + projectorMemory(offer.projector);
   return { needsBytes, ...(layers === undefined ? {} : { layers }) };
 }
 
@@ -51,6 +57,10 @@ export function identityOf(offer: OfferedModel | OfferedUpstream): string {
 }
 
 /** What lies on the disk for it. */
-export function filesOf({ file, adapter }: OfferedModel): readonly CheckedFile[] {
-  return adapter === undefined ? [file] : [file, adapter.file];
+export function filesOf({ file, adapter, projector }: OfferedModel): readonly CheckedFile[] {
+  return [file, adapter?.file, projector].filter((one) => one !== undefined);
+}
+
+export function takesImages(offer: OfferedModel | OfferedUpstream): boolean {
+  return 'engine' in offer ? offer.takesImages === true : offer.projector !== undefined;
 }

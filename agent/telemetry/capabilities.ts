@@ -1,9 +1,10 @@
 import { availableParallelism, hostname } from 'node:os';
 
+import { identityOf, needOf, type OfferedModel, type OfferedUpstream, takesImages } from '#agent/models/offered-model.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
-import { identityOf, needOf, type OfferedModel, type OfferedUpstream } from '#agent/models/offered-model.ts';
 import { Capabilities } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
+import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
 import { NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
@@ -20,6 +21,8 @@ export function readCapabilities(options: {
   models: readonly (OfferedModel | OfferedUpstream)[];
   /** Whether it downloads model files from the grid. */
   takesModels: boolean;
+  /** Its engine is a llama-server. */
+  loadsProjectors?: boolean;
   /** Generations at once per model. */
   sequences: number;
   gpus: Capabilities['gpus'];
@@ -50,6 +53,7 @@ export function readCapabilities(options: {
       contextSize: model.contextSize,
       sequences: model.sequences ?? options.sequences,
       ...needOf(model, model.sequences ?? options.sequences),
+      ...(takesImages(model) && { images: true }),
     })),
     sequences: options.sequences,
     features: [
@@ -78,6 +82,8 @@ export function readCapabilities(options: {
       'tokenizer',
       LOAD_PLANS,
       NATIVE_TEMPLATES,
+      IMAGES,
+      ...(options.loadsProjectors === true ? [PROJECTORS] : []),
       INPUT_LISTS,
       ATTEMPT_REPORTS,
       PROCESS_TREE,

@@ -6,7 +6,7 @@ import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
 import { PublicKey } from '#contract/primitives.ts';
 import { SignedKeyList } from '#contract/receipts/former-keys.ts';
 import { Receipt, type ReceiptVerdict, verifyReceipt } from '#contract/receipts/receipt.ts';
-import { isAnswerReceipt, verifyAnswerReceipt } from '#contract/receipts/verify-answer.ts';
+import { type AnswerInHand, isAnswerReceipt, verifyAnswerReceipt } from '#contract/receipts/verify-answer.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
@@ -15,6 +15,14 @@ import { JsonTooLarge, MAX_WHOLE_JSON_BYTES, readJsonArray } from '#sdk/client/r
 import { receiptsIn } from '#sdk/client/results/results-folder.ts';
 
 const MAX_NAMED_FILES = 5;
+
+interface VerifyOptions {
+  readonly gridKey?: string;
+  readonly keys?: string;
+  readonly answer?: string;
+  readonly image?: readonly string[];
+  readonly json?: boolean;
+}
 
 /** The receipts of a file: one, or a list of them as `results` writes it. */
 async function* readReceipts(file: string): AsyncGenerator {
@@ -43,6 +51,19 @@ async function readAnswer(file: string): Promise<string> {
   });
 }
 
+function readImage(file: string): Promise<Uint8Array> {
+  return readFile(file).catch((cause: unknown) => {
+    throw new GridError('BAD_REQUEST', `cannot read ${file}`, { path: '--image', fix: 'give the image file as it was sent', cause });
+  });
+}
+
+async function readInHand({ answer, image }: VerifyOptions): Promise<AnswerInHand> {
+  return {
+    ...(answer !== undefined && { text: await readAnswer(answer) }),
+    ...(image !== undefined && { images: await Promise.all(image.map(readImage)) }),
+  };
+}
+
 async function readKeys(file: string): Promise<SignedKeyList> {
   try {
     return SignedKeyList.parse(JSON.parse(await readFile(file, 'utf8')));
@@ -63,8 +84,12 @@ export function verifyCommand(program: Command): void {
     .option('--grid-key <hex>', 'the expected public key of the grid; without it, the signer of a receipt is not authenticated')
     .option('--keys <file>', 'former device keys from `corpgrid log --keys FILE`; votes of revoked keys do not count')
     .option('--answer <file>', 'file with the completion text, to verify a completion receipt')
+    .option('--image <file>', 'an image of the completion’s request; repeat it for each image, in order', (file, files: string[] = []) => [
+      ...files,
+      file,
+    ])
     .option('--json', 'print one JSON document')
-    .action(async (given: string, options: { gridKey?: string; keys?: string; answer?: string; json?: boolean }) => {
+    .action(async (given: string, options: VerifyOptions) => {
       const { gridKey } = options;
       if (gridKey !== undefined && !PublicKey.safeParse(gridKey).success) {
         throw new GridError('BAD_CONFIGURATION', 'the grid key is not 64 hex digits', { path: '--grid-key', fix: '`npm start` prints it' });
@@ -76,7 +101,7 @@ export function verifyCommand(program: Command): void {
       const files = isFolder ? await ResultsCheck.of(given) : null;
       const formerKeys = options.keys === undefined ? undefined : await readKeys(options.keys);
       const tools = { sha256, verify, ...(gridKey === undefined ? {} : { gridKey }), ...(formerKeys === undefined ? {} : { formerKeys }) };
-      const inHand = options.answer === undefined ? {} : { text: await readAnswer(options.answer) };
+      const inHand = await readInHand(options);
       const verdicts: ReceiptVerdict[] = [];
       let shards: number | undefined;
       for await (const receipt of readReceipts(isFolder ? receiptsIn(given) : given)) {

@@ -89,6 +89,8 @@ export const Capabilities = z.object({
         needsBytes: z.number().int().nonnegative().optional(),
         /** How finely it can be split over GPUs. */
         layers: z.number().int().positive().optional(),
+        /** It accepts images on this machine. */
+        images: z.boolean().optional(),
       }),
     )
     .max(256),
@@ -240,12 +242,17 @@ export type FileDelivery = z.infer<typeof FileDelivery>;
 const AdapterDelivery = z.strictObject({ ...AdapterPart.shape, ...FileDelivery.shape, base: Sha256 });
 export type AdapterDelivery = z.infer<typeof AdapterDelivery>;
 
+const ProjectorDelivery = z.strictObject({ ...FileDelivery.shape, sha256: Sha256 });
+export type ProjectorDelivery = z.infer<typeof ProjectorDelivery>;
+
 /** A model's file, and with `adapter` a second one that changes it. */
 export const ModelDelivery = z.strictObject({
   ...FileDelivery.shape,
   contextSize: ContextSize,
   /** For agents with the feature `adapters`. */
   adapter: AdapterDelivery.optional(),
+  /** For agents with the feature `projectors`. Without it they load the model without one. */
+  projector: ProjectorDelivery.optional(),
 });
 export type ModelDelivery = z.infer<typeof ModelDelivery>;
 

@@ -2,14 +2,20 @@ import { z } from 'zod';
 
 /** Images in chat messages. They travel inside the request, so their size is bounded by the link's message limit. */
 
-/** The feature of agents that understand `ChatMessage.images` and models with a projector. */
+/** The feature of agents that understand `ChatMessage.images`. */
 export const IMAGES = 'images';
+/** The feature of agents whose engine loads a model's projector, and therefore reads images with the grid's stored models. */
+export const PROJECTORS = 'projectors';
 
 /** Limits for all images of one request together. */
 export const MAX_IMAGES = 64;
 export const MAX_IMAGE_BYTES = 4 * 1024 * 1024;
 /** A small file can decode to gigabytes; an engine holds three bytes per pixel. */
 export const MAX_IMAGE_PIXELS = 64_000_000;
+
+/** Prompt tokens per image: the assumption until an engine has counted, and the most that a device may charge. */
+export const USUAL_IMAGE_TOKENS = 1_024;
+export const MAX_IMAGE_TOKENS = 16_384;
 
 export const ImageType = z.enum(['image/png', 'image/jpeg', 'image/gif', 'image/webp']);
 export type ImageType = z.infer<typeof ImageType>;
@@ -18,7 +24,7 @@ export const ChatImage = z.strictObject({
   /** The type that the file's content shows. */
   mediaType: ImageType,
   /** The file in padded base64. */
-  data: z.string().max(4 * Math.ceil(MAX_IMAGE_BYTES / 3)),
+  data: z.base64().max(4 * Math.ceil(MAX_IMAGE_BYTES / 3)),
   /** The image's position in the message: the number of UTF-16 units of `content` before it. */
   at: z.number().int().nonnegative(),
 });

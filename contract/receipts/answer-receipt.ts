@@ -4,6 +4,7 @@ import { canonicalJson } from '#runtime/identity/canonical.ts';
 
 import { toHex } from '../hex.ts';
 import { AdapterPart } from '../inference/adapted-model.ts';
+import { MAX_IMAGES } from '../inference/chat-image.ts';
 import { DeviceId, Label, PublicKey, Sha256, Signature } from '../primitives.ts';
 import type { Sha256Function } from './merkle.ts';
 
@@ -31,18 +32,21 @@ export const AnswerStatement = z.strictObject({
   model: Sha256,
   /** The adapter, if any. */
   adapter: AdapterPart.optional(),
+  /** For a request with images: the hash of each image file in order, and of the projector file if the agent loaded one. */
+  images: z.array(Sha256).min(1).max(MAX_IMAGES).optional(),
+  projector: Sha256.optional(),
   /** The engine: library, release and kind of processor. */
   engine: z.string().min(1).max(200),
-  /** The hash of the model's chat template. */
-  template: Sha256,
+  /** The hash of the model's chat template. An upstream does not reveal it. */
+  template: Sha256.optional(),
   /** As `requestDigestOf` makes it. */
   request: Sha256,
   seed: Count.max(0xffff_ffff),
   temperature: z.number().min(0).max(2),
-  /** The hash of the prompt's tokens (`tokensDigestOf`). */
-  prompt: Sha256,
+  /** The hash of the prompt's tokens (`tokensDigestOf`). Absent with images, which have no tokens. */
+  prompt: Sha256.optional(),
   promptTokens: Count,
-  /** The hash of all tokens of the completion. */
+  /** The hash of all tokens of the completion. With images the engine reports none, and the list is empty. */
   tokens: Sha256,
   completionTokens: Count,
   /** The hash of the text in UTF-8, after its first `textFrom` UTF-16 units. */

@@ -250,6 +250,7 @@ export interface ReceiptCheck {
     | 'former-keys'
     | 'answer-signature'
     | 'answer-text'
+    | 'answer-images'
     | 'output-file'
     | 'audit';
   readonly ok: boolean;

@@ -1,3 +1,4 @@
+import { toHex } from '../hex.ts';
 import { AnswerReceipt, answerBytes, answerManifestBytes, textDigestOf } from './answer-receipt.ts';
 import type { ReceiptChecks, ReceiptVerdict } from './receipt.ts';
 
@@ -5,6 +6,8 @@ import type { ReceiptChecks, ReceiptVerdict } from './receipt.ts';
 export interface AnswerInHand {
   /** The whole text, as the client got it. */
   readonly text?: string;
+  /** All image files of the request, in order. */
+  readonly images?: readonly Uint8Array[];
 }
 
 type Check = ReceiptVerdict['checks'][number];
@@ -17,7 +20,8 @@ export function isAnswerReceipt(document: unknown): boolean {
 /**
  * Verifies the receipt of a completion offline, against its text and the pinned grid key if they are given. Never throws on hostile input.
  */
-export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, { text }: AnswerInHand = {}): ReceiptVerdict {
+export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, inHand: AnswerInHand = {}): ReceiptVerdict {
+  const { text, images } = inHand;
   const parsed = AnswerReceipt.safeParse(receipt);
   if (!parsed.success) {
     const issue = parsed.error.issues[0];
@@ -57,18 +61,29 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, { te
       'the text is not the one that was signed',
     );
   }
+  if (images !== undefined) {
+    const signed = statement.images ?? [];
+    check(
+      'answer-images',
+      images.map((image) => toHex(tools.sha256(image))).join() === signed.join(),
+      'the images are the ones that were signed',
+      `the images are not the ones that were signed: the request had ${signed.length}, and their order counts`,
+    );
+  }
   const { audit } = manifest;
   if (audit !== null && (audit.verdict === 'right' || audit.verdict === 'wrong'))
     check('audit', audit.verdict === 'right', audit.why, audit.why);
-  return { ok: checks.every(({ ok }) => ok), checks, warnings: warningsFor(data, tools, text) };
+  return { ok: checks.every(({ ok }) => ok), checks, warnings: warningsFor(data, tools, inHand) };
 }
 
-function warningsFor({ manifest, statement }: AnswerReceipt, { gridKey }: ReceiptChecks, text: string | undefined): string[] {
+function warningsFor({ manifest, statement }: AnswerReceipt, { gridKey }: ReceiptChecks, { text, images }: AnswerInHand): string[] {
   const warnings: string[] = [];
   const { audit } = manifest;
   if (audit === null) warnings.push('unaudited: one device computed this and no other device recomputed it');
   else if (audit.verdict === 'disputed' || audit.verdict === 'impossible') warnings.push(audit.why);
   if (text === undefined) warnings.push('the completion text was not given: only the signature was verified');
+  if (statement.images !== undefined && images === undefined)
+    warnings.push('the images of the request were not given, and were not compared');
   if (statement.textFrom > 0)
     warnings.push(`the answer began on another device: the first ${statement.textFrom} characters of its text are not covered`);
   if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with the public key of your grid`);

@@ -1,6 +1,9 @@
 import type { FastifyReply } from 'fastify';
 import { z } from 'zod';
 
+import { imagesOf } from '#contract/inference/chat-image.ts';
+import { GridError } from '#runtime/errors.ts';
+
 import type { Completion, Dialect } from './dialect.ts';
 import { EventStream } from './event-stream.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
@@ -65,7 +68,10 @@ async function accept(context: InferenceContext, dialect: Dialect, call: Call): 
   const requests = completion.requests.map((request) => ({ ...request, sampling: withDefaults(request.sampling, defaults) }));
   const { model, n, quorum, tier, prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
-  const { found, admitted } = await admitToModel(context, { ...call, body: prompt }, known ?? model, outputTokens);
+  const images = requests.flatMap(imagesOf);
+  if (images.length > 0 && quorum > 1)
+    throw new GridError('BAD_REQUEST', 'no engine can recompute a completion with images', { path: 'quorum', fix: 'leave out the quorum' });
+  const { found, admitted } = await admitToModel(context, { ...call, body: prompt, images }, known ?? model, outputTokens);
   const choices = requests.length * n;
   const receipts = receiptIds(context, call, choices);
   return {

@@ -1,5 +1,6 @@
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import type { AdmissionControl, Admitted } from './admission.ts';
@@ -61,12 +62,12 @@ export async function findModel({ args }: InferenceContext, name: string): Promi
  */
 export async function admitToModel(
   context: InferenceContext,
-  { by, body }: Call,
+  { by, body, images = [] }: Call & { readonly images?: readonly ChatImage[] },
   model: string | FoundModel,
   outputTokens: number,
 ): Promise<Entered> {
   const found = typeof model === 'string' ? await requireModel(context, model) : model;
-  const admitted = await context.admission.admit(by, () => estimateTokens(body, outputTokens), 0);
+  const admitted = await context.admission.admit(by, () => estimateTokens(body, images, outputTokens), 0);
   return { found, admitted };
 }
 
@@ -76,8 +77,10 @@ async function requireModel(context: InferenceContext, name: string): Promise<Fo
   return found;
 }
 
-function estimateTokens(body: unknown, outputTokens: number): number {
-  return Math.ceil(JSON.stringify(body).length / BYTES_PER_TOKEN) + Math.min(outputTokens, USUAL_TOKENS);
+function estimateTokens(body: unknown, images: readonly ChatImage[], outputTokens: number): number {
+  // The size of an image says little about its tokens.
+  const textLength = images.reduce((length, { data }) => length - data.length, JSON.stringify(body).length);
+  return Math.ceil(Math.max(0, textLength) / BYTES_PER_TOKEN) + images.length * USUAL_IMAGE_TOKENS + Math.min(outputTokens, USUAL_TOKENS);
 }
 
 export function nowInSeconds({ args }: InferenceContext): number {

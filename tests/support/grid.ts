@@ -63,6 +63,8 @@ export interface AgentStart {
   readonly dedicated?: boolean;
   /** Of the processor, for each model. */
   readonly threads?: number;
+  /** Further arguments of the command. */
+  readonly more?: readonly string[];
   /** A made-up tree with the machine's /sys in it. */
   readonly systemRoot?: string;
   /** On top of our own. */
@@ -206,7 +208,19 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     },
     async startAgent(
       name,
-      { slots = 1, models = [], contextSize, sequences, dedicated, threads, systemRoot, environment, url: address = url, program } = {},
+      {
+        slots = 1,
+        models = [],
+        more = [],
+        contextSize,
+        sequences,
+        dedicated,
+        threads,
+        systemRoot,
+        environment,
+        url: address = url,
+        program,
+      } = {},
     ) {
       token ??= ((await client.post('/api/tokens', { name: 'test machines', uses: 100 })) as { token: string }).token;
       const args = [
@@ -223,6 +237,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         '--log',
         logLevel,
       ];
+      args.push(...more);
       if (contextSize !== undefined) args.push('--context-size', String(contextSize));
       if (dedicated === true) args.push('--dedicated');
       if (sequences !== undefined) args.push('--sequences', String(sequences));

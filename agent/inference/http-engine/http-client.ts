@@ -34,6 +34,8 @@ export interface HttpClient {
    * @param onComment the server said that it is there, and nothing else
    */
   events(path: string, body: unknown, signal: AbortSignal, onComment?: () => void): AsyncGenerator<string>;
+  /** The same for a stream with one JSON document per line. */
+  lines(path: string, body: unknown, signal: AbortSignal): AsyncGenerator<string>;
 }
 
 /**
@@ -63,7 +65,6 @@ export function createHttpClient(base: string, key: string | undefined): HttpCli
     post: async (path, body, schema, signal) => parse(schema, await readText(await request(path, body, signal))),
     async *events(path, body, signal, onComment) {
       const response = await request(path, body, signal);
-      const decoder = new TextDecoder();
       const data: string[] = [];
       let tooLarge = false;
       const parser = createParser({
@@ -72,25 +73,44 @@ export function createHttpClient(base: string, key: string | undefined): HttpCli
         onError: (error) => void (tooLarge ||= error.type === 'max-buffer-size-exceeded'),
         maxBufferSize: LARGEST_ANSWER,
       });
-      try {
-        for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array> | Uint8Array[]) {
-          parser.feed(decoder.decode(chunk, { stream: true }));
-          if (tooLarge) throw new ServedError('UPSTREAM', `the server sent an event of more than ${LARGEST_ANSWER} characters`);
-          yield* data.splice(0);
-        }
-      } catch (cause) {
-        if (cause instanceof ServedError) throw cause;
-        throw new ServedError('UPSTREAM', `the stream broke off: ${causeOf(cause)}`, { cause });
+      for await (const text of streamedText(response)) {
+        parser.feed(text);
+        if (tooLarge) throw eventTooLarge();
+        yield* data.splice(0);
       }
+    },
+    async *lines(path, body, signal) {
+      let rest = '';
+      for await (const text of streamedText(await request(path, body, signal))) {
+        const [first = '', ...others] = text.split('\n');
+        const lines = [rest + first, ...others];
+        rest = lines.pop() ?? '';
+        if (rest.length > LARGEST_ANSWER) throw eventTooLarge();
+        yield* lines.filter((line) => line.trim() !== '');
+      }
+      if (rest.trim() !== '') yield rest;
     },
   };
 }
 
-async function readText(response: Response): Promise<string> {
+function eventTooLarge(): ServedError {
+  return new ServedError('UPSTREAM', `the server sent an event of more than ${LARGEST_ANSWER} characters`);
+}
+
+async function* streamedText(response: Response): AsyncGenerator<string> {
   const decoder = new TextDecoder();
+  try {
+    for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array> | Uint8Array[])
+      yield decoder.decode(chunk, { stream: true });
+  } catch (cause) {
+    throw new ServedError('UPSTREAM', `the stream broke off: ${causeOf(cause)}`, { cause });
+  }
+}
+
+async function readText(response: Response): Promise<string> {
   let text = '';
-  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array> | Uint8Array[]) {
-    text += decoder.decode(chunk, { stream: true });
+  for await (const piece of streamedText(response)) {
+    text += piece;
     if (text.length > LARGEST_ANSWER) throw new ServedError('UPSTREAM', `the server sent more than ${LARGEST_ANSWER} characters`);
   }
   return text;

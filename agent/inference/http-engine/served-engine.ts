@@ -1,6 +1,6 @@
 import { Credit } from '#agent/inference/credit.ts';
 import type { EngineEvents, EngineProcess } from '#agent/inference/engine.ts';
-import { type GenerationEnd, type LoadOptions, shortReason, type ToHost } from '#agent/inference/host-protocol.ts';
+import { type AnswerProof, type GenerationEnd, type LoadOptions, shortReason, type ToHost } from '#agent/inference/host-protocol.ts';
 import { SignsOfLife } from '#agent/inference/signs-of-life.ts';
 import { createTokenBatcher, type TokenBatcher } from '#agent/inference/token-batcher.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
@@ -26,6 +26,7 @@ export interface Completion {
 export type CompletionEnd = Pick<GenerationEnd, 'promptTokens' | 'completionTokens'> & {
   readonly outcome: 'stop' | 'length' | 'cancelled';
   readonly cachedTokens?: number;
+  readonly proof?: AnswerProof;
 };
 
 /** A server that computes answers over HTTP, started by us or not. */

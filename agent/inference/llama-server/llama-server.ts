@@ -16,9 +16,13 @@ import type { ModelFile } from '#agent/inference/model-file.ts';
 import { mostBytes } from '#agent/inference/model-process.ts';
 import { biasProblem } from '#agent/inference/token-sampler.ts';
 import { threadShare } from '#agent/models/thread-share.ts';
+import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
+import { hasImages } from '#contract/inference/chat-image.ts';
+import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
 import { giveWay } from '#runtime/os/priority.ts';
 
 import { createHttpClient, type HttpClient, ServedError } from '../http-engine/http-client.ts';
@@ -27,6 +31,7 @@ import { computeByHttp } from '../http-engine/served-tasks.ts';
 import { freePort } from './free-port.ts';
 import type { LlamaManner } from './llama-chat.ts';
 import { completeByLlama, mannerOf } from './llama-completion.ts';
+import { completeWithImages, type ImageServer } from './llama-images.ts';
 import { runTokenizerTask } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
 import { ServerSlots } from './server-slots.ts';
@@ -50,6 +55,7 @@ export interface LlamaServerOptions {
 
 const Healthy = z.object({ status: z.literal('ok') });
 const Props = z.object({
+  build_info: z.string().default('unknown'),
   default_generation_settings: z.object({ n_ctx: z.number().int().positive() }),
   chat_template: z.string().default(''),
   bos_token: z.string().default(''),
@@ -74,6 +80,8 @@ function createBackend(
   let lastLine = '';
   let manner: LlamaManner | undefined;
   let slots: ServerSlots | undefined;
+  /** Undefined without a projector. */
+  let imageServer: ImageServer | undefined;
 
   function start(port: number, key: string, load: LoadOptions): void {
     const { modelPath, contextSize, sequences, threads, gpu, adapter, offload, kvCache = 'f16' } = load;
@@ -94,6 +102,7 @@ function createBackend(
     };
     const purpose = readModelPurpose(modelPath);
     const args = [...Object.entries(settings).flat(), ...forPurpose(purpose, contextSize), '--jinja', '--offline', '--no-ui', '--no-slots'];
+    args.push(...forProjector(load));
     const env = {
       ...hostEnvironment(process.env, visible),
       // The key would be visible to every program of the machine among the arguments.
@@ -128,9 +137,15 @@ function createBackend(
     }
   }
 
-  function memoryOf({ contextSize, sequences, kvCache, adapter, offload }: LoadOptions): number {
-    return (offload?.gpuBytes ?? estimateModelMemory(file.header, { contextSize, sequences, kvCache })) + (adapter?.size ?? 0);
+  function memoryOf({ contextSize, sequences, kvCache, adapter, projector, offload }: LoadOptions): number {
+    return (
+      (offload?.gpuBytes ?? estimateModelMemory(file.header, { contextSize, sequences, kvCache })) +
+      (adapter?.size ?? 0) +
+      projectorMemory(projector)
+    );
   }
+
+  const living = async (signal: AbortSignal): Promise<unknown> => http?.get('/health', Healthy, signal);
 
   async function ready(client: HttpClient, signal: AbortSignal): Promise<void> {
     for (;;) {
@@ -161,6 +176,8 @@ function createBackend(
       const props = await http.get('/props', Props, signal);
       const controlNames = controlNamesOf(readModelTokens(load.modelPath));
       manner = await mannerOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
+      const proof = { engine: `llama-server ${props.build_info}`.slice(0, 200), template: textDigestOf(props.chat_template, sha256) };
+      imageServer = load.projector && { host, http, slots, ping: living, controlNames, proof };
       return {
         memoryBytes: memoryOf(load),
         contextSize: props.default_generation_settings.n_ctx,
@@ -171,9 +188,10 @@ function createBackend(
       // It would pass over such a bias.
       const problem = biasProblem(completion.request.sampling, file.header.vocabularySize);
       if (problem !== null) throw new ServedError('PROMPT', problem);
+      if (imageServer !== undefined && hasImages(completion.request)) return completeWithImages(imageServer, completion);
       return completeByLlama(http, completion, manner, slots);
     },
-    living: async (signal) => http?.get('/health', Healthy, signal),
+    living,
     async compute(task) {
       if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
       if (task.task.kind === 'tokenize' || task.task.kind === 'detokenize') {
@@ -192,6 +210,12 @@ function createBackend(
       else child.kill(how === 'kindly' ? 'SIGTERM' : 'SIGKILL');
     },
   };
+}
+
+function forProjector({ projector, gpu }: LoadOptions): string[] {
+  if (projector === undefined) return [];
+  // By default the projector goes to a GPU even if the model does not.
+  return ['--mmproj', projector.path, ...(gpu === false ? ['--no-mmproj-offload'] : [])];
 }
 
 /** Such a server does nothing else, and reads each text in one piece. */

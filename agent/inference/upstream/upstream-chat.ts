@@ -1,178 +1,24 @@
-import { z } from 'zod';
-
-import { thinkingParameters } from '#agent/inference/thoughts.ts';
-import {
-  type ChatMessage,
-  type GenerationRequest,
-  NO_TOKEN_LIMIT,
-  type SamplingOptions,
-  type Thinking,
-  type ToolUse,
-} from '#contract/inference/generation.ts';
+import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
 import { THOUGHT_CLOSE, THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
-import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
+import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
+import { UpstreamCalls } from './upstream-calls.ts';
+import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstream-chunks.ts';
+import { refuseUnsupported, type ServerKind, upstreamCall } from './upstream-request.ts';
 
-/**
- * An answer of any server that speaks OpenAI's chat completions or completions. It tells text and no tokens, so the answer has none
- * either: it cannot go on elsewhere, and what only tokens can do is refused.
- */
+/** Relays the completion of a server that reports text and no tokens. No other device can continue such a completion. */
 
-const Count = z.number().int().nonnegative();
-const CallDelta = z.object({
-  index: z.number().int().min(0).max(127).nullish(),
-  id: z.string().nullish(),
-  function: z.object({ name: z.string().nullish(), arguments: z.string().nullish() }).nullish(),
-});
-/** Servers have either name for it. */
-const Thought = { reasoning_content: z.string().nullish(), reasoning: z.string().nullish() };
-const Chunk = z.object({
-  choices: z
-    .array(
-      z.object({
-        text: z.string().nullish(),
-        delta: z.object({ ...Thought, content: z.string().nullish(), tool_calls: z.array(CallDelta).nullish() }).nullish(),
-        finish_reason: z.string().nullish(),
-        /** vLLM's: the stop string or token that ended the completion. */
-        stop_reason: z.unknown().optional(),
-      }),
-    )
-    .max(1)
-    .default([]),
-  usage: z
-    .object({
-      prompt_tokens: Count,
-      completion_tokens: Count.nullish(),
-    })
-    .nullish(),
-  error: z.unknown().optional(),
-});
-type Chunk = z.infer<typeof Chunk>;
+/** Only the usage follows the finish reason. Some servers send none, and do not end the stream. */
+const USAGE_TIMEOUT_MS = 1_000;
 
-/** What no such server can be asked for; null: nothing of the kind is asked. */
-export function unsupportedByUpstream(request: GenerationRequest): string | null {
-  const { sampling, prompt, grammar, jsonSchema, toolUse } = request;
-  const asked: [unknown, string][] = [
-    [sampling.topK, 'top_k'],
-    [sampling.minP, 'min_p'],
-    [sampling.repetition, 'a repetition penalty'],
-    [sampling.logprobs, 'log-probabilities'],
-    [request.deterministic === true || undefined, 'a deterministic run'],
-    [request.resume, 'an answer that began elsewhere'],
-    [Array.isArray(prompt) || undefined, 'a prompt of tokens'],
-    [grammar !== undefined && jsonSchema === undefined && toolUse === undefined ? grammar : undefined, 'a grammar without a schema'],
-  ];
-  const found = asked.find(([value]) => value !== undefined);
-  return found === undefined ? null : `the upstream that serves this model cannot do ${found[1]}`;
-}
+/** The finish reasons of a completion that the server could not finish. */
+const ABORTED: ReadonlySet<string> = new Set(['error', 'abort']);
 
-function samplingOf({ temperature, topP, seed, stop, frequencyPenalty, presencePenalty, logitBias }: SamplingOptions): object {
-  return {
-    temperature,
-    top_p: topP,
-    seed,
-    ...(stop.length === 0 ? {} : { stop }),
-    ...(frequencyPenalty === undefined ? {} : { frequency_penalty: frequencyPenalty }),
-    ...(presencePenalty === undefined ? {} : { presence_penalty: presencePenalty }),
-    ...(logitBias === undefined ? {} : { logit_bias: Object.fromEntries(logitBias.map(({ token, bias }) => [token, bias])) }),
-  };
-}
-
-function messageOf({ role, content, toolCalls = [], toolCallId }: ChatMessage): object {
-  const calls = toolCalls.map(({ id, name, arguments: json }) => ({ id, type: 'function', function: { name, arguments: json } }));
-  return {
-    role,
-    content: content === '' && calls.length > 0 ? null : content,
-    ...(calls.length === 0 ? {} : { tool_calls: calls }),
-    ...(toolCallId === undefined ? {} : { tool_call_id: toolCallId }),
-  };
-}
-
-function toolsOf({ tools, choice, parallel }: ToolUse): object {
-  return {
-    tools: tools.map(({ name, description, parameters }) => ({
-      type: 'function',
-      function: { name, ...(description === undefined ? {} : { description }), parameters: JSON.parse(parameters) as unknown },
-    })),
-    tool_choice: typeof choice === 'string' ? choice : { type: 'function', function: { name: choice.name } },
-    parallel_tool_calls: parallel,
-  };
-}
-
-/** All know the effort, if any; those that think only when they are told to have a switch in their template. */
-function thinkingOf(thinking: Thinking): object {
-  if (thinking === 'auto') return {};
-  return thinking === 'on' ? { chat_template_kwargs: thinkingParameters(thinking) } : { reasoning_effort: thinking };
-}
-
-/** Where a request goes and what it says there. */
-export function upstreamCall(model: string, request: GenerationRequest): { path: string; body: object } {
-  const { messages = [], prompt, suffix, sampling, toolUse, jsonSchema } = request;
-  const common = { model, stream: true, stream_options: { include_usage: true }, ...samplingOf(sampling) };
-  const schema = jsonSchema === undefined ? undefined : (JSON.parse(jsonSchema) as unknown);
-  if (prompt !== undefined) {
-    if (schema !== undefined) throw new ServedError('UNSUPPORTED', 'the upstream that serves this model holds only chats to a schema');
-    return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, ...(suffix !== undefined && { suffix }) } };
-  }
-  // Servers such as vLLM refuse a limit beyond the context. Without one the answer has all the room there is; only completions get 16 tokens then.
-  const limit = sampling.maxTokens === NO_TOKEN_LIMIT ? {} : { max_tokens: sampling.maxTokens };
-  const format = { type: 'json_schema', json_schema: { name: 'answer', strict: true, schema } };
-  return {
-    path: '/chat/completions',
-    body: {
-      ...common,
-      ...limit,
-      messages: messages.map(messageOf),
-      ...thinkingOf(request.thinking ?? 'auto'),
-      ...(toolUse === undefined ? {} : toolsOf(toolUse)),
-      ...(schema === undefined ? {} : { response_format: format }),
-    },
-  };
-}
-
-interface Call {
-  readonly id: string | null | undefined;
-  name: string;
-  arguments: string;
-}
-
-/** The calls of one answer, which come in pieces. */
-class Calls {
-  readonly #calls: Call[] = [];
-  /** The last one of each index. */
-  readonly #at = new Map<number, Call>();
-  #size = 0;
-
-  add(deltas: readonly z.infer<typeof CallDelta>[]): void {
-    for (const { index, id, function: call } of deltas) {
-      const { name, arguments: json } = { name: call?.name ?? '', arguments: call?.arguments ?? '' };
-      let known = index == null ? this.#calls.at(-1) : this.#at.get(index);
-      // Ollama has one index for all calls and Gemini none; vLLM has had another id for each piece, but the name only in the first.
-      if (known === undefined || (name !== '' && (index == null || (id && id !== known.id)))) {
-        known = { id, name: '', arguments: '' };
-        this.#calls.push(known);
-        if (index != null) this.#at.set(index, known);
-      }
-      known.name += name;
-      known.arguments += json;
-      this.#size += name.length + json.length;
-      if (this.#size > 1_000_000) throw new ServedError('UPSTREAM', 'the server sent calls of more than 1,000,000 characters');
-    }
-  }
-
-  text(): string {
-    const calls = this.#calls.filter((call) => call.name !== '');
-    return callsAsText(calls.map(({ name, arguments: json }) => ({ name, arguments: json === '' ? '{}' : json })));
-  }
-}
-
-type Choice = Chunk['choices'][number];
-
-function answerOf({ delta, text }: Choice): string {
-  return delta?.content ?? text ?? '';
+function isCallForced({ toolUse }: GenerationRequest): boolean {
+  return toolUse !== undefined && toolUse.choice !== 'auto' && toolUse.choice !== 'none';
 }
 
 /** The stop string that ended the completion, if the request wants it in the text and the server names it. */
@@ -180,57 +26,53 @@ function includedStop({ stop, includeStop }: SamplingOptions, { stop_reason: rea
   return includeStop === true ? (stop.find((text) => text === reason) ?? '') : '';
 }
 
-/** Thoughts in the common form, before the answer. What is thought behind its first word is left out: it would be taken for a part of it. */
-function withThoughts(): (choice: Choice) => string {
-  let place: 'before' | 'thought' | 'answer' = 'before';
+/** Turns each event into text in the common form. Reasoning after the first content is dropped: it would be taken for content. */
+function textWriter(request: GenerationRequest): (choice: Choice) => string {
+  let place: 'before' | 'thought' | 'answer' = request.thinking === undefined ? 'answer' : 'before';
+  const isForced = isCallForced(request);
   return (choice) => {
-    const answer = answerOf(choice);
-    const thought = place === 'answer' ? '' : (choice.delta?.reasoning_content ?? choice.delta?.reasoning ?? '');
+    const { delta, text, finish_reason: finish } = choice;
+    // A client that forces a call must not receive prose in its place.
+    const answer = isForced ? '' : (delta?.content ?? text ?? '') + includedStop(request.sampling, choice);
+    const thought = place === 'answer' ? '' : (delta?.reasoning_content ?? delta?.reasoning ?? '');
     const opened = thought !== '' && place === 'before' ? THOUGHT_OPEN : '';
     if (opened !== '') place = 'thought';
-    const isCall = (choice.delta?.tool_calls ?? []).length > 0 || choice.finish_reason === 'tool_calls';
+    const isCall = (delta?.tool_calls ?? []).length > 0 || finish === 'tool_calls';
     const closed = place === 'thought' && (answer !== '' || isCall) ? THOUGHT_CLOSE : '';
     if (answer !== '' || closed !== '') place = 'answer';
     return opened + thought + closed + answer;
   };
 }
 
-/** Behind its end comes only the count of an answer. Not all servers send one, or say that nothing more comes. */
-const COUNT_MS = 1_000;
-
-/** Servers say these of an answer that they could not finish. */
-const BROKEN_OFF: ReadonlySet<string> = new Set(['error', 'abort']);
-
-export interface UpstreamModel {
-  readonly host: Pick<Host, 'scheduler'>;
-  readonly http: HttpClient;
-  /** As the upstream calls it. */
-  readonly model: string;
+/** @throws ServedError unless the server finished the completion */
+function outcomeOf(finish: string | undefined): 'stop' | 'length' {
+  if (finish === undefined) throw new ServedError('UPSTREAM', 'the stream ended before the completion did');
+  if (ABORTED.has(finish)) throw new ServedError('UPSTREAM', `the server aborted the completion (${finish})`);
+  if (finish === 'content_filter') throw new ServedError('CONTENT_FILTER', 'the upstream refuses the content');
+  return finish === 'length' ? 'length' : 'stop';
 }
 
-export async function completeByUpstream(
-  { host, http, model }: UpstreamModel,
-  { request, batcher, take, heard, signal }: Completion,
-): Promise<CompletionEnd> {
-  const unsupported = unsupportedByUpstream(request);
-  if (unsupported !== null) throw new ServedError('UNSUPPORTED', unsupported);
-  const { path, body } = upstreamCall(model, request);
-  const calls = new Calls();
-  const written = request.thinking === undefined ? answerOf : withThoughts();
+/** Another replica may obey `tool_choice`, unless this one's reasoning has reached the client. */
+function missingCall(hasOutput: boolean): ServedError {
+  const reason = 'its server did not make the tool call that tool_choice requires; use "auto", or a server that enforces the choice';
+  return new ServedError(hasOutput ? 'UPSTREAM' : 'UNSUPPORTED', reason);
+}
+
+/** `cachedTokens` of the result is the server's own count. @throws ServedError */
+export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: ChunkStream, completion: Completion): Promise<CompletionEnd> {
+  const { request, batcher, take, heard, signal } = completion;
+  const calls = new UpstreamCalls();
+  const written = textWriter(request);
   let pieces = 0;
   let finish: string | undefined;
   let usage: Chunk['usage'];
   const enough = new AbortController();
-  let patience: Cancellable | undefined;
+  let timeout: Cancellable | undefined;
   try {
-    for await (const data of http.events(path, body, AbortSignal.any([signal, enough.signal]), heard)) {
-      heard();
-      if (data === '[DONE]') break;
-      const chunk = parse(Chunk, data);
-      if (chunk.error !== undefined && chunk.error !== null) throw new ServedError('UPSTREAM', JSON.stringify(chunk.error).slice(0, 500));
+    for await (const chunk of chunks(AbortSignal.any([signal, enough.signal]), heard)) {
       usage = chunk.usage ?? usage;
       for (const choice of chunk.choices) {
-        const text = written(choice) + includedStop(request.sampling, choice);
+        const text = written(choice);
         calls.add(choice.delta?.tool_calls ?? []);
         if (text !== '') {
           await take();
@@ -238,31 +80,52 @@ export async function completeByUpstream(
           batcher.addText(text);
           batcher.flush();
         }
-        // Some say an empty one with each word.
+        // Some servers send an empty one with each event.
         if (choice.finish_reason) finish = choice.finish_reason;
         if (signal.aborted) return { outcome: 'cancelled', promptTokens: usage?.prompt_tokens ?? 0, completionTokens: pieces };
       }
       if (finish === undefined) continue;
-      // A count from before the end may be one of the answer so far.
+      // A usage from before the end may count only a part of the completion.
       if (chunk.usage) break;
-      patience ??= host.scheduler.after(COUNT_MS, () => enough.abort());
+      timeout ??= host.scheduler.after(USAGE_TIMEOUT_MS, () => enough.abort());
     }
   } catch (error) {
-    // What breaks off behind the end takes nothing from the answer.
+    // A stream that breaks after the finish reason has delivered the whole completion.
     if (finish === undefined || signal.aborted) throw error;
   } finally {
-    patience?.cancel();
+    timeout?.cancel();
   }
-  if (finish === undefined) throw new ServedError('UPSTREAM', 'the stream ended before the answer did');
-  if (BROKEN_OFF.has(finish)) throw new ServedError('UPSTREAM', `the server broke the answer off (${finish})`);
-  if (finish === 'content_filter') throw new ServedError('CONTENT_FILTER', 'the upstream refuses the content');
-  batcher.addText(calls.text());
+  const outcome = outcomeOf(finish);
+  const made = calls.allowedBy(request.toolUse ?? { choice: 'auto', parallel: true });
+  if (made.length === 0 && outcome === 'stop' && isCallForced(request)) throw missingCall(pieces > 0);
+  batcher.addText(callsAsText(made));
+  return { outcome, ...countsOf(usage, pieces) };
+}
+
+function countsOf(usage: Chunk['usage'], pieces: number): Omit<CompletionEnd, 'outcome'> {
   return {
-    outcome: finish === 'length' ? 'length' : 'stop',
     promptTokens: usage?.prompt_tokens ?? 0,
-    // Servers that do not count send about a token in each piece.
+    // Servers that do not count send about one token per event.
     completionTokens: usage?.completion_tokens || pieces,
-    // Not its own count: it keeps the prompts of all tenants together.
-    cachedTokens: 0,
+    cachedTokens: usage?.prompt_tokens_details?.cached_tokens ?? 0,
   };
+}
+
+export interface UpstreamModel {
+  readonly host: Pick<Host, 'scheduler'>;
+  readonly http: HttpClient;
+  /** The upstream's name for it. */
+  readonly model: string;
+  readonly kind?: ServerKind;
+}
+
+/** One completion through OpenAI's paths. @throws ServedError */
+export async function completeByUpstream(
+  { host, http, model, kind = 'other' }: UpstreamModel,
+  completion: Completion,
+): Promise<CompletionEnd> {
+  refuseUnsupported(completion.request, kind);
+  const end = await relayCompletion(host, openAiChunks(http, upstreamCall(model, completion.request, kind)), completion);
+  // The upstream has one cache for all tenants, so its count would reveal their prompts.
+  return { ...end, cachedTokens: 0 };
 }

@@ -1,46 +1,55 @@
-import { z } from 'zod';
-
 import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
+import { hasImages } from '#contract/inference/chat-image.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import { createHttpClient } from '../http-engine/http-client.ts';
-import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
+import { tolerateSilence } from '../http-engine/long-silence.ts';
+import { type Completion, type CompletionEnd, type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
 import { computeByHttp } from '../http-engine/served-tasks.ts';
+import { completeByOllama } from './ollama-chat.ts';
 import { completeByUpstream } from './upstream-chat.ts';
-
-const ModelList = z.object({ data: z.array(z.object({ id: z.string().min(1).max(200) })).max(10_000) });
+import { ModelList } from './upstream-models.ts';
+import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
 
 export interface UpstreamOptions {
   readonly host: Host;
-  /** Up to and with `/v1`. */
+  /** Up to and including `/v1`. */
   readonly url: string;
   readonly key: string | undefined;
-  /** As the upstream calls it. */
+  /** The upstream's name for it. */
   readonly model: string;
+  /** From `upstreamModels`. */
+  readonly traits?: UpstreamTraits;
 }
 
-/** The models that an upstream has, by their own names. @throws ServedError */
-export async function upstreamModels(url: string, key: string | undefined, signal: AbortSignal): Promise<string[]> {
-  const { data } = await createHttpClient(url, key).get('/models', ModelList, signal);
-  return data.map(({ id }) => id);
-}
-
-/** A model that some OpenAI-compatible server has: vLLM, Ollama, another grid. Nothing of it takes memory of this machine. */
+/** A model of an OpenAI-compatible server, such as vLLM, Ollama or another grid. It takes no memory of this machine. */
 export function upstream(options: UpstreamOptions): StartEngine {
   return (events: EngineEvents) => serveEngine(options.host, events, (onExit) => createBackend(options, onExit));
 }
 
-function createBackend({ host, url, key, model }: UpstreamOptions, onExit: (reason: string) => void): ServedBackend {
+function createBackend(
+  { host, url, key, model, traits = UNKNOWN_TRAITS }: UpstreamOptions,
+  onExit: (reason: string) => void,
+): ServedBackend {
+  const { kind, canReason } = traits;
   const http = createHttpClient(url, key);
+  const server = { host, ping: (signal: AbortSignal) => http.get('/models', ModelList, signal) };
+  const complete = (completion: Completion): Promise<CompletionEnd> =>
+    kind === 'ollama'
+      ? completeByOllama({ host, http: createHttpClient(rootOf(url), key), model, canReason }, completion)
+      : completeByUpstream({ host, http, model, kind }, completion);
   return {
     pid: undefined,
     async open({ contextSize }, signal) {
-      const { data } = await http.get('/models', ModelList, signal);
+      const { data } = await server.ping(signal);
       if (!data.some(({ id }) => id === model)) throw new Error(`the upstream at ${url} does not have the model ${model} any more`);
       return { memoryBytes: 0, contextSize };
     },
-    complete: (completion) => completeByUpstream({ host, http, model }, completion),
-    compute: (task) => computeByHttp(http, { model, prefix: '' }, task),
+    async complete(completion) {
+      const end = await tolerateSilence(server, completion, complete);
+      return hasImages(completion.request) ? { ...end, proof: { engine: `upstream ${kind}` } } : end;
+    },
+    compute: (task) => tolerateSilence(server, task, (watched) => computeByHttp(http, { model, prefix: '' }, watched)),
     close: () => host.scheduler.microtask(() => onExit('the upstream is not used any more')),
   };
 }

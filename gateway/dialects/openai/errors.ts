@@ -76,7 +76,8 @@ export function openAiError(thrown: unknown, requestId: string, promptField = 'm
 
 function refusalOf({ failure: { code, reason, promptTokens }, contextSize, isList }: ModelRefused, param: string): OpenAiErrorReply {
   if (code === 'CONTEXT_LENGTH') {
-    const found = isList ? reason : `However, your ${param} resulted in ${promptTokens} tokens.`;
+    // A server's refusal has no count of tokens.
+    const found = isList || promptTokens === 0 ? reason : `However, your ${param} resulted in ${promptTokens} tokens.`;
     const text = `This model's maximum context length is ${contextSize} tokens. ${found} Please reduce the length of the ${param}.`;
     return reply(400, 'context_length_exceeded', text, param);
   }

@@ -7,7 +7,8 @@ import { completeByLlama } from '#agent/inference/llama-server/llama-completion.
 import { llamaPrompt } from '#agent/inference/llama-server/llama-prompt.ts';
 import { thoughtFormOf } from '#agent/inference/thoughts.ts';
 import { createTokenBatcher, type TokenBatch } from '#agent/inference/token-batcher.ts';
-import { completeByUpstream, upstreamCall } from '#agent/inference/upstream/upstream-chat.ts';
+import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
+import { upstreamCall } from '#agent/inference/upstream/upstream-request.ts';
 import { type GenerationRequest, NO_TOKEN_LIMIT, positionSeed } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
 import { events, json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';

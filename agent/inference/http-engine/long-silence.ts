@@ -1,0 +1,46 @@
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
+
+/** A third of the watchdog's limit. */
+const PING_MS = 20_000;
+/** Ollama allows a model this long to load. */
+const MAX_SILENCE_MS = 300_000;
+
+export interface PingedServer {
+  readonly host: Pick<Host, 'clock' | 'scheduler'>;
+  /** Resolves if the server responds to a cheap request. */
+  readonly ping: (signal: AbortSignal) => Promise<unknown>;
+}
+
+/**
+ * Runs a request on a server that sends nothing while it loads a model, encodes an image or collects a tool call. For five minutes after the
+ * last event of the request, a successful ping counts as a sign of life. A frozen server still trips the watchdog in the usual time.
+ */
+export async function tolerateSilence<Work extends { readonly heard: () => void }, Result>(
+  { host: { clock, scheduler }, ping }: PingedServer,
+  work: Work,
+  run: (work: Work) => Promise<Result>,
+): Promise<Result> {
+  let heardAt = clock.now();
+  let finished: AbortController | undefined;
+  let timer: Cancellable = scheduler.after(PING_MS, check);
+
+  function check(): void {
+    timer = scheduler.after(PING_MS, check);
+    const silence = clock.now() - heardAt;
+    if (silence < PING_MS / 2 || silence >= MAX_SILENCE_MS) return;
+    finished ??= new AbortController();
+    ping(finished.signal).then(work.heard, () => {});
+  }
+
+  function heard(): void {
+    heardAt = clock.now();
+    work.heard();
+  }
+
+  try {
+    return await run({ ...work, heard });
+  } finally {
+    timer.cancel();
+    finished?.abort();
+  }
+}

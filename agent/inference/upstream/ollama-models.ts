@@ -1,0 +1,95 @@
+import { z } from 'zod';
+
+import type { HttpClient } from '../http-engine/http-client.ts';
+import type { UpstreamTraits } from './upstream-traits.ts';
+
+/**
+ * Finds the context of Ollama's models: a model's `num_ctx` parameter or else the server's default, and at most the trained length. The default
+ * depends on the server's GPUs and environment, and only a loaded model shows it.
+ */
+
+/** Ollama's default on the smallest machines. */
+const SMALLEST_DEFAULT = 4_096;
+const QUERY_TIMEOUT_MS = 10_000;
+/** For all loads together. */
+const LOAD_TIMEOUT_MS = 60_000;
+
+const Tags = z.object({ models: z.array(z.object({ name: z.string(), size: z.number() })).max(10_000) });
+const Running = z.object({ models: z.array(z.object({ name: z.string(), context_length: z.number().int().optional() })) });
+const Shown = z.object({
+  parameters: z.string().default(''),
+  model_info: z.record(z.string(), z.unknown()).nullish(),
+  capabilities: z.array(z.string()).optional(),
+  remote_host: z.string().optional(),
+});
+
+interface Model {
+  readonly name: string;
+  readonly size: number;
+  readonly trained: number;
+  /** Undefined if the server's default applies. */
+  readonly configured: number | undefined;
+  readonly can: (capability: string) => boolean;
+}
+
+async function show(http: HttpClient, { name, size }: Pick<Model, 'name' | 'size'>): Promise<Model> {
+  const shown = await http.post('/api/show', { model: name }, Shown, AbortSignal.timeout(QUERY_TIMEOUT_MS));
+  const info = shown.model_info ?? {};
+  const length = info[`${String(info['general.architecture'])}.context_length`];
+  const trained = typeof length === 'number' && length > 0 ? length : Infinity;
+  const parameter = Number(/^num_ctx\s+(\S+)/m.exec(shown.parameters)?.[1]);
+  // A cloud model runs with its full context.
+  const remote = shown.remote_host !== undefined && trained < Infinity ? trained : undefined;
+  const can = (capability: string): boolean => shown.capabilities?.includes(capability) ?? true;
+  return { name, size, trained, configured: parameter > 0 ? parameter : remote, can };
+}
+
+/** Loads as few and as small models as possible. The result is a lower bound if no model exceeds the default, or a load fails. */
+async function defaultContext(http: HttpClient, models: readonly Model[]): Promise<number> {
+  const signal = AbortSignal.timeout(LOAD_TIMEOUT_MS);
+  const running = async (): Promise<z.infer<typeof Running>['models']> => (await http.get('/api/ps', Running, signal)).models;
+  const loaded = new Set((await running().catch(() => [])).map(({ name }) => name));
+  const candidates = models
+    .filter(({ configured, can }) => configured === undefined && can('completion'))
+    .toSorted((a, b) => Number(loaded.has(b.name)) - Number(loaded.has(a.name)) || a.size - b.size);
+  let atLeast = 0;
+  for (const { name, trained } of candidates) {
+    if (trained <= atLeast) continue;
+    // A request without a prompt only loads the model, and reloads one that another client loaded with its own context.
+    const now = await http
+      .post('/api/generate', { model: name, stream: false }, z.unknown(), signal)
+      .then(running)
+      .catch(() => []);
+    const context = now.find((model) => model.name === name)?.context_length;
+    if (context === undefined) break;
+    if (context < trained) return context;
+    atLeast = context;
+  }
+  return Math.max(atLeast, SMALLEST_DEFAULT);
+}
+
+/**
+ * The traits of each model by name, or null if the server is not Ollama.
+ *
+ * @param http for the server's root
+ */
+export async function ollamaModels(http: HttpClient): Promise<ReadonlyMap<string, UpstreamTraits> | null> {
+  const tags = await http.get('/api/tags', Tags, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null);
+  if (tags === null) return null;
+  const models: Model[] = [];
+  // A model that cannot be shown is used like one of an unknown server.
+  for (const tag of tags.models)
+    models.push(
+      ...(await show(http, tag).then(
+        (model) => [model],
+        () => [],
+      )),
+    );
+  const fallback = await defaultContext(http, models);
+  return new Map(
+    models.map(({ name, trained, configured = fallback, can }) => [
+      name,
+      { kind: 'ollama', contextSize: Math.min(configured, trained), takesImages: can('vision'), canReason: can('thinking') },
+    ]),
+  );
+}

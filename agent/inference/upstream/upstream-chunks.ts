@@ -1,0 +1,59 @@
+import { z } from 'zod';
+
+import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
+import type { UpstreamCall } from './upstream-request.ts';
+
+/** The events of a streamed completion in OpenAI's format, with the variations of the servers that imitate it. */
+
+const Count = z.number().int().nonnegative();
+const CallDelta = z.object({
+  index: z.number().int().min(0).max(127).nullish(),
+  id: z.string().nullish(),
+  function: z.object({ name: z.string().nullish(), arguments: z.string().nullish() }).nullish(),
+});
+export type CallDelta = z.infer<typeof CallDelta>;
+
+const Choice = z.object({
+  text: z.string().nullish(),
+  delta: z
+    .object({
+      // Servers use either name.
+      reasoning_content: z.string().nullish(),
+      reasoning: z.string().nullish(),
+      content: z.string().nullish(),
+      tool_calls: z.array(CallDelta).nullish(),
+    })
+    .nullish(),
+  finish_reason: z.string().nullish(),
+  /** vLLM's: the stop string or token that ended the completion. */
+  stop_reason: z.unknown().optional(),
+});
+export type Choice = z.infer<typeof Choice>;
+
+const Chunk = z.object({
+  choices: z.array(Choice).max(1).default([]),
+  usage: z
+    .object({
+      prompt_tokens: Count,
+      completion_tokens: Count.nullish(),
+      prompt_tokens_details: z.object({ cached_tokens: Count.nullish() }).nullish(),
+    })
+    .nullish(),
+  error: z.unknown().optional(),
+});
+export type Chunk = z.infer<typeof Chunk>;
+
+/** Starts a completion and yields its events. `heard` is called whenever the server sends anything. */
+export type ChunkStream = (signal: AbortSignal, heard: () => void) => AsyncIterable<Chunk>;
+
+export function openAiChunks(http: HttpClient, { path, body }: UpstreamCall): ChunkStream {
+  return async function* chunks(signal, heard) {
+    for await (const data of http.events(path, body, signal, heard)) {
+      heard();
+      if (data === '[DONE]') return;
+      const chunk = parse(Chunk, data);
+      if (chunk.error != null) throw new ServedError('UPSTREAM', JSON.stringify(chunk.error).slice(0, 500));
+      yield chunk;
+    }
+  };
+}

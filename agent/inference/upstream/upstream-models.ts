@@ -1,0 +1,64 @@
+import { z } from 'zod';
+
+import { createHttpClient, type HttpClient } from '../http-engine/http-client.ts';
+import { ollamaModels } from './ollama-models.ts';
+import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
+
+/** Lists the models of an upstream, and finds out what kind of server it is. */
+
+const QUERY_TIMEOUT_MS = 10_000;
+
+const Tokens = z.number().int().positive().optional().catch(undefined);
+const Card = z.object({
+  id: z.string().min(1).max(200),
+  owned_by: z.string().optional().catch(undefined),
+  /** vLLM's. A LoRA adapter has none, and names its base as `parent`. */
+  max_model_len: Tokens,
+  parent: z.string().optional().catch(undefined),
+  /** OpenRouter's and Groq's. */
+  context_length: Tokens,
+  context_window: Tokens,
+  /** llama-server's, per slot. */
+  meta: z.object({ n_ctx: Tokens }).optional().catch(undefined),
+});
+type Card = z.infer<typeof Card>;
+export const ModelList = z.object({ data: z.array(Card).max(10_000) });
+
+const Props = z.object({
+  default_generation_settings: z.object({ n_ctx: Tokens }).optional(),
+  modalities: z.object({ vision: z.boolean() }).optional(),
+});
+
+export interface ListedModel extends UpstreamTraits {
+  readonly id: string;
+}
+
+async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Promise<ListedModel[]> {
+  // Older releases report the context only here. A proxy may not pass this path on.
+  const props = await root.get('/props', Props, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null);
+  return cards.map(({ id, meta }) => ({
+    ...UNKNOWN_TRAITS,
+    id,
+    kind: 'llama-server',
+    contextSize: meta?.n_ctx ?? props?.default_generation_settings?.n_ctx,
+    takesImages: props?.modalities?.vision ?? true,
+  }));
+}
+
+/** @param url up to and including `/v1` @throws ServedError if the server does not list its models */
+export async function upstreamModels(url: string, key: string | undefined): Promise<ListedModel[]> {
+  const { data: cards } = await createHttpClient(url, key).get('/models', ModelList, AbortSignal.timeout(QUERY_TIMEOUT_MS));
+  const root = createHttpClient(rootOf(url), key);
+  const owner = cards[0]?.owned_by;
+  if (owner === 'llamacpp') return llamaServerModels(root, cards);
+  const contexts = new Map(cards.map((card) => [card.id, card.max_model_len ?? card.context_length ?? card.context_window]));
+  // Ollama's list reports no context.
+  const ollama = [...contexts.values()].every((context) => context === undefined) ? await ollamaModels(root) : null;
+  return cards.map(({ id, parent = id }) => ({
+    ...UNKNOWN_TRAITS,
+    id,
+    kind: owner === 'vllm' ? 'vllm' : 'other',
+    contextSize: contexts.get(id) ?? contexts.get(parent),
+    ...ollama?.get(id),
+  }));
+}

@@ -1,0 +1,171 @@
+import { thinkingParameters } from '#agent/inference/thoughts.ts';
+import { type ChatImage, type ImageType, imagesOf } from '#contract/inference/chat-image.ts';
+import {
+  type ChatMessage,
+  type GenerationRequest,
+  NO_TOKEN_LIMIT,
+  type SamplingOptions,
+  type ToolUse,
+} from '#contract/inference/generation.ts';
+
+import { ServedError } from '../http-engine/http-client.ts';
+
+/** Translates a request for an OpenAI-compatible server. Servers ignore fields that they do not know, so such requests are refused here. */
+
+export type ServerKind = 'vllm' | 'llama-server' | 'ollama' | 'other';
+
+const UNREADABLE_IMAGE: Partial<Record<ServerKind, ImageType>> = { 'llama-server': 'image/webp', ollama: 'image/gif' };
+/** `thinking` carries these template variables too. */
+const THINKING_ARGUMENTS: ReadonlySet<string> = new Set(['enable_thinking', 'thinking', 'reasoning_effort']);
+
+function templateArgumentsOf({ templateArguments = '{}' }: GenerationRequest): Record<string, unknown> {
+  return JSON.parse(templateArguments) as Record<string, unknown>;
+}
+
+/** @throws ServedError UNSUPPORTED if this kind of server would ignore a part of the request */
+export function refuseUnsupported(request: GenerationRequest, kind: ServerKind): void {
+  const { sampling, prompt, grammar, jsonSchema, toolUse } = request;
+  const unreadable = imagesOf(request).find(({ mediaType }) => mediaType === UNREADABLE_IMAGE[kind]);
+  const hasVariables = Object.keys(templateArgumentsOf(request)).some((name) => !THINKING_ARGUMENTS.has(name));
+  const features: [isRefused: boolean, name: string][] = [
+    [kind === 'other' && sampling.topK !== undefined, 'top_k'],
+    [kind === 'other' && sampling.minP !== undefined, 'min_p'],
+    [kind === 'other' && sampling.repetition !== undefined, 'a repetition penalty'],
+    [kind === 'ollama' && sampling.logitBias !== undefined, 'logit_bias'],
+    [kind === 'ollama' && hasVariables, 'chat_template_kwargs'],
+    [unreadable !== undefined, `${unreadable?.mediaType}; send PNG or JPEG`],
+    [sampling.logprobs !== undefined, 'log-probabilities'],
+    [request.deterministic === true, 'a deterministic run'],
+    [request.resume !== undefined, 'a completion that began elsewhere'],
+    [Array.isArray(prompt), 'a prompt of tokens'],
+    [prompt !== undefined && jsonSchema !== undefined, 'a schema outside of a chat'],
+    [grammar !== undefined && jsonSchema === undefined && toolUse === undefined, 'a grammar without a schema'],
+  ];
+  const [, name] = features.find(([isRefused]) => isRefused) ?? [];
+  if (name !== undefined) throw new ServedError('UNSUPPORTED', `the server that runs this model does not support ${name} here`);
+}
+
+/** The sampling fields, under the names that this kind of server uses. */
+export function samplingOf(sampling: SamplingOptions, kind: ServerKind): object {
+  const { temperature, topP, topK, minP, seed, stop, frequencyPenalty, presencePenalty, repetition, logitBias } = sampling;
+  // JSON leaves out what is undefined.
+  return {
+    temperature,
+    top_p: topP,
+    top_k: topK,
+    min_p: minP,
+    seed,
+    stop: stop.length === 0 ? undefined : stop,
+    frequency_penalty: frequencyPenalty,
+    presence_penalty: presencePenalty,
+    ...(kind === 'vllm'
+      ? { repetition_penalty: repetition?.penalty }
+      : { repeat_penalty: repetition?.penalty, repeat_last_n: repetition?.window }),
+    logit_bias: logitBias && Object.fromEntries(logitBias.map(({ token, bias }) => [token, bias])),
+  };
+}
+
+/** The tools that the model may call. Not every server obeys `tool_choice`, so the others are not sent. */
+export function callableTools({ tools, choice }: ToolUse): object[] {
+  if (choice === 'none') return [];
+  return tools
+    .filter(({ name }) => typeof choice === 'string' || name === choice.name)
+    .map(({ name, description, parameters }) => ({
+      type: 'function',
+      function: { name, description, parameters: JSON.parse(parameters) as unknown },
+    }));
+}
+
+function toolsOf(toolUse: ToolUse | undefined, kind: ServerKind): object {
+  if (toolUse === undefined || toolUse.choice === 'none') return {};
+  const { choice, parallel } = toolUse;
+  // llama-server takes a named choice for `auto`.
+  const named = (name: string): unknown => (kind === 'llama-server' ? 'required' : { type: 'function', function: { name } });
+  return {
+    tools: callableTools(toolUse),
+    tool_choice: typeof choice === 'string' ? choice : named(choice.name),
+    parallel_tool_calls: parallel,
+  };
+}
+
+/** OpenAI's format has images in user messages only: those of consecutive tool results move into a user message after them. */
+export function withImagesInUserMessages(messages: readonly ChatMessage[]): ChatMessage[] {
+  const result: ChatMessage[] = [];
+  let pending: ChatImage[] = [];
+  for (const [index, message] of messages.entries()) {
+    if (message.role !== 'tool') {
+      result.push(message);
+      continue;
+    }
+    const { images = [], ...text } = message;
+    result.push(text);
+    pending.push(...images.map((image) => ({ ...image, at: 0 })));
+    if (pending.length === 0 || messages[index + 1]?.role === 'tool') continue;
+    result.push({ role: 'user', content: '', images: pending });
+    pending = [];
+  }
+  return result;
+}
+
+function contentOf({ content, images }: ChatMessage): string | object[] {
+  if (images === undefined) return content;
+  const textPart = (text: string): object[] => (text === '' ? [] : [{ type: 'text', text }]);
+  const parts = images.flatMap(({ mediaType, data, at }, index) => [
+    ...textPart(content.slice(images[index - 1]?.at ?? 0, at)),
+    { type: 'image_url', image_url: { url: `data:${mediaType};base64,${data}` } },
+  ]);
+  return [...parts, ...textPart(content.slice(images.at(-1)?.at))];
+}
+
+function messagesOf(messages: readonly ChatMessage[], kind: ServerKind): object[] {
+  const isLlamaServer = kind === 'llama-server';
+  return (isLlamaServer ? messages : withImagesInUserMessages(messages)).map((message) => {
+    const { role, content, toolCalls = [], toolCallId, thoughts } = message;
+    const calls = toolCalls.map(({ id, name, arguments: json }) => ({ id, type: 'function', function: { name, arguments: json } }));
+    return {
+      role,
+      content: content === '' && calls.length > 0 ? null : contentOf(message),
+      tool_calls: calls.length === 0 ? undefined : calls,
+      tool_call_id: toolCallId,
+      reasoning_content: isLlamaServer ? thoughts : undefined,
+    };
+  });
+}
+
+function templateFieldsOf(request: GenerationRequest, kind: ServerKind): object {
+  const { thinking = 'auto' } = request;
+  // Unknown servers may refuse template variables, and get them only when there is no effort to send.
+  const switches = thinking === 'on' || kind !== 'other' ? thinkingParameters(thinking) : {};
+  const variables = { ...switches, ...templateArgumentsOf(request) };
+  // Many releases of vLLM refuse the effort `none`.
+  const hasEffort = thinking !== 'auto' && thinking !== 'on' && !(thinking === 'none' && kind === 'vllm');
+  return {
+    ...(hasEffort && { reasoning_effort: thinking }),
+    ...(Object.keys(variables).length > 0 && { chat_template_kwargs: variables }),
+  };
+}
+
+export interface UpstreamCall {
+  readonly path: string;
+  readonly body: Readonly<Record<string, unknown>>;
+}
+
+/** The path below `/v1`, and the body, of a streamed completion. */
+export function upstreamCall(model: string, request: GenerationRequest, kind: ServerKind = 'other'): UpstreamCall {
+  const { messages = [], prompt, suffix, sampling, toolUse, jsonSchema } = request;
+  const common = { model, stream: true, stream_options: { include_usage: true }, ...samplingOf(sampling, kind) };
+  if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, suffix } };
+  const schema = jsonSchema === undefined ? undefined : (JSON.parse(jsonSchema) as unknown);
+  return {
+    path: '/chat/completions',
+    body: {
+      ...common,
+      // vLLM refuses a limit beyond the context. A chat without a limit may fill the context; a text completion would get 16 tokens.
+      ...(sampling.maxTokens !== NO_TOKEN_LIMIT && { max_tokens: sampling.maxTokens }),
+      messages: messagesOf(messages, kind),
+      ...templateFieldsOf(request, kind),
+      ...toolsOf(toolUse, kind),
+      ...(schema !== undefined && { response_format: { type: 'json_schema', json_schema: { name: 'answer', strict: true, schema } } }),
+    },
+  };
+}

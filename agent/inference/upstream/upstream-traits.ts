@@ -1,0 +1,18 @@
+import type { ServerKind } from './upstream-request.ts';
+
+/** What an upstream reveals about one of its models. */
+export interface UpstreamTraits {
+  readonly kind: ServerKind;
+  /** In tokens. Undefined if the server does not report it. */
+  readonly contextSize: number | undefined;
+  /** These two are true unless the server denies it. */
+  readonly takesImages: boolean;
+  readonly canReason: boolean;
+}
+
+export const UNKNOWN_TRAITS: UpstreamTraits = { kind: 'other', contextSize: undefined, takesImages: true, canReason: true };
+
+/** The server's own paths are beside `/v1`. */
+export function rootOf(url: string): string {
+  return url.replace(/\/v1\/*$/, '');
+}
