@@ -13,4 +13,4 @@ const output = path.join(ROOT, 'dist');
 rmSync(output, { recursive: true, force: true });
 compileModules(output);
 emitDeclarations(output);
-await buildUi(ROOT, path.join(output, 'ui', 'dist'));
+await buildUi(ROOT, { output: path.join(output, 'ui', 'dist'), mode: 'package' });

@@ -92,7 +92,10 @@ export function verifyCommand(program: Command): void {
     .action(async (given: string, options: VerifyOptions) => {
       const { gridKey } = options;
       if (gridKey !== undefined && !PublicKey.safeParse(gridKey).success) {
-        throw new GridError('BAD_CONFIGURATION', 'the grid key is not 64 hex digits', { path: '--grid-key', fix: '`npm start` prints it' });
+        throw new GridError('BAD_CONFIGURATION', 'the grid key is not 64 hex digits', {
+          path: '--grid-key',
+          fix: '`corpgrid up` prints it',
+        });
       }
       const isFolder = await stat(given).then(
         (there) => there.isDirectory(),

@@ -98,7 +98,7 @@ export async function lookAtGrid(url: string): Promise<readonly [grid: Verdict, 
     const tls = tlsProblem(error, url);
     const none = warn(
       tls?.message ?? `nothing answers at ${url}`,
-      tls?.fix ?? 'start it with `npm start`, or give its URL with --url or CORPGRID_URL',
+      tls?.fix ?? 'start it with `corpgrid up` or `npm start`, or give its URL with --url or CORPGRID_URL',
     );
     return [none, ok('there is no grid to compare with')];
   }

@@ -9,6 +9,7 @@
   import { asProblem } from '../../live/problem.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
   import { whenBack } from '../../live/when-back.ts';
+  import { CLI } from '../../parts/grid-commands.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
   import Command from '../../parts/Command.svelte';
@@ -114,10 +115,10 @@
         <div class="owner">
           {#if pause === null}
             <p>The machine’s user has priority. This command pauses the agent for one hour, and its running work moves to other devices.</p>
-            <Command text="npm run corpgrid -- agent pause --for 1h" />
+            <Command text="{CLI} agent pause --for 1h" />
           {:else}
             <p>It is paused {pause}. This command resumes it now.</p>
-            <Command text="npm run corpgrid -- agent resume" />
+            <Command text="{CLI} agent resume" />
           {/if}
         </div>
       </Section>

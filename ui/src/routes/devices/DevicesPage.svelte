@@ -3,6 +3,7 @@
   import { DEVICE_FILTERS, hrefOf, type DeviceFilter, type DeviceSort } from '../../app/routes.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
   import CellGrid from '../../charts/CellGrid.svelte';
+  import { CLI } from '../../parts/grid-commands.ts';
   import Chips from '../../parts/Chips.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { counted } from '../../parts/format.ts';
@@ -128,7 +129,7 @@
   {:else if !known}
     <!-- Why there is no list stands above. -->
   {:else if rows.length === 0}
-    <Empty title="No devices yet" apiKey={session.key} commands={['npm run corpgrid -- tokens create']}>
+    <Empty title="No devices yet" apiKey={session.key} commands={[`${CLI} tokens create`]}>
       A device is a machine that runs an agent. Create an enrolment token, and run the printed command on the machine that you want to add; it appears in this list within a second.
     </Empty>
   {:else if shown.length === 0}

@@ -1,3 +1,4 @@
+import { CLI } from '../../parts/grid-commands.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 
 import { isStopped } from '../../charts/cell-kinds.ts';
@@ -13,7 +14,7 @@ export type Results =
   | { readonly kind: 'many'; readonly outputs: number; readonly command: string };
 
 export function resultsOf(job: Pick<JobSummary, 'id' | 'name' | 'state' | 'shards' | 'counts' | 'hasMerge'>): Results {
-  const command = `npm run corpgrid -- results ${job.id} --out ${fileNameOf(job.name)}`;
+  const command = `${CLI} results ${job.id} --out ${fileNameOf(job.name)}`;
   if (isStopped(job.state)) return { kind: 'many', outputs: settledOf(job.counts), command: `${command} --partial` };
   if (job.hasMerge) return { kind: 'merged' };
   if (job.shards === 1) return { kind: 'single', shard: 0 };

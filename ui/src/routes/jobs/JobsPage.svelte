@@ -7,6 +7,7 @@
   import { isStopped, labelsOf } from '../../charts/cell-kinds.ts';
   import { segmentsOf, segmentsText, settledOf } from '../../charts/job-segments.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
+  import { FIRST_JOB } from '../../parts/grid-commands.ts';
   import Badge from '../../parts/Badge.svelte';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
@@ -74,7 +75,7 @@
   {:else if !known}
     <!-- Why there is no list stands above. -->
   {:else if list.current.rows.length === 0}
-    <Empty title="No jobs yet" apiKey={session.key} commands={['npm run corpgrid -- submit examples/render/job.yaml']}>
+    <Empty title="No jobs yet" apiKey={session.key} commands={[FIRST_JOB]}>
       A job is a module and its shards. Devices run the shards, and a shard counts when enough of them agree. This one paints a picture, which appears here tile by tile.
     </Empty>
   {:else if shown.length === 0}

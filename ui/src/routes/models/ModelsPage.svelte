@@ -7,6 +7,7 @@
   import { hrefOf } from '../../app/routes.ts';
   import { askForList } from '../../live/asked-list.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
+  import { CLI } from '../../parts/grid-commands.ts';
   import Cell from '../../parts/Cell.svelte';
   import Command from '../../parts/Command.svelte';
   import CopyButton from '../../parts/CopyButton.svelte';
@@ -58,7 +59,7 @@
   {:else if chosen === undefined && view.current.problem}
     <!-- Whether there are any is not known. -->
   {:else if chosen === undefined}
-    <Empty title="No models yet" apiKey={session.key} commands={['npm run corpgrid -- models pull hf:OWNER/REPOSITORY --name my-model']}>
+    <Empty title="No models yet" apiKey={session.key} commands={[`${CLI} models pull hf:OWNER/REPOSITORY --name my-model`]}>
       The grid stores one copy of each model. Devices with enough memory download it on the first request and serve it to any OpenAI client. The source can also be a URL or a local file.
     </Empty>
   {:else}

@@ -3,6 +3,7 @@
 
   import Logo from '../../app/Logo.svelte';
   import ThemeButton from '../../app/ThemeButton.svelte';
+  import { CLI } from '../../parts/grid-commands.ts';
   import Button from '../../parts/Button.svelte';
   import Command from '../../parts/Command.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -41,8 +42,8 @@
   </form>
   {#if problem}<Problem {problem} title={problem.code === 'UNAUTHENTICATED' ? 'The grid rejected this key.' : undefined} />{/if}
   <div class="hint" id="{id}-hint">
-    <p>The key stays in this browser until you sign out. <code>npm start</code> prints a link that signs you in; an administrator creates more keys with</p>
-    <Command text="npm run corpgrid -- keys create NAME" />
+    <p>The key stays in this browser until you sign out. The coordinator's first start prints a link that signs you in; an administrator creates more keys with</p>
+    <Command text="{CLI} keys create NAME" />
   </div>
 </main>
 

@@ -6,6 +6,7 @@
   import { useSession } from '../../app/context.ts';
   import { askForList } from '../../live/asked-list.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
+  import { CLI } from '../../parts/grid-commands.ts';
   import Empty from '../../parts/Empty.svelte';
   import { count } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
@@ -68,9 +69,9 @@
       </tr>
     </tfoot>
   </table>
-  <p class="quiet">An administrator limits a key with <code>npm run corpgrid -- keys limit KEY</code>, by its name or id.</p>
+  <p class="quiet">An administrator limits a key with <code>{CLI} keys limit KEY</code>, by its name or id.</p>
 {:else if view.current.phase === 'live'}
-  <Empty title="No model was used in {monthName(month)}" apiKey={key} commands={['npm run corpgrid -- keys create my-app']}>
+  <Empty title="No model was used in {monthName(month)}" apiKey={key} commands={[`${CLI} keys create my-app`]}>
     Give each application its own key. Its usage per model appears here a few seconds after each request.
   </Empty>
 {/if}
