@@ -123,7 +123,9 @@ function settingsOf(options: ConnectOptions): { url: string; key: string; pin: s
       fix: "use 'http' or 'socket.io'",
     });
   }
-  const pin = String(options.pin ?? process.env['CORPGRID_PIN'] ?? '');
+  const pin = options.pin ?? process.env['CORPGRID_PIN'] ?? '';
+  if (typeof pin !== 'string')
+    throw new GridError('BAD_CONFIGURATION', 'expected the pin as a string', { path: 'pin', fix: 'give it as `corpgrid up` prints it' });
   return { url, key, pin: pin === '' || pin === 'none' ? undefined : pin, transport };
 }
 

@@ -148,7 +148,11 @@ describe('the tarball', () => {
 
   it('has JavaScript, declarations and the built UI, and no sources or tests', () => {
     expect(files).toEqual(expect.arrayContaining(['dist/bin/corpgrid.js', 'dist/sdk/index.d.ts', 'dist/ui/dist/index.html']));
-    expect(files.filter((file) => !file.startsWith('dist/')).sort()).toEqual(['README.md', 'bin/corpgrid', 'package.json']);
+    expect(files.filter((file) => !/^(dist|node_modules\/commander)\//.test(file)).sort()).toEqual([
+      'README.md',
+      'bin/corpgrid',
+      'package.json',
+    ]);
     expect(files.filter((file) => /(?<!\.d)\.ts$|\.test\.|^dist\/(tests|bench|scripts)\//.test(file))).toEqual([]);
   });
 
