@@ -6,7 +6,8 @@ import { defineConfig } from 'vitest/config';
 const common = {
   expect: { poll: { timeout: 30_000 } },
   // An S3 client without keys must never ask the machine's metadata service.
-  env: { AWS_EC2_METADATA_DISABLED: 'true' },
+  // No test reads or writes the credentials in the real home directory.
+  env: { AWS_EC2_METADATA_DISABLED: 'true', CORPGRID_CREDENTIALS: 'none' },
 };
 // Vitest's default leaves one core unused, which is half of a two-core machine.
 const parallel = { ...common, maxWorkers: availableParallelism() };

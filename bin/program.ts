@@ -37,6 +37,8 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
   ],
   'Access control:': [
     ['keys tokens', async () => (await import('./commands/admin-commands.ts')).adminCommands],
+    ['login logout', async () => (await import('./commands/login-commands.ts')).loginCommands],
+    ['events', async () => (await import('./commands/events-command.ts')).eventsCommand],
     ['tenants', async () => (await import('./commands/tenant-commands.ts')).tenantCommands],
   ],
   'Diagnostics:': [

@@ -18,8 +18,8 @@ import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { retentionActor } from '#actors/retention/retention.actor.ts';
 import type { Services } from '#actors/services.ts';
-import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
+import type { OidcSettings } from '#gateway/access/oidc-settings.ts';
 import { createGateway } from '#gateway/gateway.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 import { CLUSTER_ANSWER_MS, connectionName, createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
@@ -46,6 +46,7 @@ import { dialWebSocket, joinCluster } from './join-cluster.ts';
 import { notShared } from './not-shared.ts';
 import { openObjects } from './open-objects.ts';
 import { openNodePresence, openPresence } from './open-presence.ts';
+import { createOperator, type Operator } from './operator.ts';
 import { DATABASE_TRIES, patience } from './retry.ts';
 import { checkSharedObjects } from './shared-objects.ts';
 import { openTls, pinPeer, type OpenedTls, type TlsOption } from './tls.ts';
@@ -72,6 +73,9 @@ export interface CoordinatorOptions {
   readonly port: number;
   /** Undefined: plain HTTP. */
   readonly tls?: TlsOption | undefined;
+  readonly oidc?: OidcSettings | undefined;
+  /** How long the audit log keeps an entry; undefined: a year. */
+  readonly keepEventsMs?: number | undefined;
   readonly uiFolder: string;
   /** Whose pages may use the OpenAI door from a browser, besides our own; undefined: nobody's. */
   readonly allowedOrigins?: readonly string[];
@@ -91,6 +95,7 @@ export interface Coordinator {
   readonly firstKey: string | null;
   /** Undefined: plain HTTP. */
   readonly tls: Pick<OpenedTls, 'pin' | 'isSelfSigned' | 'certFile'> | undefined;
+  readonly operator: Operator;
   readonly database: 'embedded' | 'given';
   /** A one-use enrolment token for a machine that is started together with the coordinator, and trusted like it. */
   enrolmentToken(name: string): Promise<string>;
@@ -245,7 +250,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       id: 'keeper',
       actor: retentionActor,
       restart: 'permanent',
-      args: { services, holder: coordinatorId, keepMs: options.keepMs, feed: allFeed },
+      args: { services, holder: coordinatorId, keepMs: options.keepMs, keepEventsMs: options.keepEventsMs, feed: allFeed },
     });
     const spawnGeneration = (args: Omit<GenerationArgs, 'services' | 'usageLog' | 'attemptId'>): GenerationRef =>
       system.spawn({
@@ -299,6 +304,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       serveObject,
       acceptPeer: (socket) => cluster.accept(socket),
       tls,
+      oidc: options.oidc,
       uiFolder: options.uiFolder,
       allowedOrigins: options.allowedOrigins ?? [],
       keepAnswersMs: options.keepAnswersMs ?? 0,
@@ -334,12 +340,14 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     if (others.length > 0) log.info({ others: others.map((other) => other.address) }, 'joined the grid of these coordinators');
     for (const warning of notShared({ ...options, address, host: hostname() }, others)) log.warn({}, warning);
     // Last: a start that failed after it would take the only sight of the key along.
-    const firstKey = await createFirstKey(tenants);
+    const operator = createOperator({ tenants, store, clock: host.clock });
+    const firstKey = await operator.createFirstKey();
 
     return {
       port: gateway.port,
       gridKey: key.publicKey,
       firstKey,
+      operator,
       tls: tls && { pin: tls.pin, isSelfSigned: tls.isSelfSigned, certFile: tls.certFile },
       database: database.kind,
       async enrolmentToken(name) {
@@ -352,11 +360,4 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     await stop();
     throw error;
   }
-}
-
-async function createFirstKey(tenants: TenantRef): Promise<string | null> {
-  const keys = await tenants.listKeys(undefined, ASK);
-  if (keys.some((k) => k.role === 'admin' && k.revokedAt === null)) return null;
-  const { key } = await tenants.createKey({ tenant: 'default', name: 'first admin', role: 'admin' }, ASK);
-  return key;
 }

@@ -20,6 +20,8 @@ import type { System } from '#runtime/actor/system.ts';
 import type { GridError } from '#runtime/errors.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
+import type { OidcSettings } from './access/oidc-settings.ts';
+
 /** The certificate chain and private key of the server, in PEM form. */
 export interface ServerTls {
   readonly cert: string;
@@ -60,6 +62,8 @@ export interface GatewayArgs {
   readonly diskFull: () => Promise<GridError | null>;
   /** Undefined: plain HTTP. */
   readonly tls?: ServerTls | undefined;
+  /** Undefined: no sign-in through OpenID Connect. */
+  readonly oidc?: OidcSettings | undefined;
   readonly uiFolder: string;
   /** Whose pages may use the OpenAI API from a browser. */
   readonly allowedOrigins: readonly string[];

@@ -10,6 +10,8 @@ import type { Revive } from '#actors/generation/revive.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { AuditLog } from './access/audit-log.ts';
+import { guardRoutes } from './access/guard-routes.ts';
 import type { GatewayArgs } from './context.ts';
 import { openAiError } from './dialects/openai/errors.ts';
 import { openaiRoutes } from './dialects/openai/routes.ts';
@@ -27,12 +29,14 @@ import { actorRoutes } from './rest/actor-routes.ts';
 import { adminRoutes } from './rest/admin-routes.ts';
 import { deviceRoutes } from './rest/device-routes.ts';
 import { enrolRoute } from './rest/enrol-route.ts';
+import { eventRoutes } from './rest/event-routes.ts';
 import { healthRoutes } from './rest/health-routes.ts';
 import { jobRoutes } from './rest/job-routes.ts';
 import { logRoutes } from './rest/log-routes.ts';
 import { modelRoutes } from './rest/model-routes.ts';
 import { objectRoutes } from './rest/object-routes.ts';
 import { receiptRoutes } from './rest/receipt-routes.ts';
+import { signInRoutes } from './rest/sign-in-routes.ts';
 import { tenantRoutes } from './rest/tenant-routes.ts';
 import { usageRoutes } from './rest/usage-routes.ts';
 import { openAgentSocket } from './sockets/agent-socket.ts';
@@ -79,6 +83,8 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
       .then(() => done(), done);
   });
 
+  const audit = new AuditLog(args.services.store, args.host, args.services.log);
+  guardRoutes(app, args, audit);
   recheckKeyOnWrites(app, args.tenants);
   app.addHook('onSend', (request, reply, _payload, done) => {
     void reply.header('x-request-id', request.id);
@@ -96,6 +102,8 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   modelRoutes(app, args);
   logRoutes(app, args);
   adminRoutes(app, args);
+  signInRoutes(app, args);
+  eventRoutes(app, args, audit);
   tenantRoutes(app, args);
   usageRoutes(app, args);
   receiptRoutes(app, args);
@@ -108,7 +116,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
 
   await app.ready();
   const agents = openAgentSocket(app.server, args);
-  const people = openJobSocket(app.server, args);
+  const people = openJobSocket(app.server, args, audit);
   let port = 0;
   // The HTTP server does not know a connection before its TLS handshake is complete, and would wait for it when closing.
   const connections = new Set<Socket>();
@@ -137,6 +145,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
       app.server.on('connection', (socket) => void socket.destroy());
       for (const socket of connections) socket.destroy();
       await app.close();
+      await audit.close();
     },
   };
 }

@@ -1,4 +1,4 @@
-import { ApiKey, EnrolmentToken, Tenant } from './entities/access.ts';
+import { ApiKey, AuditEvent, EnrolmentToken, SignInCode, Tenant } from './entities/access.ts';
 import { AttemptLog, AttemptReport } from './entities/attempt-reports.ts';
 import { ClusterEntity, ClusterNode, ClusterSecret, ClusterTimer, Coordinator, Partition } from './entities/cluster.ts';
 import { Device, FormerKeyEntity } from './entities/devices.ts';
@@ -35,6 +35,8 @@ export const entities = [
   ClusterSecret,
   Tenant,
   ApiKey,
+  AuditEvent,
+  SignInCode,
   EnrolmentToken,
   Device,
   FormerKeyEntity,

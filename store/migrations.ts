@@ -29,6 +29,7 @@ import { CommandJobs } from './migrations/2026-12-26-command-jobs.ts';
 import { SealedAttempts } from './migrations/2026-12-26-sealed-attempts.ts';
 import { ObjectOwners } from './migrations/2026-12-26-object-owners.ts';
 import { Projectors } from './migrations/2026-12-26-projectors.ts';
+import { RolesAndAuditLog } from './migrations/2026-12-26-roles-and-audit-log.ts';
 
 /** Steps from an empty database to `entities`, oldest first. A name is never changed: databases remember it. */
 export const migrations = [
@@ -63,4 +64,5 @@ export const migrations = [
   { name: '2026-12-26-command-jobs', class: CommandJobs },
   { name: '2026-12-26-projectors', class: Projectors },
   { name: '2026-12-26-model-settings', class: ModelSettings },
+  { name: '2026-12-26-roles-and-audit-log', class: RolesAndAuditLog },
 ];

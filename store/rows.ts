@@ -1,4 +1,5 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { KeySummary } from '#contract/api/access.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
@@ -116,14 +117,7 @@ export interface AuditRow {
   readonly wrong: readonly string[] | null;
 }
 
-export interface ApiKeyRow {
-  readonly id: string;
-  readonly tenant: string;
-  readonly name: string;
-  readonly role: 'admin' | 'submitter';
-  readonly createdAt: number;
-  readonly revokedAt: number | null;
-}
+export type ApiKeyRow = KeySummary;
 
 /** A token that lets machines in. */
 export interface EnrolmentTokenRow {
@@ -203,6 +197,8 @@ export interface KeyLimits {
 export interface FileRow {
   readonly id: string;
   readonly tenant: string;
+  /** The key that uploaded the file, or whose batch produced it. Absent for files from before keys were recorded. */
+  readonly apiKey?: string;
   readonly purpose: string;
   readonly filename: string;
   readonly sha256: string;

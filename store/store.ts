@@ -2,6 +2,7 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { DeviceState, JobState } from '#contract/jobs/job-states.ts';
 
+import type { AccessLogMethods } from './access-log.ts';
 import type { AnswerVerbs } from './answer-verbs.ts';
 import type { AttemptReportMethods } from './attempt-reports.ts';
 import type { Change, Outcome } from './changes.ts';
@@ -59,6 +60,7 @@ export class StaleEpoch extends Error {
 
 export interface Store
   extends
+    AccessLogMethods,
     AnswerVerbs,
     AttemptReportMethods,
     KeyVerbs,
@@ -82,6 +84,8 @@ export interface Store
   createApiKey(row: ApiKeyRow, hash: string): Promise<void>;
   /** By their hashes; those that are revoked open nothing and are left out. */
   findApiKeys(hashes: readonly string[]): Promise<ReadonlyMap<string, ApiKeyRow>>;
+  /** By its id, also if it is revoked or has expired. */
+  findApiKey(id: string): Promise<ApiKeyRow | null>;
   listApiKeys(): Promise<readonly ApiKeyRow[]>;
   revokeApiKey(id: string, at: number): Promise<boolean>;
 

@@ -1,6 +1,7 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { CheckpointMessage, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import type { Role } from '#contract/api/access.ts';
 import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
@@ -105,7 +106,7 @@ export type JobsRef = Ref<typeof JobsProtocol>;
 export interface Submitter {
   readonly tenant: string;
   readonly name: string;
-  readonly role: 'admin' | 'submitter';
+  readonly role: Role;
 }
 
 /** What people and programs ask of jobs. Reads the store itself, so that routing never waits for a long answer. */

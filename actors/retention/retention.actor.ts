@@ -14,6 +14,8 @@ export interface RetentionArgs {
   readonly holder: string;
   /** How long finished work is kept; left out: for ever. */
   readonly keepMs?: number | undefined;
+  /** How long the audit log keeps an entry; default: a year. */
+  readonly keepEventsMs?: number | undefined;
   /** For users who are viewing a list of jobs. */
   readonly feed?: FeedRef;
 }
@@ -27,6 +29,8 @@ const MOST_SKEW_MS = 3_600_000;
 const AGAIN_MS = 600_000;
 /** The sweeping coordinator renews its claim before every batch; one that is silent for this long is considered dead. */
 const HOLD_MS = 600_000;
+const KEEP_EVENTS_MS = 365 * 86_400_000;
+const MAX_AUDIT_EVENTS = 10_000_000;
 
 /**
  * A sweep is due → held by one coordinator → due again later. The row outlives every process, so sweeps are neither forgotten when
@@ -34,7 +38,7 @@ const HOLD_MS = 600_000;
  */
 export const retentionActor = defineActor({
   protocol: RetentionProtocol,
-  start(context, { services, holder, keepMs, feed }: RetentionArgs) {
+  start(context, { services, holder, keepMs, keepEventsMs = KEEP_EVENTS_MS, feed }: RetentionArgs) {
     const { store, objects, log } = services;
     let busy = false;
 
@@ -77,6 +81,8 @@ export const retentionActor = defineActor({
           deleted: (jobs) => void feed?.gone(jobs),
           goOn,
         });
+        await store.pruneAuditEvents(context.clock.wall() - keepEventsMs, MAX_AUDIT_EVENTS);
+        await store.pruneSignIns(context.clock.wall());
         next = EVERY_MS;
         log.info({ ...report }, 'deleted expired and unused data');
         return report;

@@ -2,10 +2,11 @@ import { toHex } from '#contract/hex.ts';
 import type { Sha256Function } from '#contract/receipts/merkle.ts';
 
 /**
- * The secrets that people and machines show at the door.
+ * The secrets with which users and machines authenticate.
  *
  *   API key           cg_<16 characters: its public id>_<32 characters: the secret>
  *   enrolment token   cgt_<32 characters: the secret>
+ *   sign-in code      cgs_<32 characters: the secret>
  *
  * The characters are base62, so that a double click selects the whole and no shell or URL needs quoting. 32 of them are 190 bits:
  * nobody guesses that, so a plain SHA-256 is enough for storage and lookup; slow password hashes are for what people make up.
@@ -56,6 +57,11 @@ export interface NewEnrolmentToken {
 export function makeEnrolmentToken(random: RandomBytes, sha256: Sha256Function): NewEnrolmentToken {
   const token = `cgt_${randomText(32, random)}`;
   return { token, hash: secretHash(token, sha256) };
+}
+
+export function makeSignInCode(random: RandomBytes, sha256: Sha256Function): { readonly code: string; readonly hash: string } {
+  const code = `cgs_${randomText(32, random)}`;
+  return { code, hash: secretHash(code, sha256) };
 }
 
 /** Not secret: names a token in lists and logs, and is who vouches for machines that came with a token without an owner. */

@@ -33,11 +33,14 @@ export class KnownKeys {
     return known !== undefined && known.until > now ? known.principal : undefined;
   }
 
-  /** @param principal null: the key is nobody's */
-  remember(hash: string, principal: Principal | null, now: number): void {
+  /**
+   * @param principal null: the key is not valid
+   * @param validMs the time until the key expires
+   */
+  remember(hash: string, principal: Principal | null, now: number, validMs = Infinity): void {
     if (principal === null) return void this.#byHash.delete(hash);
     if (this.#byHash.size >= MOST_KEYS) this.#byHash.clear();
-    this.#byHash.set(hash, { principal, until: now + KNOWN_MS });
+    this.#byHash.set(hash, { principal, until: now + Math.min(KNOWN_MS, validMs) });
   }
 
   /** After a revocation. */

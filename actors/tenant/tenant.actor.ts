@@ -61,12 +61,15 @@ export const tenantActor = defineActor({
         (result) => {
           isLooking = false;
           for (const [hash, replies] of asked) {
-            const principal = result.ok ? principalOf(result.value.get(hash)) : null;
+            const row = result.ok ? result.value.get(hash) : undefined;
+            const validMs = (row?.expiresAt ?? Infinity) - context.clock.wall();
+            const principal = validMs > 0 ? principalOf(row) : null;
             if (principal !== null) tellOfRecovered(principal);
-            if (result.ok) knownKeys.remember(hash, before === revocations ? principal : null, context.clock.now());
+            if (result.ok) knownKeys.remember(hash, before === revocations ? principal : null, context.clock.now(), validMs);
             for (const reply of replies) {
-              if (result.ok) reply.resolve(principal);
-              else reply.reject(result.error);
+              if (!result.ok) reply.reject(result.error);
+              else if (validMs > 0) reply.resolve(principal);
+              else reply.reject(expired(row));
             }
           }
           // A refusal says that the database is away. All else is a defect, and the supervisor's business.
@@ -85,9 +88,20 @@ export const tenantActor = defineActor({
     return {
       authenticate: (key) => knownKeys.find(key, context.clock.now()) ?? reauthenticate(key),
       reauthenticate,
-      async createKey({ tenant, name, role }) {
+      async createKey({ tenant, name, role, models, ttlSeconds, session }) {
         const { id, key, hash } = makeApiKey(randomBytes, sha256);
-        const row = { id, tenant, name, role, createdAt: context.clock.wall(), revokedAt: null };
+        const createdAt = context.clock.wall();
+        const row = {
+          id,
+          tenant,
+          name,
+          role,
+          createdAt,
+          revokedAt: null,
+          ...(ttlSeconds !== undefined && { expiresAt: createdAt + ttlSeconds * 1_000 }),
+          ...(models !== undefined && { models }),
+          ...(session === true && { session }),
+        };
         await refuseWhileAway(() => store.createApiKey(row, hash));
         return { key, row };
       },
@@ -105,7 +119,7 @@ export const tenantActor = defineActor({
         const createdAt = context.clock.wall();
         const expiresAt = createdAt + ttlSeconds * 1_000;
         await refuseWhileAway(() => store.createEnrolmentToken({ ...about, hash, expiresAt, createdAt }));
-        return { token, expiresAt };
+        return { id: tokenIdOf(hash), token, expiresAt };
       },
       async listTokens() {
         const tokens = await refuseWhileAway(() => store.listEnrolmentTokens(context.clock.wall()));
@@ -122,5 +136,13 @@ export const tenantActor = defineActor({
 });
 
 function principalOf(row: ApiKeyRow | undefined): Principal | null {
-  return row === undefined ? null : { keyId: row.id, tenant: row.tenant, name: row.name, role: row.role };
+  if (row === undefined) return null;
+  return { keyId: row.id, tenant: row.tenant, name: row.name, role: row.role, ...(row.models && { models: row.models }) };
+}
+
+function expired(row: ApiKeyRow | undefined): GridError {
+  const at = new Date(row?.expiresAt ?? 0).toISOString();
+  return row?.session === true
+    ? new GridError('UNAUTHENTICATED', `the session expired at ${at}`, { fix: 'sign in again' })
+    : new GridError('UNAUTHENTICATED', `the key expired at ${at}`, { fix: 'create a new one with `corpgrid keys create`' });
 }

@@ -1,13 +1,22 @@
+import type { Role } from '#contract/api/access.ts';
 import { ask, protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ApiKeyRow, EnrolmentTokenRow } from '#store/rows.ts';
 
-/** Who asks: the answer of every door's first question. */
+/** The holder of a valid API key. */
 export interface Principal {
   readonly keyId: string;
   readonly tenant: string;
   readonly name: string;
-  readonly role: 'admin' | 'submitter';
+  readonly role: Role;
+  /** The models that the key may use; absent: all. See `isInScope`. */
+  readonly models?: readonly string[] | undefined;
+}
+
+export interface NewKey extends Omit<Principal, 'keyId'> {
+  /** Absent: the key does not expire. */
+  readonly ttlSeconds?: number | undefined;
+  readonly session?: true;
 }
 
 /** An enrolment token without its secret. */
@@ -16,18 +25,18 @@ export interface TokenSummary extends Omit<EnrolmentTokenRow, 'hash'> {
 }
 
 export const TenantProtocol = protocol('tenant', {
-  /** Null when the key is unknown or revoked. */
+  /** Null when the key is unknown or revoked. Rejects with UNAUTHENTICATED when it has expired. */
   authenticate: ask<string, Principal | null>(),
   /** Like `authenticate`, but reads the database and updates the cache: it also sees a revocation at another coordinator at once. */
   reauthenticate: ask<string, Principal | null>(),
   /** The new key itself is answered once and stored only as a hash. */
-  createKey: ask<{ tenant: string; name: string; role: 'admin' | 'submitter' }, { key: string; row: ApiKeyRow }>(),
+  createKey: ask<NewKey, { key: string; row: ApiKeyRow }>(),
   listKeys: ask<void, readonly ApiKeyRow[]>(),
   revokeKey: ask<string, boolean>(),
   /** Devices of one owner are one voice; trusted ones decide. */
   createToken: ask<
     { name: string; uses: number; ttlSeconds: number; owner?: string; trusted?: boolean },
-    { token: string; expiresAt: number }
+    { id: string; token: string; expiresAt: number }
   >(),
   /** Those that still let machines in. */
   listTokens: ask<void, readonly TokenSummary[]>(),

@@ -4,22 +4,23 @@ import { isEnrolmentToken, secretHash, tokenIdOf } from '#actors/tenant/key.ts';
 import type { TokenSummary } from '#actors/tenant/tenant.protocol.ts';
 import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
 import { urlForOthers } from '#bin/terminal/url-for-others.ts';
+import { keyState, type KeySummary } from '#contract/api/access.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { findKey } from '#sdk/client/find-one.ts';
 
 import { withGrid } from './job-commands.ts';
 import type { RecoverOptions } from './run-recover.ts';
+import { parseSeconds } from './run/units.ts';
 import { clientOf, DATA_FOLDER, parseWhole, type GridOptions } from './settings.ts';
 import { limitCommand } from './usage-commands.ts';
 
-interface Key {
-  readonly id: string;
-  readonly name: string;
+interface CreateKeyOptions extends GridOptions {
+  readonly name?: string;
   readonly tenant: string;
   readonly role: string;
-  readonly key?: string;
-  readonly revokedAt: number | null;
+  readonly expires?: string;
+  readonly models?: string;
 }
 
 export function adminCommands(program: Command): void {
@@ -32,25 +33,37 @@ export function adminCommands(program: Command): void {
   )
     .option('--name <name>', 'the name, given as an option')
     .option('--tenant <name>', 'the tenant that the key belongs to', 'default')
-    .option('--role <role>', 'admin, or submitter (uses models and runs the jobs of its tenant)', 'submitter')
-    .action(async (given: string | undefined, options: GridOptions & { name?: string; tenant: string; role: string }) => {
+    .option(
+      '--role <role>',
+      'admin, submitter (runs its tenant’s jobs and calls models), inference (only calls models) or viewer (only reads)',
+      'submitter',
+    )
+    .option('--expires <duration>', 'how long the key is valid, such as 12h or 90d (default: until it is revoked)')
+    .option('--models <names>', 'comma-separated models that the key may use; a name may end in * (default: all)')
+    .action(async (given: string | undefined, options: CreateKeyOptions) => {
       const { name = given, tenant, role } = options;
       if (name === undefined || (given !== undefined && given !== name))
         throw new GridError('BAD_REQUEST', name === undefined ? 'a key needs a name' : 'a key has one name', {
           path: 'name',
           fix: 'name its user or program: `keys create my-app`',
         });
-      const made = (await clientOf(options).post('/api/keys', { name, tenant, role })) as Key;
+      const ttlSeconds = options.expires === undefined ? undefined : parseSeconds(options.expires, '--expires', 3_650);
+      const models = options.models?.split(',').map((model) => model.trim());
+      const made = (await clientOf(options).post('/api/keys', { name, tenant, role, ttlSeconds, models })) as { key: string };
       if (options.json) return sayJson(made);
-      say(made.key ?? '');
+      say(made.key);
     });
   withGrid(keys.command('list', { isDefault: true }).description('list all keys, without their secrets')).action(
     async (options: GridOptions) => {
-      const list = (await clientOf(options).get('/api/keys')) as Key[];
+      const list = (await clientOf(options).get('/api/keys')) as KeySummary[];
       if (options.json) return sayJson(list);
+      const shown = list.filter((k) => k.session !== true || keyState(k, Date.now()) === 'valid');
       sayTable(
-        ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE'],
-        list.map((k) => [k.id, k.name, k.tenant, k.role, k.revokedAt === null ? 'valid' : 'revoked']),
+        ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE', 'EXPIRES', 'MODELS'],
+        shown.map((k) => {
+          const expires = k.expiresAt === undefined ? null : `${new Date(k.expiresAt).toISOString().slice(0, 16)}Z`;
+          return [k.id, k.name, k.tenant, k.role, keyState(k, Date.now()), expires, k.models?.join()];
+        }),
       );
     },
   );
@@ -64,6 +77,14 @@ export function adminCommands(program: Command): void {
     },
   );
   limitCommand(keys);
+  withGrid(
+    keys.command('link').description('print a link that signs a browser in to the web UI as an admin, once, within 10 minutes'),
+  ).action(async (options: GridOptions) => {
+    const client = clientOf(options);
+    const { path, expiresAt } = (await client.post('/api/sign-in/links')) as { path: string; expiresAt: number };
+    if (options.json) sayJson({ url: `${client.url}${path}`, expiresAt });
+    else say(`${client.url}${path}`);
+  });
   keys
     .command('recover')
     .description('create an admin key without an existing key; requires access to the coordinator’s data folder, or DATABASE_URL')

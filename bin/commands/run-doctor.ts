@@ -19,7 +19,7 @@ import { pinOrigins } from '#runtime/net/pinned.ts';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 import { bringBubblewrap } from './bring-bubblewrap.ts';
-import { DEFAULT_URL, parseWhole, pinOption } from './settings.ts';
+import { connectionOf, parseWhole } from './settings.ts';
 
 export interface DoctorOptions {
   readonly data: string;
@@ -35,8 +35,9 @@ export interface DoctorOptions {
 export async function runDoctor(options: DoctorOptions): Promise<void> {
   const [data, state] = [path.resolve(options.data), path.resolve(options.state)];
   const port = parseWhole(options.port, '--port', 1, 65_535);
-  const urls = checkGridUrls(options.url ?? process.env['CORPGRID_URL'] ?? DEFAULT_URL);
-  pinOrigins(urls, pinOption(options));
+  const connection = connectionOf(options);
+  const urls = checkGridUrls(connection.url);
+  pinOrigins(urls, connection.pin);
   const env = process.env;
   const grids = urls.map((url) => lookAtGrid(url));
   const sandbox = findSandbox({ bring: bringBubblewrap });

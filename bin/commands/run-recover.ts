@@ -4,6 +4,8 @@ import path from 'node:path';
 
 import { makeApiKey, RECOVERED } from '#actors/tenant/key.ts';
 import { say, sayJson } from '#bin/terminal/print.ts';
+import { keyState } from '#contract/api/access.ts';
+import { localKeyEvent } from '#coordinator/operator.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -16,6 +18,7 @@ import { findDatabase } from './find-database.ts';
 
 /** What PostgreSQL says of a table that there is not. */
 const NO_TABLE = '42P01';
+const NO_COLUMN = '42703';
 
 export interface RecoverOptions {
   readonly data: string;
@@ -30,10 +33,12 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
     const orm = await openOrm({ url: database.url, entities, migrations, log });
     try {
       const store = createPostgresStore(orm);
-      const others = (await store.listApiKeys()).filter((key) => key.role === 'admin' && key.revokedAt === null);
+      const others = (await store.listApiKeys()).filter((key) => key.role === 'admin' && keyState(key, Date.now()) === 'valid');
       const { id, key, hash } = makeApiKey(randomBytes, sha256);
       const name = `${RECOVERED}${userInfo().username} on ${hostname()}`;
-      await store.createApiKey({ id, tenant: 'default', name, role: 'admin', createdAt: Date.now(), revokedAt: null }, hash);
+      const row = { id, tenant: 'default', name, role: 'admin', createdAt: Date.now(), revokedAt: null } as const;
+      await store.createApiKey(row, hash);
+      await store.recordAuditEvents([localKeyEvent('corpgrid keys recover', row)]);
       if (options.json === true) return sayJson({ id, name, key, others: others.map((other) => ({ id: other.id, name: other.name })) });
       say(key);
       const lines = [
@@ -45,7 +50,13 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
       await orm.close(true);
     }
   } catch (error) {
-    if (!(error instanceof Error && 'code' in error && error.code === NO_TABLE)) throw error;
+    const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    if (code === NO_COLUMN)
+      throw new GridError('CONFLICT', 'this database is from an earlier version', {
+        fix: 'start the coordinator once to migrate it',
+        cause: error,
+      });
+    if (code !== NO_TABLE) throw error;
     const fix = 'set DATABASE_URL to the coordinator’s value';
     throw new GridError('NOT_FOUND', 'there is no grid in this database', { path: 'DATABASE_URL', fix, cause: error });
   } finally {

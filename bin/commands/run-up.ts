@@ -1,8 +1,9 @@
 import path from 'node:path';
 
-import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
+import { EXIT, note, say, sayJson } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
+import { oidcSettingsOf } from '#gateway/access/oidc-settings.ts';
 import { GridError } from '#runtime/errors.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
@@ -11,7 +12,9 @@ import { IS_CLONE } from '#runtime/programs/locations.js';
 import { checkGridUrl } from '#sdk/client/grid-client.ts';
 
 import { ensureUiBuilt } from '../launcher/build-ui.ts';
+import { credentialsFile } from './credentials.ts';
 import { startLocalAgent } from './local-agent.ts';
+import { operatorName, storeOperatorKey } from './operator-credentials.ts';
 import { CLI, DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
 import { beginIn } from './start-folder.ts';
 import { tlsOptionOf, type TlsFlags } from './tls-options.ts';
@@ -23,6 +26,7 @@ export interface UpOptions extends TlsFlags {
   readonly port: string;
   readonly advertise?: string;
   readonly keepDays?: string;
+  readonly keepEvents?: string;
   readonly keepAnswers?: string;
   readonly allowOrigin?: readonly string[];
   readonly withAgent?: boolean;
@@ -41,6 +45,8 @@ export async function runUp(options: UpOptions): Promise<void> {
   const keepMs = msOf(DAYS, options.keepDays);
   const keepAnswersMs = msOf(MINUTES, options.keepAnswers);
   const tls = tlsOptionOf(options, process.env);
+  const keepEventsMs = msOf(EVENT_DAYS, options.keepEvents);
+  const oidc = oidcSettingsOf(process.env);
   const stopping = untilStopped();
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);
@@ -57,6 +63,8 @@ export async function runUp(options: UpOptions): Promise<void> {
       auditShare,
       keepMs,
       keepAnswersMs,
+      keepEventsMs,
+      oidc,
       s3,
       advertise: options.advertise === undefined ? undefined : checkGridUrl(options.advertise),
       listen: options.listen,
@@ -77,11 +85,14 @@ export async function runUp(options: UpOptions): Promise<void> {
   });
   await folder.keep();
   const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
+  const stored = await storeKey(coordinator, url, dataFolder);
   if (options.json === true) {
     const { firstKey, gridKey, database } = coordinator;
     sayJson({ url, pin: coordinator.tls?.pin ?? null, adminKey: firstKey, gridKey, data: dataFolder, database });
   } else {
-    announce(coordinator, url, dataFolder);
+    // Other output ends up in logs, which more people read.
+    const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
+    announce(coordinator, { url, dataFolder, stored, link: link?.path });
   }
   const agent = options.withAgent === true ? startLocalAgent({ coordinator, url, dataFolder, level: options.log }) : null;
 
@@ -109,6 +120,7 @@ function originOf(text: string): string {
 
 /** How long something is kept: as a flag or a variable says it. */
 const DAYS = { flag: '--keep-days', variable: 'CORPGRID_KEEP_DAYS', unitMs: 86_400_000, most: 36_500 };
+const EVENT_DAYS = { ...DAYS, flag: '--keep-events', variable: 'CORPGRID_KEEP_EVENTS' };
 const MINUTES = { flag: '--keep-answers', variable: 'CORPGRID_KEEP_ANSWERS', unitMs: 60_000, most: 1_440 };
 
 /** Undefined: neither says it. @throws GridError BAD_CONFIGURATION */
@@ -129,23 +141,45 @@ function auditShareOf(text: string | undefined): number | undefined {
   });
 }
 
-function announce({ firstKey, database, gridKey, tls }: Coordinator, url: string, dataFolder: string): void {
+interface Announcement {
+  readonly url: string;
+  readonly dataFolder: string;
+  /** Null: no key was stored. */
+  readonly stored: { readonly file: string; readonly isDefault: boolean } | null;
+  readonly link: string | undefined;
+}
+
+/** The grid runs without stored credentials, so a failure is only reported. */
+async function storeKey(coordinator: Coordinator, url: string, dataFolder: string): Promise<Announcement['stored']> {
+  const file = credentialsFile();
+  if (file === undefined) return null;
+  try {
+    return { file, isDefault: await storeOperatorKey(file, coordinator, { url, dataFolder }) };
+  } catch (error) {
+    note(
+      `no key was stored for commands (CORPGRID_CREDENTIALS=none turns this off): ${error instanceof Error ? error.message : String(error)}`,
+    );
+    return null;
+  }
+}
+
+function announce({ firstKey, database, gridKey, tls }: Coordinator, { url, dataFolder, stored, link }: Announcement): void {
   const lines: [what: string, text: string][] = [
-    ...(firstKey === null
-      ? []
-      : ([
-          ['open it', `${url}/#key=${firstKey}`],
-          ['admin key', `${firstKey} (shown this once)`],
-        ] satisfies [string, string][])),
     ['submit a job', IS_CLONE ? `${CLI} submit examples/render/job.yaml` : `${CLI} run --no-workdir -- echo hello`],
     ['join a machine', `${CLI} tokens create`],
     ['data', `${dataFolder} (${database === 'embedded' ? 'embedded PostgreSQL 18' : 'database from DATABASE_URL'})`],
     ['grid key', gridKey],
   ];
+  if (firstKey !== null) lines.unshift(['admin key', `${firstKey} (shown this once)`]);
+  if (link !== undefined) lines.unshift(['open it', `${url}${link} (works once, within 10 minutes)`]);
+  else if (firstKey !== null) lines.unshift(['open it', `${url}/#key=${firstKey}`]);
   if (tls !== undefined) lines.push(['certificate', tls.certFile], ['certificate pin', tls.pin]);
   say(`CorpGrid runs at ${url}`);
   for (const [what, text] of lines) say(`  ${`${what}:`.padEnd(17)}${text}`);
-  say(`Commands take the admin key from CORPGRID_KEY${firstKey === null ? '' : `: export CORPGRID_KEY=${firstKey}`}`);
+  if (stored !== null) say(`Your commands use the key in ${stored.file}${stored.isDefault ? '' : `, with --url ${url}`}.`);
+  say(
+    `${stored === null ? 'Commands' : 'Elsewhere, commands'} take the admin key from CORPGRID_KEY${firstKey === null ? '' : `: export CORPGRID_KEY=${firstKey}`}`,
+  );
   // They go to the usual address unless they are told another one, and there may be another grid.
   if (url !== DEFAULT_URL) say(`and the address from CORPGRID_URL: export CORPGRID_URL=${url}`);
   if (tls?.isSelfSigned === true) say(`and the pin from CORPGRID_PIN: export CORPGRID_PIN=${tls.pin}`);

@@ -1,7 +1,9 @@
 import { GridError } from '#runtime/errors.ts';
 import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log-levels.ts';
 import { IS_CLONE } from '#runtime/programs/locations.js';
-import { createGridClient, DEFAULT_URL, type GridClient } from '#sdk/client/grid-client.ts';
+import { checkGridUrls, createGridClient, DEFAULT_URL, type GridClient } from '#sdk/client/grid-client.ts';
+
+import { completeConnection, type Connection, credentialsFile, readCredentials } from './credentials.ts';
 
 export { DATA_FOLDER, ROOT, STATE_FOLDER, version } from '#runtime/programs/locations.js';
 export { DEFAULT_PORT, DEFAULT_URL } from '#sdk/client/grid-client.ts';
@@ -18,11 +20,21 @@ export interface GridOptions {
 }
 
 export function clientOf(options: GridOptions): GridClient {
-  return createGridClient({
-    url: options.url ?? process.env['CORPGRID_URL'] ?? DEFAULT_URL,
-    key: options.key ?? process.env['CORPGRID_KEY'],
-    pin: pinOption(options),
-  });
+  return createGridClient(connectionOf(options));
+}
+
+/** A flag overrides its variable, and both override the stored credentials. */
+export function connectionOf(options: GridOptions): Connection & { readonly url: string } {
+  const url = options.url ?? process.env['CORPGRID_URL'];
+  const key = options.key ?? process.env['CORPGRID_KEY'];
+  const given = {
+    urls: url === undefined ? undefined : checkGridUrls(url),
+    key,
+    pin: options.pin ?? (process.env['CORPGRID_PIN'] || undefined),
+  };
+  const isComplete = key !== undefined && url !== undefined && (given.pin !== undefined || !url.includes('https:'));
+  const found = completeConnection(given, isComplete ? [] : readCredentials(credentialsFile()));
+  return { url: found.url ?? DEFAULT_URL, key: found.key, pin: found.pin === 'none' || found.pin === '' ? undefined : found.pin };
 }
 
 export function pinOption(options: Pick<GridOptions, 'pin'>): string | undefined {

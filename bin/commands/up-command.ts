@@ -22,6 +22,7 @@ export function upCommand(program: Command): void {
       '--keep-answers <minutes>',
       'keep responses in memory for clients that refer to them later (or CORPGRID_KEEP_ANSWERS; default: none)',
     )
+    .option('--keep-events <days>', 'keep entries of the audit log for this many days (or CORPGRID_KEEP_EVENTS; default: 365)')
     .option('--allow-origin <origin...>', 'browser origins allowed to call the OpenAI-compatible API (CORS), such as https://app.example')
     .option('--with-agent', 'also start an agent on this machine, as a separate process')
     .option('--json', 'print address, keys and folder as one JSON document')

@@ -59,7 +59,7 @@ async function accept(context: InferenceContext, dialect: Dialect, call: Call): 
   const newSeed = (): number => Math.floor(args.host.random() * 0x1_0000_0000);
   const { completion, known, defaults } = await admitAndParse(context, call, async (body) => {
     const named = NamedBody.safeParse(body).data;
-    const found = named === undefined ? null : await findModel(context, named.model);
+    const found = named === undefined ? null : await findModel(context, call.by, named.model);
     const sampling = defaultsFor(named ?? {}, found?.settings?.sampling ?? {});
     // The response names the model and not its alias, as a stream does that another coordinator resumes.
     const resolved = found === null || found.model.name === named?.model ? call : { ...call, body: { ...named, model: found.model.name } };

@@ -5,6 +5,7 @@ import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-ima
 import type { GatewayArgs } from '../context.ts';
 import type { AdmissionControl, Admitted } from './admission.ts';
 import { modelNotFound } from './errors.ts';
+import { mayCall } from './model-names.ts';
 
 const ASK = { timeoutMs: 5_000 };
 /** Rate limits assume at most this many output tokens until the real count is known. */
@@ -49,9 +50,10 @@ export async function admitAndParse<T>(
   return parse(body);
 }
 
-/** By a model's name or one of its aliases. */
-export async function findModel({ args }: InferenceContext, name: string): Promise<FoundModel | null> {
-  return args.foundModels.find(name, args.host.clock.now()) ?? args.models.find(name, ASK);
+/** By a model's name or one of its aliases; null also for a model outside the key's scopes. Every endpoint that takes a model's name uses it. */
+export async function findModel({ args }: InferenceContext, by: Principal, name: string): Promise<FoundModel | null> {
+  const found = args.foundModels.find(name, args.host.clock.now()) ?? (await args.models.find(name, ASK));
+  return found !== null && mayCall(by, name, found) ? found : null;
 }
 
 /**
@@ -66,13 +68,14 @@ export async function admitToModel(
   model: string | FoundModel,
   outputTokens: number,
 ): Promise<Entered> {
-  const found = typeof model === 'string' ? await requireModel(context, model) : model;
+  const found = typeof model === 'string' ? await requireModel(context, by, model) : model;
   const admitted = await context.admission.admit(by, () => estimateTokens(body, images, outputTokens), 0);
   return { found, admitted };
 }
 
-async function requireModel(context: InferenceContext, name: string): Promise<FoundModel> {
-  const found = await findModel(context, name);
+/** @throws GridError NOT_FOUND, also for a model outside the key's scopes */
+export async function requireModel(context: InferenceContext, by: Principal, name: string): Promise<FoundModel> {
+  const found = await findModel(context, by, name);
   if (found === null) throw modelNotFound(name);
   return found;
 }

@@ -1,8 +1,15 @@
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { isInScope } from '#contract/api/access.ts';
 
-/** Every name that a request may use, with its model: first the models' own names, then the aliases. */
-export function withAliases(models: readonly FoundModel[]): [name: string, found: FoundModel][] {
+/** A key's scopes must match the model's own name, or the alias by which the request names it. */
+export function mayCall({ models }: Pick<Principal, 'models'>, name: string, found: FoundModel): boolean {
+  return isInScope(models, found.model.name) || isInScope(models, name);
+}
+
+/** Every name that this key may use, with its model: first the models' own names, then the aliases. */
+export function withAliases(models: readonly FoundModel[], by: Pick<Principal, 'models'>): [name: string, found: FoundModel][] {
   const names = new Map(models.map((found) => [found.model.name, found]));
   for (const found of models) for (const alias of found.settings?.aliases ?? []) if (!names.has(alias)) names.set(alias, found);
-  return [...names];
+  return [...names].filter(([name, found]) => mayCall(by, name, found));
 }

@@ -1,6 +1,7 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
+import { ModelPattern, Role } from '#contract/api/access.ts';
 import { TenantName } from '#contract/api/tenant-policy.ts';
 import { Label } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -11,7 +12,14 @@ import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts
 const NewKey = z.strictObject({
   name: Label,
   tenant: TenantName.default('default'),
-  role: z.enum(['admin', 'submitter']).default('submitter'),
+  role: Role.default('submitter'),
+  ttlSeconds: z
+    .number()
+    .int()
+    .min(1)
+    .max(3_650 * 86_400)
+    .optional(),
+  models: z.array(ModelPattern).min(1).max(100).optional(),
 });
 const NewToken = z.strictObject({
   name: Label.default('a machine'),
@@ -29,11 +37,17 @@ const ById = z.object({ id: z.string().min(1).max(100) });
 
 const ASK = { timeoutMs: 5_000 };
 
-/** Keys, enrolment tokens and events: administrators only. Secrets are answered once and never again. */
+/** Keys and enrolment tokens, for admins only. A secret is returned once. */
 export function adminRoutes(app: FastifyInstance, { tenants, services, tls }: GatewayArgs): void {
   app.post('/api/keys', async (request, reply) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { key, row } = await tenants.createKey(parse(NewKey, request.body ?? {}), ASK);
+    const wanted = parse(NewKey, request.body ?? {});
+    if (wanted.role === 'admin' && wanted.models !== undefined)
+      throw new GridError('BAD_REQUEST', 'an admin key cannot be limited to models, because it can create other keys', {
+        path: 'models',
+        fix: 'give the key another role, such as inference',
+      });
+    const { key, row } = await tenants.createKey(wanted, ASK);
     return reply.code(201).send({ ...row, key });
   });
 
@@ -80,7 +94,7 @@ export function adminRoutes(app: FastifyInstance, { tenants, services, tls }: Ga
   });
 
   app.get('/api/whoami', async (request) => {
-    const { name, tenant, role } = await authenticate(tenants, bearerOf(request));
-    return { name, tenant, role, gridKey: services.key.publicKey };
+    const { keyId, name, tenant, role, models } = await authenticate(tenants, bearerOf(request));
+    return { keyId, name, tenant, role, ...(models && { models }), gridKey: services.key.publicKey };
   });
 }

@@ -2,6 +2,8 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import { configureModel } from '#actors/model-pool/configure-model.ts';
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { isInScope } from '#contract/api/access.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import type { ModelPoolRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { AddModel, ConfigureModel, JoinModel, LoadModel, ModelName, PullModel, type ModelReport } from '#contract/inference/models.ts';
@@ -9,6 +11,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
+import { mayCall } from '../inference/model-names.ts';
 
 const ByName = z.object({ name: ModelName });
 const ByPull = z.object({ id: z.string().max(100) });
@@ -20,9 +23,12 @@ const CHECK = { timeoutMs: 600_000 };
 /** The models that the grid serves or could serve. Any key may list them; only administrators may change them. */
 export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownloads, deviceService, services }: GatewayArgs): void {
   app.get('/api/models', async (request) => {
-    await authenticate(tenants, bearerOf(request));
+    const by = await authenticate(tenants, bearerOf(request));
     const reports = await models.list(undefined, ASK);
-    return reports.map(modelReport).sort((a, b) => (a.name < b.name ? -1 : 1));
+    return reports
+      .map(modelReport)
+      .filter(({ name }) => isInScope(by.models, name))
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
   });
 
   app.post('/api/models', async (request, reply) => {
@@ -75,8 +81,8 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
   });
 
   app.get('/api/models/:name/settings', async (request) => {
-    await authenticate(tenants, bearerOf(request));
-    const pool = await poolOf(parse(ByName, request.params).name);
+    const by = await authenticate(tenants, bearerOf(request));
+    const pool = await poolOf(parse(ByName, request.params).name, by);
     return modelReport(await pool.report(undefined, ASK));
   });
 
@@ -112,9 +118,9 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
     return modelReport(await pool.report(undefined, ASK));
   });
 
-  async function poolOf(name: string): Promise<ModelPoolRef> {
+  async function poolOf(name: string, by: Pick<Principal, 'models'> = {}): Promise<ModelPoolRef> {
     const found = await models.find(name, ASK);
-    if (found === null) throw unknown(name);
+    if (found === null || !mayCall(by, name, found)) throw unknown(name);
     return found.pool;
   }
 }

@@ -9,8 +9,10 @@ import { JOBS_AT_ONCE, JobsBefore, type Answer } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, statusOf } from '#runtime/errors.ts';
 
+import type { AuditLog } from '../access/audit-log.ts';
+import { changesState, denial } from '../access/permissions.ts';
 import type { GatewayArgs } from '../context.ts';
 import { isTooDeep, MAX_JSON_BYTES, tooDeep } from '../http/limits.ts';
 import { refreshKey } from '../http/recheck-key.ts';
@@ -35,7 +37,11 @@ function noKey(): GridError {
 }
 
 /** Job submission and the live feed over socket.io. The events are defined in contract/api/live.ts. */
-export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience: Audience; close(): Promise<void> } {
+export function openJobSocket(
+  server: HttpServer,
+  args: GatewayArgs,
+  audit: Pick<AuditLog, 'record'>,
+): { audience: Audience; close(): Promise<void> } {
   const { tenants, jobs, deviceService, services, host } = args;
   const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_JSON_BYTES, destroyUpgrade: false });
   const letIn = holdStrangers(io.engine);
@@ -45,6 +51,8 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
     const key = typeof given === 'string' && given !== '' ? given : bearerOf(socket.handshake);
     (key === undefined || key === '' ? Promise.reject(noKey()) : authenticate(tenants, key))
       .then((principal) => {
+        const refusal = denial(principal, 'socket connect');
+        if (refusal !== undefined) throw refusal;
         socket.data = { key, principal } satisfies Visitor;
         letIn(socket.conn);
         next();
@@ -58,18 +66,31 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
     void socket.join(scope === null ? 'tenants' : `tenant:${scope}`);
     void socket.join('devices');
 
-    /** Every request is authenticated again, and acknowledged whether it succeeds or not. */
-    function on(event: string, handle: (payload: unknown) => unknown, { writes = false } = {}): void {
+    /** Every request is authenticated and authorised again, audited if it changes state, and acknowledged whether it succeeds or not. */
+    function on(event: string, handle: (payload: unknown) => unknown): void {
+      const action = `socket ${event}`;
+      const writes = changesState(action);
       socket.on(event, (...sent: unknown[]) => {
         const answer = sent.at(-1);
         const payload = sent.length > 1 ? sent[0] : undefined;
         const reply = typeof answer === 'function' ? (value: Answer<unknown>) => void answer(value) : () => {};
+        const record = (status: number, response?: unknown): void => {
+          const { address } = socket.handshake;
+          if (writes) audit.record({ action, requestId: args.randomId(), address, by: principal, body: payload, status, response });
+        };
         (writes ? refreshKey(tenants, key) : Promise.resolve())
           .then(() => authenticate(tenants, key))
-          .then(() => (isTooDeep(payload) ? Promise.reject(tooDeep()) : handle(payload)))
-          .then((value) => reply({ ok: true, value }))
+          .then(() => {
+            const refusal = denial(principal, action) ?? (isTooDeep(payload) ? tooDeep() : undefined);
+            return refusal === undefined ? handle(payload) : Promise.reject(refusal);
+          })
+          .then((value) => {
+            record(200, value);
+            reply({ ok: true, value });
+          })
           .catch((error: unknown) => {
             if (!Refusal.is(error)) services.log.error({ error, event }, 'socket request failed');
+            record(statusOf(error));
             reply({ ok: false, error: problemOf(error) });
           });
       });
@@ -77,11 +98,8 @@ export function openJobSocket(server: HttpServer, args: GatewayArgs): { audience
 
     on('jobs', (payload) => jobs.list(scope, JOBS_AT_ONCE, parse(JobsBefore.optional(), payload)));
     on('devices', () => deviceService.list());
-    on(
-      'submit',
-      (payload) =>
-        jobs.submit(parse(Submission, payload, 'BAD_SPEC'), { tenant: principal.tenant, name: principal.name, role: principal.role }),
-      { writes: true },
+    on('submit', (payload) =>
+      jobs.submit(parse(Submission, payload, 'BAD_SPEC'), { tenant: principal.tenant, name: principal.name, role: principal.role }),
     );
     on('watch', async (payload) => {
       const { job } = parse(Watch, payload);

@@ -26,6 +26,11 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       flag: '--url',
     },
     CORPGRID_KEY: { meaning: 'The API key', flag: '--key' },
+    CORPGRID_CREDENTIALS: {
+      meaning:
+        'The file of [stored credentials](../security.md#command-line), which `corpgrid up` writes too. `none`: no file is read or written',
+      default: '~/.config/corpgrid/credentials.json',
+    },
     CORPGRID_PIN: { meaning: "The [pin](../security.md#tls) of the grid's TLS certificate. Agents read it too", flag: '--pin' },
   },
   Coordinator: {
@@ -45,6 +50,18 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_TLS: { meaning: '`auto` serves [TLS](../security.md#tls) with an automatic certificate', default: 'off', flag: '--tls' },
     CORPGRID_TLS_CERT: { meaning: 'The file of a PEM certificate chain', flag: '--tls-cert' },
     CORPGRID_TLS_KEY: { meaning: 'The file of its private key', flag: '--tls-key' },
+    CORPGRID_OIDC_ISSUER: { meaning: 'The issuer URL of the [OpenID provider](../security.md#openid-connect) for the web UI' },
+    CORPGRID_OIDC_CLIENT_ID: { meaning: 'The client id at that provider' },
+    CORPGRID_OIDC_CLIENT_SECRET: { meaning: 'The client secret. Unset: a public client' },
+    CORPGRID_OIDC_REDIRECT_URL: { meaning: 'The URL under which browsers reach the grid, followed by `/sign-in`' },
+    CORPGRID_OIDC_ROLES: { meaning: 'Rules of the form `VALUE=ROLE` or `VALUE=ROLE:TENANT`, separated by commas' },
+    CORPGRID_OIDC_CLAIM: { meaning: 'The claim whose values those rules name', default: 'groups' },
+    CORPGRID_OIDC_SCOPES: { meaning: 'The scopes to request besides `openid`', default: 'email profile' },
+    CORPGRID_KEEP_EVENTS: {
+      meaning: 'Days for which the [audit log](../security.md#audit-log) keeps an entry',
+      default: '365',
+      flag: '--keep-events',
+    },
     CORPGRID_KEEP_DAYS: { meaning: 'Days after which finished work is [deleted](../retention.md). Unset: never', flag: '--keep-days' },
     CORPGRID_KEEP_ANSWERS: {
       meaning: 'Minutes for which the Responses API [stores responses](../openai-api.md#stored-responses). Unset: none are stored',
@@ -77,7 +94,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
 };
 
 /** Variables of the operating system and of npm, which the product reads but which are no settings. */
-const NOT_SETTINGS = /^(PATH|HOME|USER|TERM|TMPDIR|INIT_CWD|LOCALAPPDATA|PROCESSOR_\w+|XDG_\w+)$/;
+const NOT_SETTINGS = /^(PATH|HOME|APPDATA|USER|TERM|TMPDIR|INIT_CWD|LOCALAPPDATA|PROCESSOR_\w+|XDG_\w+)$/;
 const READ = /\b(?:env|environment)(?:\['([A-Z][A-Z0-9_]+)'\]|\.([A-Z][A-Z0-9_]+)\b)(?! =[^=])|\bvariable: '([A-Z][A-Z0-9_]+)'/g;
 const DESTRUCTURED = /\{([A-Z0-9_, ]+)\} = (?:process\.)?env/g;
 

@@ -1,3 +1,4 @@
+import { keyState, type KeySummary } from '#contract/api/access.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -68,9 +69,9 @@ export async function findDevice(client: GridClient, given: string): Promise<str
 
 /** The same for a key. Of those with one name only a valid one can be meant. */
 export async function findKey(client: GridClient, given: string): Promise<string> {
-  const keys = (await client.get('/api/keys')) as (Named & { readonly revokedAt: number | null })[];
+  const keys = (await client.get('/api/keys')) as KeySummary[];
   if (keys.some(({ id }) => id === given)) return given;
-  const valid = keys.filter(({ revokedAt }) => revokedAt === null);
+  const valid = keys.filter((key) => keyState(key, Date.now()) === 'valid');
   return findOne(given, valid, { what: 'key', list: 'corpgrid keys list' });
 }
 

@@ -124,7 +124,7 @@ export function createGridClient({ url: given, key, pin, scheduler = realHost().
     if (key === undefined) {
       throw new GridError('UNAUTHENTICATED', 'no key was given', {
         path: '--key',
-        fix: 'give --key or set CORPGRID_KEY; the first start of the grid printed an admin key, and `corpgrid keys recover` creates another',
+        fix: 'run `corpgrid login URL`, give --key or set CORPGRID_KEY; the first start of the grid printed an admin key, and `corpgrid keys recover` creates another',
       });
     }
     if (!/^[!-~]+$/.test(key)) {

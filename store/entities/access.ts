@@ -24,9 +24,13 @@ export const ApiKey = defineEntity({
     hash: p.text().unique('api_keys_hash'),
     tenant: p.text(),
     name: p.text(),
-    role: p.enum(['admin', 'submitter']),
+    role: p.enum(['admin', 'submitter', 'inference', 'viewer']),
     createdAt: p.bigint('number'),
     revokedAt: p.bigint('number').nullable(),
+    expiresAt: p.bigint('number').nullable(),
+    /** A JSON array of the models that the key may use; null: all. */
+    models: p.text().nullable(),
+    session: p.boolean().default(false),
   },
 });
 
@@ -45,4 +49,41 @@ export const EnrolmentToken = defineEntity({
     trusted: p.boolean(),
   },
   checks: [{ name: 'enrolment_tokens_uses_left_check', expression: 'uses_left >= 0' }],
+});
+
+/** The audit log: one row for each request that changed, or tried to change, the grid's state. `details` is JSON. */
+export const AuditEvent = defineEntity({
+  name: 'AuditEvent',
+  tableName: 'audit_events',
+  properties: {
+    id: p.bigint('number').primary().generated('identity'),
+    at: p.bigint('number'),
+    tenant: p.text().nullable(),
+    keyId: p.text().nullable(),
+    actor: p.text().nullable(),
+    role: p.text().nullable(),
+    action: p.text(),
+    target: p.text().nullable(),
+    status: p.integer(),
+    address: p.text().nullable(),
+    requestId: p.text().unique('audit_events_request_id'),
+    details: p.text(),
+  },
+  indexes: [
+    { name: 'audit_events_of_tenant', properties: ['tenant', 'id'] },
+    { name: 'audit_events_at', properties: ['at'] },
+  ],
+});
+
+/** A single-use sign-in link, known by the hash of its code. */
+export const SignInCode = defineEntity({
+  name: 'SignInCode',
+  tableName: 'sign_in_codes',
+  properties: {
+    hash: p.text().primary(),
+    tenant: p.text(),
+    name: p.text(),
+    role: p.text(),
+    expiresAt: p.bigint('number'),
+  },
 });

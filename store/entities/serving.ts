@@ -103,6 +103,7 @@ export const ApiFile = defineEntity({
   properties: {
     id: p.text().primary(),
     tenant: p.text(),
+    apiKey: p.text().nullable(),
     purpose: p.text(),
     filename: p.text(),
     sha256: p.text(),

@@ -10,6 +10,7 @@ type Access = Pick<
   | 'clusterSecret'
   | 'gridKeySeed'
   | 'createApiKey'
+  | 'findApiKey'
   | 'findApiKeys'
   | 'listApiKeys'
   | 'revokeApiKey'
@@ -63,6 +64,7 @@ export function accessVerbs(connection: Connection, tables: Tables, makeSeed: ()
         const found = hashes.map((hash) => [hash, tables.apiKeys.get(hash)] as const);
         return new Map(found.flatMap(([hash, key]) => (key?.revokedAt === null ? [[hash, { ...key }] as const] : [])));
       }),
+    findApiKey: (id) => connection.read('findApiKey', () => [...tables.apiKeys.values()].find((key) => key.id === id) ?? null),
     listApiKeys: () =>
       connection.read('listApiKeys', () =>
         [...tables.apiKeys.values()].map((key) => ({ ...key })).sort((a, b) => a.createdAt - b.createdAt || (a.id < b.id ? -1 : 1)),

@@ -4,6 +4,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
 
 import type { Store } from '../store.ts';
+import { accessLogMethods } from './access-log.ts';
 import { accessVerbs } from './access.ts';
 import { answerVerbs } from './answers.ts';
 import { attemptReportMethods } from './attempt-reports.ts';
@@ -80,6 +81,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
       const connection = new Connection(engine, pace);
       const store: Store = {
         ...accessVerbs(connection, tables, () => random(32)),
+        ...accessLogMethods(connection, tables),
         ...deviceVerbs(connection, tables),
         ...jobVerbs(connection, tables),
         ...openWorkVerbs(connection, tables),

@@ -1,8 +1,10 @@
+import type { AuditEvent } from '#contract/api/access.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { FormerKey } from '#contract/receipts/former-keys.ts';
 import type { NewNode, NodeLife, NodeRow } from '#runtime/cluster/cluster-store.ts';
 
+import type { SignInCodeRow } from '../access-log.ts';
 import type { AnswerRow } from '../answer-verbs.ts';
 import type { AttemptReportRow, LogRow } from '../attempt-reports.ts';
 import type { CheckpointRow } from '../keeping.ts';
@@ -78,6 +80,12 @@ export interface Tables {
   readonly secrets: Map<string, Uint8Array>;
   /** By hash. */
   readonly apiKeys: Map<string, ApiKeyRow>;
+  /** By hash. */
+  readonly signInCodes: Map<string, SignInCodeRow>;
+  /** By request id. */
+  readonly auditEvents: Map<string, AuditEvent>;
+  /** The last id of an audit event. */
+  auditEventIds: number;
   readonly tokens: Map<string, MemoryToken>;
   readonly devices: Map<string, MemoryDevice>;
   /** In the order in which they ended. */
@@ -132,6 +140,9 @@ export function emptyTables(): Tables {
     logIds: 0,
     secrets: new Map(),
     apiKeys: new Map(),
+    signInCodes: new Map(),
+    auditEvents: new Map(),
+    auditEventIds: 0,
     tokens: new Map(),
     devices: new Map(),
     formerKeys: [],

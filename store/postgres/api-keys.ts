@@ -1,4 +1,4 @@
-import type { MikroORM } from '@mikro-orm/postgresql';
+import type { InferEntity, MikroORM } from '@mikro-orm/postgresql';
 
 import { ApiKey, Tenant } from '../entities/access.ts';
 import { storableText } from '../storable-text.ts';
@@ -9,7 +9,7 @@ import type { ApiKeyRow } from '../rows.ts';
 export async function createApiKey(orm: MikroORM, row: ApiKeyRow, hash: string): Promise<void> {
   await orm.em.fork().transactional(async (em) => {
     await em.upsert(Tenant, { name: row.tenant, createdAt: row.createdAt }, { onConflictAction: 'ignore' });
-    await em.insert(ApiKey, { ...row, name: storableText(row.name), hash });
+    await em.insert(ApiKey, { ...row, name: storableText(row.name), models: row.models ? JSON.stringify(row.models) : null, hash });
   });
 }
 
@@ -17,6 +17,11 @@ export async function createApiKey(orm: MikroORM, row: ApiKeyRow, hash: string):
 export async function findApiKeys(orm: MikroORM, hashes: readonly string[]): Promise<ReadonlyMap<string, ApiKeyRow>> {
   const keys = await orm.em.fork().find(ApiKey, { hash: { $in: [...hashes] }, revokedAt: null });
   return new Map(keys.map((key) => [key.hash, apiKeyRow(key)]));
+}
+
+export async function findApiKey(orm: MikroORM, id: string): Promise<ApiKeyRow | null> {
+  const key = await orm.em.fork().findOne(ApiKey, { id: storableText(id) });
+  return key && apiKeyRow(key);
 }
 
 export async function listApiKeys(orm: MikroORM): Promise<readonly ApiKeyRow[]> {
@@ -29,7 +34,17 @@ export async function revokeApiKey(orm: MikroORM, id: string, at: number): Promi
 }
 
 /** Leaves out the hash. */
-function apiKeyRow(key: Omit<ApiKeyRow, 'revokedAt'> & { revokedAt?: number | null | undefined }): ApiKeyRow {
-  const { id, tenant, name, role, createdAt, revokedAt = null } = key;
-  return { id, tenant, name, role, createdAt, revokedAt };
+function apiKeyRow(key: InferEntity<typeof ApiKey>): ApiKeyRow {
+  const { id, tenant, name, role, createdAt, revokedAt = null, expiresAt = null, models = null, session } = key;
+  return {
+    id,
+    tenant,
+    name,
+    role,
+    createdAt,
+    revokedAt,
+    ...(expiresAt !== null && { expiresAt }),
+    ...(models !== null && { models: JSON.parse(models) as string[] }),
+    ...(session && { session: true }),
+  };
 }

@@ -3,8 +3,9 @@ import { randomBytes } from 'node:crypto';
 import type { MikroORM } from '@mikro-orm/postgresql';
 
 import type { Store } from '../store.ts';
+import { accessLogMethods } from './access-log.ts';
 import { activateJob } from './activate-job.ts';
-import { createApiKey, findApiKeys, listApiKeys, revokeApiKey } from './api-keys.ts';
+import { createApiKey, findApiKey, findApiKeys, listApiKeys, revokeApiKey } from './api-keys.ts';
 import { beat } from './beat.ts';
 import { checkpointVerbs } from './checkpoints.ts';
 import { claim } from './claim.ts';
@@ -67,8 +68,10 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
 
     createApiKey: (row, hash) => createApiKey(orm, row, hash),
     findApiKeys: (hashes) => findApiKeys(orm, hashes),
+    findApiKey: (id) => findApiKey(orm, id),
     listApiKeys: () => listApiKeys(orm),
     revokeApiKey: (id, at) => revokeApiKey(orm, id, at),
+    ...accessLogMethods(db),
 
     createEnrolmentToken: (token) => createEnrolmentToken(orm, token),
     listEnrolmentTokens: (at) => listEnrolmentTokens(orm, at),

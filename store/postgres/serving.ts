@@ -11,8 +11,10 @@ type Serving = Pick<
   | 'saveBatch' | 'updateBatch' | 'findBatch' | 'listBatches' | 'holdBatches' | 'cancelBatch' | 'recordBatchResults' | 'answeredLines' | 'batchResults'
 >; // prettier-ignore
 
-function fileRow({ id, tenant, purpose, filename, sha256, size, createdAt }: FileRow): FileRow {
-  return { id, tenant, purpose, filename, sha256, size, createdAt };
+type StoredFile = Omit<FileRow, 'apiKey'> & { readonly apiKey?: string | null | undefined };
+
+function fileRow({ id, tenant, apiKey = null, purpose, filename, sha256, size, createdAt }: StoredFile): FileRow {
+  return { id, tenant, ...(apiKey !== null && { apiKey }), purpose, filename, sha256, size, createdAt };
 }
 
 type Stored = Omit<BatchRow, 'cancelAt'> & { readonly cancelAt?: number | null | undefined };

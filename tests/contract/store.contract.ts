@@ -1,4 +1,5 @@
 import { storeAnswersContract } from './store-answers.contract.ts';
+import { storeAccessLogContract } from './store-access-log.contract.ts';
 import { storeAccessContract } from './store-access.contract.ts';
 import { storeCheckpointsContract } from './store-checkpoints.contract.ts';
 import { storeClaimContract } from './store-claim.contract.ts';
@@ -17,6 +18,7 @@ import type { OpenStore } from './store-scene.ts';
 /** What every store promises. Each test opens a store of its own. */
 export function storeContract(open: OpenStore): void {
   storeAccessContract(open);
+  storeAccessLogContract(open);
   storeAnswersContract(open);
   storeJobsContract(open);
   storeClaimContract(open);

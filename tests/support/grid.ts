@@ -91,7 +91,7 @@ function start(
 ): Promise<GridProcess & { stdout(): string }> {
   const child: ChildProcess = spawn(process.execPath, [...nodeFlags(args), program, ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, ...env },
+    env: { ...process.env, CORPGRID_CREDENTIALS: 'none', ...env },
   });
   let stdout = '';
   let all = '';
@@ -143,6 +143,8 @@ function start(
 
 export interface GridOptions {
   readonly ui?: boolean;
+  /** Default: a free one. */
+  readonly port?: number;
   readonly logLevel?: string;
   readonly withAgent?: boolean;
   /** Of the coordinator, on top of our own: servers that it shall use instead of what comes with it. */
@@ -156,7 +158,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
   const logLevel = options.logLevel ?? 'warn';
   const processes = new Set<GridProcess>();
   const agents: AgentProcess[] = [];
-  let port = '0';
+  let port = String(options.port ?? 0);
   let token: string | null = null;
   let over = false;
 

@@ -18,7 +18,7 @@ export async function runCorpgrid(
 ): Promise<Ended> {
   const child = spawn(process.execPath, [program, ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, ...env },
+    env: { ...process.env, CORPGRID_CREDENTIALS: 'none', ...env },
     ...(cwd === undefined ? {} : { cwd }),
   });
   let stdout = '';

@@ -4,6 +4,8 @@ import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 
 import { keepBytes, keepStream } from '#actors/retention/want-object.ts';
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { mayUse } from '#gateway/access/permissions.ts';
 import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
 import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -45,22 +47,22 @@ type FileContent = { readonly bytes: Uint8Array } | { readonly read: () => Async
 /** Keeps bytes as a file of a tenant. */
 export async function saveFile(
   { args }: InferenceContext,
-  { tenant, purpose, filename, ...content }: { tenant: string; purpose: string; filename: string } & FileContent,
+  { tenant, apiKey, purpose, filename, ...content }: { tenant: string; apiKey: string; purpose: string; filename: string } & FileContent,
 ): Promise<FileRow> {
   const createdAt = args.host.clock.wall();
   const { sha256, size } = await ('bytes' in content
     ? keepBytes(args.services, content.bytes, createdAt)
     : keepStream(args.services, content.read, createdAt));
   await args.services.store.grantObjects(tenant, [{ sha256, size }], createdAt);
-  const file = { id: `file-${args.randomId()}`, tenant, purpose, filename, sha256, size, createdAt };
+  const file = { id: `file-${args.randomId()}`, tenant, apiKey, purpose, filename, sha256, size, createdAt };
   await args.services.store.saveFile(file);
   return file;
 }
 
-/** @throws GridError NOT_FOUND, also for a file of another tenant */
-export async function findFile({ args }: InferenceContext, id: string, tenant: string): Promise<FileRow> {
+/** @throws GridError NOT_FOUND, also for a file that this key may not use */
+export async function findFile({ args }: InferenceContext, id: string, by: Principal): Promise<FileRow> {
   const file = await args.services.store.findFile(id);
-  if (file === null || file.tenant !== tenant) throw new GridError('NOT_FOUND', `No such File object: ${id}`, { path: 'id' });
+  if (file === null || !mayUse(by, file)) throw new GridError('NOT_FOUND', `No such File object: ${id}`, { path: 'id' });
   return file;
 }
 
@@ -73,7 +75,7 @@ export async function openFile({ args }: InferenceContext, { id, sha256 }: FileR
 
 export function fileRoutes(app: FastifyInstance, context: InferenceContext): void {
   const { tenants, services } = context.args;
-  const tenantOf = async (request: FastifyRequest): Promise<string> => (await authenticate(tenants, bearerOf(request))).tenant;
+  const callerOf = (request: FastifyRequest): Promise<Principal> => authenticate(tenants, bearerOf(request));
 
   void app.register(async (scope) => {
     scope.addContentTypeParser('multipart/form-data', { parseAs: 'buffer', bodyLimit: FILE_LIMIT }, (_request, body, done) =>
@@ -81,7 +83,7 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
     );
 
     scope.post('/v1/files', { bodyLimit: FILE_LIMIT }, async (request) => {
-      const tenant = await tenantOf(request);
+      const by = await callerOf(request);
       const parts = Buffer.isBuffer(request.body) ? readMultipart(request.body, request.headers['content-type'] ?? '') : null;
       const file = parts?.find(({ name }) => name === 'file');
       if (parts === null || file === undefined) throw new GridError('BAD_REQUEST', "Missing required parameter: 'file'.", { path: 'file' });
@@ -90,13 +92,17 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
       const purpose = parts.find(({ name }) => name === 'purpose')?.bytes.toString('utf8') ?? '';
       if (!PURPOSES.some((known) => known === purpose))
         throw new GridError('BAD_REQUEST', `Invalid value for 'purpose': supported: ${PURPOSES.join(', ')}.`, { path: 'purpose' });
-      return fileObject(await saveFile(context, { tenant, purpose, filename: file.filename ?? 'file', bytes: file.bytes }));
+      return fileObject(
+        await saveFile(context, { tenant: by.tenant, apiKey: by.keyId, purpose, filename: file.filename ?? 'file', bytes: file.bytes }),
+      );
     });
 
     scope.get('/v1/files', async (request) => {
-      const tenant = await tenantOf(request);
+      const by = await callerOf(request);
       const { limit, after, order, purpose } = parse(Query, request.query);
-      const newest = (await services.store.listFiles(tenant)).filter((file) => purpose === undefined || file.purpose === purpose);
+      const newest = (await services.store.listFiles(by.tenant)).filter(
+        (file) => mayUse(by, file) && (purpose === undefined || file.purpose === purpose),
+      );
       const files = order === 'desc' ? newest : newest.toReversed();
       // Who deletes while going through them asks for what is behind one that is gone: the rest is there from the start.
       const begin = after === undefined ? 0 : files.findIndex(({ id }) => id === after) + 1;
@@ -111,13 +117,13 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
     });
 
     scope.get('/v1/files/:id', async (request) => {
-      const tenant = await tenantOf(request);
-      return fileObject(await findFile(context, parse(Params, request.params).id, tenant));
+      const by = await callerOf(request);
+      return fileObject(await findFile(context, parse(Params, request.params).id, by));
     });
 
     scope.get('/v1/files/:id/content', async (request, reply) => {
-      const tenant = await tenantOf(request);
-      const file = await findFile(context, parse(Params, request.params).id, tenant);
+      const by = await callerOf(request);
+      const file = await findFile(context, parse(Params, request.params).id, by);
       return reply
         .type('application/octet-stream')
         .header('content-length', file.size)
@@ -125,8 +131,8 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
     });
 
     scope.delete('/v1/files/:id', async (request) => {
-      const tenant = await tenantOf(request);
-      const { id } = await findFile(context, parse(Params, request.params).id, tenant);
+      const by = await callerOf(request);
+      const { id } = await findFile(context, parse(Params, request.params).id, by);
       // The bytes stay: other files, and jobs, may name the same object.
       return { id, object: 'file', deleted: await services.store.deleteFile(id) };
     });

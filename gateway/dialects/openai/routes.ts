@@ -4,8 +4,8 @@ import { withAliases } from '#gateway/inference/model-names.ts';
 import { authenticate, bearerOf, causeOf, callerOf, serverRefusal } from '#gateway/http/requests.ts';
 import { completeWhole, serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
-import { modelNotFound } from '#gateway/inference/errors.ts';
 import { retryHeaders, sendWhole } from '#gateway/inference/http-reply.ts';
+import { requireModel } from '#gateway/inference/intake.ts';
 import { streamRoutes } from '#gateway/inference/stream-routes.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -51,19 +51,16 @@ export function openaiRoutes(app: FastifyInstance, context: StreamingContext): v
     });
 
     scope.get('/v1/models', async (request) => {
-      await authenticate(tenants, bearerOf(request));
-      const list = await models.names(undefined, ASK);
-      return modelList(
-        withAliases(list).map(([name, { model, createdAt }]) => modelObject(name, Math.floor(createdAt / 1_000), model.contextSize)),
-      );
+      const by = await authenticate(tenants, bearerOf(request));
+      const list = withAliases(await models.names(undefined, ASK), by);
+      return modelList(list.map(([name, { model, createdAt }]) => modelObject(name, Math.floor(createdAt / 1_000), model.contextSize)));
     });
 
     // Not every client encodes the slash of a name.
     scope.get<{ Params: { '*': string } }>('/v1/models/*', async (request) => {
-      await authenticate(tenants, bearerOf(request));
+      const by = await authenticate(tenants, bearerOf(request));
       const { '*': model } = request.params;
-      const found = await models.find(model, ASK);
-      if (found === null) throw modelNotFound(model);
+      const found = await requireModel(context, by, model);
       return modelObject(model, Math.floor(found.createdAt / 1_000), found.model.contextSize);
     });
 

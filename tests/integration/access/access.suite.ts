@@ -1,21 +1,28 @@
 import { Socket as ServerSocket } from 'socket.io';
 import { describe, expect, it, vi } from 'vitest';
 
-import { ACCESS, EVENTS, ROUTES, type Row } from './matrix.ts';
+import type { AuditEvent } from '#contract/api/access.ts';
+
+import { ACCESS, EVENTS, OPEN_TO, ROUTES, type Row, UNAUDITED } from './matrix.ts';
 import { bodyOf, emit, type Outcome, requestOf, send } from './requests.ts';
 import { type Role, ROLES, type Scene } from './scene.ts';
 
 /** Events of socket.io itself. */
 const BUILT_IN_EVENTS = new Set(['error', 'disconnect', 'disconnecting']);
 
-function expectedOf({ access, status }: Row, role: Role): number | 'success' {
+function expectedOf(name: string, row: Row, role: Role): number | 'success' {
+  const { access, status } = row;
+  if (role === 'inference' || role === 'viewer') {
+    if (access !== 'public' && access !== 'signedUrl' && !OPEN_TO[role].test(name)) return 403;
+    return role === 'inference' && access === 'tenantOnly' ? 404 : expectedOf(name, row, 'colleague');
+  }
   return (ACCESS[access] as Partial<Record<Role, number>>)[role] ?? status ?? 'success';
 }
 
 export function accessSuite(sceneOf: () => Scene): void {
   /** Checks the status, and that a caller outside the tenant learns nothing of it beyond what the caller sent. */
-  function check(row: Row, role: Role, sent: unknown, { status, text }: Outcome): void {
-    expect.soft(status < 300 ? 'success' : status, `${role}: ${text.slice(0, 300)}`).toBe(expectedOf(row, role));
+  function check(name: string, row: Row, role: Role, sent: unknown, { status, text }: Outcome): void {
+    expect.soft(status < 300 ? 'success' : status, `${role}: ${text.slice(0, 300)}`).toBe(expectedOf(name, row, role));
     if (!['anonymous', 'revoked', 'outsider'].includes(role)) return;
     const { id, spec } = sceneOf().job;
     const secrets = ['secret-', 'input_file_id":"', id, spec.module.sha256];
@@ -51,7 +58,7 @@ export function accessSuite(sceneOf: () => Scene): void {
       for (const role of ROLES) {
         if (isSpent) request = await requestOf(scene, route, row);
         const outcome = await send(scene, scene.keys[role], request);
-        check(row, role, request, outcome);
+        check(route, row, role, request, outcome);
         isSpent = outcome.status < 300 && request.method !== 'GET';
       }
     });
@@ -63,12 +70,22 @@ export function accessSuite(sceneOf: () => Scene): void {
         const outcome = await scene.connect(scene.keys[role]).then(
           (socket) => emit(socket, event, JSON.stringify(payload) ?? '').finally(() => socket.disconnect()),
           (error: { data?: { code: string } }) => ({
-            status: error.data?.code === 'UNAUTHENTICATED' ? 401 : 500,
+            status: { UNAUTHENTICATED: 401, FORBIDDEN: 403 }[error.data?.code ?? ''] ?? 500,
             text: JSON.stringify(error),
           }),
         );
-        check(row, role, payload, outcome);
+        check(event, row, role, payload, outcome);
       }
+    });
+
+    it('has left an audit event for every row that changes state, without secrets or prompts', async () => {
+      const { admin, keys } = sceneOf();
+      const events = (await admin.get('/api/events?limit=1000')) as AuditEvent[];
+      const recorded = new Set(events.map(({ action }) => action.replace('socket ', '')).filter((action) => action !== 'corpgrid up'));
+      const changing = Object.keys({ ...ROUTES, ...EVENTS }).filter((name) => !UNAUDITED.test(name));
+      expect([...recorded].toSorted()).toEqual(changing.toSorted());
+      expect(JSON.stringify(events)).not.toMatch(/secret(?!-tenant)|cg[ts]_\w|cg_\w+_\w/);
+      expect(events.map(({ keyId }) => keyId)).toContain(keys.viewer?.split('_')[1]);
     });
   });
 }

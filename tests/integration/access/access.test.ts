@@ -3,6 +3,7 @@ import { afterAll, beforeAll } from 'vitest';
 import { accessSuite } from './access.suite.ts';
 import { badInputSuite } from './bad-input.suite.ts';
 import { linkSuite } from './link.suite.ts';
+import { rolesSuite } from './roles.suite.ts';
 import { type Scene, startScene } from './scene.ts';
 
 // The suites share one grid, because starting it takes longer than they do.
@@ -13,5 +14,6 @@ beforeAll(async () => {
 afterAll(() => scene.end());
 
 accessSuite(() => scene);
+rolesSuite(() => scene);
 badInputSuite(() => scene, 3);
 linkSuite(() => scene, 1);

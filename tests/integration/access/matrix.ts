@@ -24,6 +24,20 @@ export const ACCESS = {
   signedUrl: { anonymous: 403, revoked: 403, outsider: 403, admin: 403, colleague: 403, owner: 403 },
 } as const satisfies Record<string, Partial<Record<Role, number>>>;
 
+/**
+ * The rows that are open to the restricted roles; all others that take a key refuse them with 403. Where a row is open, `viewer` gets what
+ * `colleague` gets. So does `inference`, except that it sees no files and batches of other keys.
+ */
+export const OPEN_TO = {
+  inference: /^\w+ \/(v1\/|(de)?tokenize$|api\/(whoami|sign-out|receipts\/:id)$)/,
+  viewer:
+    /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|log|receipts|cluster|devices|models(\/:name\/settings)?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why)$/,
+} as const;
+
+/** The rows that leave no entry in the audit log. */
+export const UNAUDITED =
+  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|(de)?tokenize$|api\/sign-in\/oidc)|^(jobs|devices|watch|unwatch|shard|why)$/;
+
 export interface Row {
   readonly access: keyof typeof ACCESS;
   /** Fills the first path parameter. Further ones are 0. */
@@ -103,11 +117,19 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/models/:name/load': { access: 'admin', of: the.servedModel, body: {} },
   'POST /api/models/:name/unload': { access: 'admin', of: the.storedModel, body: {} },
 
-  'POST /api/keys': { access: 'admin', body: { name: 'a', tenant: 'a', role: 'submitter' } },
+  'POST /api/keys': { access: 'admin', body: { name: 'a', tenant: 'a', role: 'submitter', ttlSeconds: 60, models: ['a*'] } },
   'GET /api/keys': { access: 'admin' },
   'POST /api/keys/:id/revoke': { access: 'admin', of: the.apiKey },
   'GET /api/keys/:id/limits': { access: 'admin', of: the.apiKey },
   'PUT /api/keys/:id/limits': { access: 'admin', of: the.apiKey, body: { requestsPerMinute: 1, tokensPerMinute: 1, monthlyTokens: 1 } },
+  'GET /api/sign-in': { access: 'public' },
+  'POST /api/sign-in': { access: 'public', body: the.signInRequest },
+  'POST /api/sign-in/links': { access: 'admin' },
+  // The scene has no OpenID provider; tests/e2e/sign-in.slow.test.ts has one.
+  'POST /api/sign-in/oidc/start': { access: 'public', status: 404 },
+  'POST /api/sign-in/oidc': { access: 'public', body: { query: 'code=a', verifier: 'a'.repeat(43) }, status: 404 },
+  'POST /api/sign-out': { access: 'anyKey' },
+  'GET /api/events': { access: 'anyKey', query: { limit: '100', from: '0', before: '1000000', target: 'a', key: 'a', tenant: 'a' } },
   'POST /api/tokens': { access: 'admin', body: { name: 'a', uses: 1, ttlSeconds: 60, owner: 'a', trusted: false } },
   'GET /api/tokens': { access: 'admin' },
   'POST /api/tokens/:id/revoke': { access: 'admin', of: the.token },

@@ -60,6 +60,11 @@ export const receipt = completionHeader('x-corpgrid-receipt');
 
 export const apiKey: Resource = async ({ admin }) => idOf(await admin.post('/api/keys', { name: 'spare', tenant: TENANT }));
 
+export async function signInRequest({ admin }: Scene): Promise<{ code: string }> {
+  const { path } = (await admin.post('/api/sign-in/links')) as { path: string };
+  return { code: path.replace('/#code=', '') };
+}
+
 export const token: Resource = async ({ admin }) => {
   const name = randomUUID();
   await admin.post('/api/tokens', { name });

@@ -28,8 +28,8 @@ export const TENANT = 'secret-tenant';
 export const MODEL = 'served';
 const MODEL_HASH = 'ab'.repeat(32);
 
-/** `colleague` is another key of the owner's tenant. `admin` and `outsider` belong to other tenants. */
-export const ROLES = ['anonymous', 'revoked', 'outsider', 'admin', 'colleague', 'owner'] as const;
+/** `colleague`, `inference` and `viewer` are other keys of the owner's tenant. `admin` and `outsider` belong to other tenants. */
+export const ROLES = ['anonymous', 'revoked', 'outsider', 'inference', 'viewer', 'admin', 'colleague', 'owner'] as const;
 export type Role = (typeof ROLES)[number];
 
 /** A real coordinator with PostgreSQL in this process, one real agent for jobs and a scripted one for completions. */
@@ -92,7 +92,8 @@ async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
 
   const url = `http://127.0.0.1:${coordinator.port}`;
   const admin = createGridClient({ url, key: coordinator.firstKey ?? '' });
-  const newKey = async (tenant: string) => (await admin.post('/api/keys', { name: 'a key', tenant })) as { id: string; key: string };
+  const newKey = async (tenant: string, role?: string) =>
+    (await admin.post('/api/keys', { name: 'a key', tenant, role })) as { id: string; key: string };
   const newToken = async (): Promise<string> => ((await admin.post('/api/tokens', {})) as { token: string }).token;
   const revoked = await newKey(TENANT);
   await admin.post(`/api/keys/${revoked.id}/revoke`);
@@ -100,6 +101,8 @@ async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
     anonymous: undefined,
     revoked: revoked.key,
     outsider: (await newKey('other')).key,
+    inference: (await newKey(TENANT, 'inference')).key,
+    viewer: (await newKey(TENANT, 'viewer')).key,
     admin: coordinator.firstKey ?? '',
     colleague: (await newKey(TENANT)).key,
     owner: (await newKey(TENANT)).key,

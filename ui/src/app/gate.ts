@@ -1,6 +1,7 @@
 import type { ProblemJson } from '#contract/api/live.ts';
 
 import type { Connection } from '../live/grid-socket.ts';
+import { asProblem, UNREACHABLE } from '../live/problem.ts';
 import { createSource, type Source } from '../live/source.ts';
 import type { KeyStore } from './key-store.ts';
 
@@ -24,7 +25,8 @@ interface GatedSession {
 
 export interface GateKeeper<S> {
   readonly gate: Source<Gate<S>>;
-  signIn(key: string): void;
+  /** A promise is a session key that is on its way; if it rejects, its problem is shown. */
+  signIn(key: string | Promise<string>): void;
   signOut(): void;
 }
 
@@ -32,7 +34,7 @@ export interface GateKeeper<S> {
 export function createGate<S extends GatedSession>(options: {
   keys: KeyStore;
   open: (key: string) => S;
-  given: string | null;
+  given: string | Promise<string> | null;
 }): GateKeeper<S> {
   const { keys, open, given } = options;
   const gate = createSource<Gate<S>>({ phase: 'out', problem: null });
@@ -66,15 +68,29 @@ export function createGate<S extends GatedSession>(options: {
     });
   }
 
+  function signIn(key: string | Promise<string>): void {
+    if (typeof key === 'string') return enter(key, false);
+    session?.close();
+    session = null;
+    gate.set({ phase: 'trying' });
+    key.then(
+      (received) => enter(received, false),
+      (error: unknown) => {
+        // Opening a used link again does not sign a browser out.
+        const stored = keys.read();
+        if (stored === null) leave(asProblem(error, UNREACHABLE));
+        else enter(stored, true);
+      },
+    );
+  }
+
   const kept = keys.read();
-  if (given !== null) enter(given, false);
+  if (given !== null) signIn(given);
   else if (kept !== null) enter(kept, true);
 
   return {
     gate,
-    signIn(key) {
-      enter(key, false);
-    },
+    signIn,
     signOut() {
       keys.forget();
       leave(null);

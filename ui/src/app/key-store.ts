@@ -1,6 +1,6 @@
 /**
  * Where the API key of this browser lives: localStorage, under one name. A key that comes in the address's fragment
- * (`#key=…`, the link that `npm start` prints) is taken over once; fragments never travel to a server.
+ * (`#key=…`) is taken over once; fragments never travel to a server.
  */
 export interface KeyStore {
   read(): string | null;
@@ -39,12 +39,12 @@ export function createKeyStore(storage: Storage): KeyStore {
   };
 }
 
-/** The key in an address's fragment, and the fragment without it; null when there is none. */
-export function keyFromFragment(hash: string): { key: string; rest: string } | null {
+/** The key or sign-in code in an address's fragment, and the fragment without it; null when there is none. */
+export function keyFromFragment(hash: string, name: 'key' | 'code' = 'key'): { key: string; rest: string } | null {
   const fragment = new URLSearchParams(hash.replace(/^#/, ''));
-  const key = fragment.get('key')?.trim();
+  const key = fragment.get(name)?.trim();
   if (!key) return null;
-  fragment.delete('key');
+  fragment.delete(name);
   const rest = fragment.toString();
   return { key, rest: rest === '' ? '' : `#${rest}` };
 }

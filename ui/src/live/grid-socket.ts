@@ -101,7 +101,7 @@ export function connectGrid({ url, key, timing, probeEveryMs = 5_000, answerWith
   });
   socket.on('connect_error', (error) => {
     const problem = asProblem('data' in error ? error.data : undefined, UNREACHABLE);
-    if (problem.code === 'UNAUTHENTICATED') return connection.set({ phase: 'refused', problem });
+    if (problem.code === 'UNAUTHENTICATED' || problem.code === 'FORBIDDEN') return connection.set({ phase: 'refused', problem });
     // `active` means that socket.io goes on trying: the network failed. Where the grid answered, it does not.
     if (!socket.active) cancelRetry = timing.after(ASK_AGAIN_MS, () => socket.connect());
     // Last: whoever hears of it may close this connection at once.

@@ -43,7 +43,7 @@ function add(usage: BatchUsage, answer: string): void {
 /** The answers of a batch in a file, one in each line; null when there are none. `failed`: those that are errors, or the others. */
 export async function saveAnswers(
   context: InferenceContext,
-  { id, tenant }: BatchRow,
+  { id, tenant, apiKey }: BatchRow,
   failed: boolean,
 ): Promise<{ readonly file: string | null; readonly usage: BatchUsage }> {
   const { store } = context.args.services;
@@ -66,6 +66,6 @@ export async function saveAnswers(
     }
   }
   const filename = `${id}_${failed ? 'error' : 'output'}.jsonl`;
-  const { id: file } = await saveFile(context, { tenant, purpose: 'batch_output', filename, read });
+  const { id: file } = await saveFile(context, { tenant, apiKey, purpose: 'batch_output', filename, read });
   return { file, usage };
 }

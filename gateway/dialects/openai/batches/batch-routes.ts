@@ -2,6 +2,7 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { mayUse } from '#gateway/access/permissions.ts';
 import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
 import { nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -33,7 +34,7 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
 
   async function find(id: string, by: Principal): Promise<BatchRow> {
     const row = await store.findBatch(id);
-    if (row === null || row.tenant !== by.tenant) throw new GridError('NOT_FOUND', `No batch found with id '${id}'.`, { path: 'id' });
+    if (row === null || !mayUse(by, row)) throw new GridError('NOT_FOUND', `No batch found with id '${id}'.`, { path: 'id' });
     return row;
   }
   const shown = (row: BatchRow): BatchObject => batches.current(row.id) ?? parseBatch(row);
@@ -45,7 +46,7 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
     const { input_file_id: input, endpoint, completion_window: window, metadata } = parsed.data;
     if (!batches.serves(endpoint))
       throw new BadChatRequest('invalid_value', 'endpoint', `Invalid value for 'endpoint': '${endpoint}' is not served in batches.`);
-    await findFile(context, input, by.tenant);
+    await findFile(context, input, by);
     const now = nowInSeconds(context);
     const batch: BatchObject = {
       id: `batch_${randomId()}`,
@@ -80,7 +81,7 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
   scope.get('/v1/batches', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     const { limit, after } = parse(Query, request.query);
-    const all = await store.listBatches(by.tenant, 10_000);
+    const all = (await store.listBatches(by.tenant, 10_000)).filter((row) => mayUse(by, row));
     const begin = after === undefined ? 0 : all.findIndex(({ id }) => id === after) + 1;
     const rows = all.slice(begin, begin + limit);
     const [first, last] = [rows[0]?.id ?? null, rows.at(-1)?.id ?? null];

@@ -149,10 +149,11 @@ export class Batches {
     const { services, models } = this.#context.args;
     // It may have ended while the store said that it is ours.
     if ((await services.store.findBatch(row.id))?.open !== true) return;
-    for (const [name] of withAliases(await models.names(undefined, ASK))) running.models.add(name);
+    const by = { ...principalOf(row), models: (await services.store.findApiKey(row.apiKey))?.models };
+    for (const [name] of withAliases(await models.names(undefined, ASK), by)) running.models.add(name);
     const open = await this.#begin(row, running);
     if (open === null) return;
-    await this.#answer(row, running, open).finally(() => open.close());
+    await this.#answer(row, by, running, open).finally(() => open.close());
     if (!running.left) await this.#finish(row, running);
   }
 
@@ -194,7 +195,7 @@ export class Batches {
     const { input_file_id: id, endpoint } = running.batch;
     const { scheduler } = this.#context.args.host;
     try {
-      const file = await findFile(this.#context, id, row.tenant);
+      const file = await findFile(this.#context, id, principalOf(row));
       // What a batch has answered may be larger, and is a file too.
       if (file.size > FILE_LIMIT) return wrongFile('file_too_large', `A batch reads at most ${FILE_LIMIT / 1024 / 1024} MiB.`);
       await this.#inputs.enter(running, file.size, this.#leftMs(running.batch));
@@ -208,7 +209,7 @@ export class Batches {
   }
 
   /** Answers what has no answer yet, some at once. */
-  async #answer(row: BatchRow, running: RunningBatch, open: OpenLines): Promise<void> {
+  async #answer(row: BatchRow, by: Principal, running: RunningBatch, open: OpenLines): Promise<void> {
     const { store, patiently } = this.#context.args.services;
     let unwritten: BatchResultRow[] = [];
     const write = async (): Promise<void> => {
@@ -225,7 +226,7 @@ export class Batches {
         if (open.away) await write();
         const next = await open.next();
         if (next === null) return;
-        const result = await this.#line(row, running, next.asked);
+        const result = await this.#line(by, running, next.asked);
         if (result === null) return;
         open.getsOn();
         const { completed, failed, total } = running.batch.request_counts;
@@ -250,12 +251,11 @@ export class Batches {
 
   /** Null: it was broken off, and has no answer. */
   async #line(
-    row: BatchRow,
+    by: Principal,
     running: RunningBatch,
     { custom_id: customId, body }: BatchLine,
   ): Promise<Omit<BatchResultRow, 'line'> | null> {
     const { randomId, host } = this.#context.args;
-    const by: Principal = { keyId: row.apiKey, tenant: row.tenant, name: row.id, role: 'submitter' };
     const tries = new LineTries();
     for (;;) {
       const requestId = randomId();
@@ -315,4 +315,9 @@ export class Batches {
 
 function wrongFile(code: string, message: string): Awaited<ReturnType<typeof readLines>> {
   return { lines: [], errors: [{ code, message, param: 'input_file_id', line: null }] };
+}
+
+/** A batch acts for the key that created it. That key's access to the input file was checked then. */
+function principalOf({ id, apiKey, tenant }: BatchRow): Principal {
+  return { keyId: apiKey, tenant, name: id, role: 'submitter' };
 }

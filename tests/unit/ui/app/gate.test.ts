@@ -20,7 +20,7 @@ function shelf(start: Record<string, string> = {}) {
 const REFUSAL: ProblemJson = { code: 'UNAUTHENTICATED', message: 'unknown key' };
 
 describe('createGate', () => {
-  function gateWith(keys: KeyStore, given: string | null = null) {
+  function gateWith(keys: KeyStore, given: string | Promise<string> | null = null) {
     const opened: { key: string; closed: boolean; connection: ReturnType<typeof createSource<Connection>> }[] = [];
     const keeper = createGate({
       keys,
@@ -39,6 +39,14 @@ describe('createGate', () => {
     };
     return { keeper, opened, phase, last };
   }
+
+  it('shows why a sign-in link failed, unless the browser is signed in already', async () => {
+    const fresh = gateWith(createKeyStore(shelf()), Promise.reject(REFUSAL));
+    const signedIn = gateWith(createKeyStore(shelf({ 'corpgrid.key': 'kept' })), Promise.reject(REFUSAL));
+    expect(fresh.phase()).toBe('trying');
+    await expect.poll(() => fresh.keeper.gate.get()).toEqual({ phase: 'out', problem: REFUSAL });
+    expect([signedIn.phase(), signedIn.last().key]).toEqual(['in', 'kept']);
+  });
 
   it('shows the sign-in page when there is no key', () => {
     const { phase, opened } = gateWith(createKeyStore(shelf()));

@@ -1,4 +1,7 @@
 <script lang="ts">
+  import { onMount } from 'svelte';
+
+  import type { SignInMethods } from '#contract/api/access.ts';
   import type { ProblemJson } from '#contract/api/live.ts';
 
   import Logo from '../../app/Logo.svelte';
@@ -8,19 +11,30 @@
   import Command from '../../parts/Command.svelte';
   import Problem from '../../parts/Problem.svelte';
 
-  /** Asks for an API key. It stays in this browser until somebody signs out. */
+  /** Offers the grid's OpenID provider, if it has one, and asks for an API key. */
   interface Props {
     trying: boolean;
     problem: ProblemJson | null;
+    methods: () => Promise<SignInMethods>;
+    onoidc: () => void;
     onkey: (key: string) => void;
   }
-  const { trying, problem, onkey }: Props = $props();
+  const { trying, problem, methods, onoidc, onkey }: Props = $props();
   const id = $props.id();
   let key = $state('');
   let shown = $state(false);
+  let oidc = $state<SignInMethods['oidc']>(null);
+  let isKeySent = $state(false);
+  onMount(() => void methods().then((found) => (oidc = found.oidc)));
+
+  function useProvider(): void {
+    isKeySent = false;
+    onoidc();
+  }
 
   function onsubmit(event: SubmitEvent): void {
     event.preventDefault();
+    isKeySent = true;
     if (key.trim() !== '') onkey(key.trim());
   }
 </script>
@@ -31,6 +45,10 @@
 <main>
   <p class="brand"><Logo /><b>CorpGrid</b></p>
   <h1>Sign in</h1>
+  {#if oidc}
+    <Button look="solid" busy={trying} onclick={useProvider}>Continue with {oidc.provider}</Button>
+    <p class="or">or</p>
+  {/if}
   <form {onsubmit}>
     <label for={id}>API key</label>
     <div class="field">
@@ -38,11 +56,11 @@
       <input {id} type={shown ? 'text' : 'password'} bind:value={key} autocomplete="off" spellcheck="false" autocapitalize="off" autofocus required aria-describedby="{id}-hint" />
       <button type="button" aria-pressed={shown} onclick={() => (shown = !shown)}>{shown ? 'Hide' : 'Show'}</button>
     </div>
-    <Button look="solid" type="submit" busy={trying}>{trying ? 'Signing in' : 'Sign in'}</Button>
+    <Button look={oidc ? 'line' : 'solid'} type="submit" busy={trying}>{trying ? 'Signing in' : 'Sign in'}</Button>
   </form>
-  {#if problem}<Problem {problem} title={problem.code === 'UNAUTHENTICATED' ? 'The grid rejected this key.' : undefined} />{/if}
+  {#if problem}<Problem {problem} title={problem.code === 'UNAUTHENTICATED' ? (isKeySent ? 'The grid rejected this key.' : 'You are not signed in.') : undefined} />{/if}
   <div class="hint" id="{id}-hint">
-    <p>The key stays in this browser until you sign out. The coordinator's first start prints a link that signs you in; an administrator creates more keys with</p>
+    <p>The key stays in this browser until you sign out. Starting the coordinator on a terminal prints a link that signs you in. An administrator creates keys with</p>
     <Command text="{CLI} keys create NAME" />
   </div>
 </main>
@@ -74,6 +92,18 @@
   form {
     display: grid;
     gap: var(--sp-2);
+  }
+  .or {
+    display: flex;
+    align-items: center;
+    gap: var(--sp-2);
+    color: var(--ink-2);
+  }
+  .or::before,
+  .or::after {
+    content: '';
+    flex: 1;
+    border-top: 1px solid var(--line);
   }
   label {
     color: var(--ink-2);

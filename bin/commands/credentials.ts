@@ -1,0 +1,109 @@
+import { randomUUID } from 'node:crypto';
+import { closeSync, fstatSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { homedir } from 'node:os';
+import path from 'node:path';
+
+import { z } from 'zod';
+
+import { GridError } from '#runtime/errors.ts';
+
+/** The user's stored API keys, in a file of mode 0600. `corpgrid login` and `corpgrid up` write it; client commands read it. */
+
+const StoredGrid = z.looseObject({
+  /** The origins of its coordinators. The key is sent to no other. */
+  urls: z.array(z.string()).min(1),
+  key: z.string(),
+  pin: z.string().optional(),
+  gridKey: z.string(),
+  /** Set if `corpgrid up` stored the entry: that coordinator's data folder. */
+  dataFolder: z.string().optional(),
+});
+export type StoredGrid = z.infer<typeof StoredGrid>;
+
+/** The first entry is the default grid. */
+const Credentials = z.object({ grids: z.array(StoredGrid) });
+
+type Environment = Readonly<Record<string, string | undefined>>;
+
+/** Undefined: the user has turned stored credentials off, or has no home directory. */
+export function credentialsFile(env: Environment = process.env, platform: string = process.platform): string | undefined {
+  const given = env['CORPGRID_CREDENTIALS'];
+  if (given) return given === 'none' ? undefined : path.resolve(given);
+  const base = platform === 'win32' ? env['APPDATA'] : env['XDG_CONFIG_HOME'];
+  try {
+    return path.join(base && path.isAbsolute(base) ? base : path.join(homedir(), '.config'), 'corpgrid', 'credentials.json');
+  } catch {
+    return undefined;
+  }
+}
+
+/** @throws GridError INSECURE_KEY if other users can access the file; BAD_CONFIGURATION if it is damaged */
+export function readCredentials(file: string | undefined): StoredGrid[] {
+  const text = file === undefined ? undefined : readPrivate(file);
+  if (text === undefined) return [];
+  try {
+    return Credentials.parse(JSON.parse(text)).grids;
+  } catch {
+    // Without the parser's message, which quotes the file.
+    throw new GridError('BAD_CONFIGURATION', `${file} is not a valid credentials file`, {
+      fix: 'delete it and run `corpgrid login` again',
+    });
+  }
+}
+
+function readPrivate(file: string): string | undefined {
+  let descriptor: number;
+  try {
+    descriptor = openSync(file, 'r');
+  } catch (error) {
+    // A process that was started with another user's HOME has no credentials.
+    if (['ENOENT', 'ENOTDIR', 'EACCES'].includes((error as NodeJS.ErrnoException).code ?? '')) return undefined;
+    throw error;
+  }
+  try {
+    const { mode, uid } = fstatSync(descriptor);
+    // Windows has no such modes; there the profile's access control list protects the file.
+    if (process.getuid !== undefined && (uid !== process.getuid() || (mode & 0o077) !== 0))
+      throw new GridError('INSECURE_KEY', `other users can access ${file}`, {
+        fix: `run chown ${process.getuid()} ${file} && chmod 600 ${file}, and revoke its keys if they may have been read`,
+      });
+    return readFileSync(descriptor, 'utf8');
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+/** Replaces the file atomically. */
+export function writeCredentials(file: string, grids: readonly StoredGrid[]): void {
+  mkdirSync(path.dirname(file), { recursive: true, mode: 0o700 });
+  const temporary = `${file}.${randomUUID()}`;
+  try {
+    writeFileSync(temporary, `${JSON.stringify({ grids }, null, 2)}\n`, { mode: 0o600, flag: 'wx', flush: true });
+    renameSync(temporary, file);
+  } finally {
+    rmSync(temporary, { force: true });
+  }
+}
+
+export interface Connection {
+  /** Undefined: the default URL. */
+  readonly url: string | undefined;
+  readonly key: string | undefined;
+  readonly pin: string | undefined;
+}
+
+/**
+ * Completes what flags and variables give from the stored credentials.
+ *
+ * @param urls the given origins; undefined if no URL was given
+ */
+export function completeConnection(
+  given: Omit<Connection, 'url'> & { readonly urls: readonly string[] | undefined },
+  grids: readonly StoredGrid[],
+): Connection {
+  const { urls, key, pin } = given;
+  // A script that gives only a key means the default URL, even after its user has started a grid elsewhere.
+  const candidates = urls === undefined && key !== undefined ? grids.filter(({ dataFolder }) => dataFolder === undefined) : grids;
+  const stored = candidates.find((grid) => urls?.every((url) => grid.urls.includes(url)) ?? true);
+  return { url: (urls ?? stored?.urls)?.join(), key: key ?? stored?.key, pin: pin ?? stored?.pin };
+}

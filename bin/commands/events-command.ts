@@ -1,0 +1,60 @@
+import type { Command } from 'commander';
+
+import { note, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import type { AuditEvent } from '#contract/api/access.ts';
+
+import { withGrid } from './job-commands.ts';
+import { parseSeconds } from './run/units.ts';
+import { clientOf, type GridOptions, parseWhole } from './settings.ts';
+
+const PAGE = 1_000;
+
+interface EventsOptions extends GridOptions {
+  readonly tenant?: string;
+  readonly of?: string;
+  readonly target?: string;
+  readonly since?: string;
+  readonly before?: string;
+  readonly limit: string;
+}
+
+export function eventsCommand(program: Command): void {
+  withGrid(program.command('events').description('show the audit log: who changed what, newest first'))
+    .option('--tenant <name>', 'show only this tenant (admins see all by default)')
+    .option('--of <key>', 'show only requests made with the key of this id')
+    .option('--target <id>', 'show only requests about this job, key, device, model or token')
+    .option('--since <duration>', 'show only the last 30m, 12h or 7d')
+    .option('--before <id>', 'show only events older than the one with this id')
+    .option('--limit <n>', 'the number of events to show', '100')
+    .action(async (options: EventsOptions) => {
+      const limit = parseWhole(options.limit, '--limit', 1, 100_000);
+      const events = await readEvents(options, limit);
+      if (options.json) return sayJson(events);
+      if (events.length === 0) return say('no events');
+      sayTable(
+        ['ID', 'TIME', 'TENANT', 'ACTOR', 'ACTION', 'TARGET', 'STATUS', 'ADDRESS', 'DETAILS'],
+        events.map(({ id, at, tenant, actor, action, target, status, address, details }) => {
+          const settings = Object.entries(details).map(([name, value]) => `${name}=${JSON.stringify(value)}`);
+          return [id, `${new Date(at).toISOString().slice(0, 19)}Z`, tenant, actor, action, target, status, address, settings.join(' ')];
+        }),
+      );
+      if (events.length === limit) note(`for older events, add --before ${events.at(-1)?.id}`);
+    });
+}
+
+async function readEvents(options: EventsOptions, limit: number): Promise<AuditEvent[]> {
+  const { tenant, of: key, target, since, before } = options;
+  const query = new URLSearchParams();
+  for (const [name, value] of Object.entries({ tenant, key, target })) if (value !== undefined) query.set(name, value);
+  if (since !== undefined) query.set('from', String(Date.now() - parseSeconds(since, '--since', 3_650) * 1_000));
+  if (before !== undefined) query.set('before', String(parseWhole(before, '--before', 1, Number.MAX_SAFE_INTEGER)));
+  const client = clientOf(options);
+  const events: AuditEvent[] = [];
+  for (;;) {
+    query.set('limit', String(Math.min(PAGE, limit - events.length)));
+    const page = (await client.get(`/api/events?${query.toString()}`)) as AuditEvent[];
+    events.push(...page);
+    if (page.length < PAGE || events.length >= limit) return events;
+    query.set('before', String(page.at(-1)?.id));
+  }
+}

@@ -1,0 +1,83 @@
+import { createInterface } from 'node:readline';
+import { Writable } from 'node:stream';
+
+import type { Command } from 'commander';
+
+import { say, sayJson } from '#bin/terminal/print.ts';
+import { GridError } from '#runtime/errors.ts';
+import { checkGridUrls, createGridClient } from '#sdk/client/grid-client.ts';
+
+import { credentialsFile, readCredentials, type StoredGrid, writeCredentials } from './credentials.ts';
+import { type GridOptions, pinOption } from './settings.ts';
+
+export function loginCommands(program: Command): void {
+  program
+    .command('login')
+    .argument('<url>', 'URL of the grid, or comma-separated URLs of its coordinators')
+    .description('check an API key and store it, so that commands use this grid without further options')
+    .option('--key <key>', 'API key (or CORPGRID_KEY); default: read from the terminal or standard input')
+    .option('--pin <pin>', 'pin of the grid’s TLS certificate (or CORPGRID_PIN)')
+    .option('--json', 'print one JSON document')
+    .action(login);
+  program
+    .command('logout')
+    .argument('[url]', 'URL of the grid (default: the one that commands use)')
+    .description('remove a stored API key; the key itself stays valid')
+    .option('--json', 'print one JSON document')
+    .action(logout);
+}
+
+async function login(given: string, options: Omit<GridOptions, 'url'>): Promise<void> {
+  const file = requireFile();
+  const urls = [...checkGridUrls(given)];
+  const isSame = (grid: StoredGrid): boolean => grid.urls.some((url) => urls.includes(url));
+  const isPinGiven = (options.pin ?? process.env['CORPGRID_PIN'] ?? '') !== '';
+  const pin = isPinGiven ? pinOption(options) : readCredentials(file).find(isSame)?.pin;
+  const key = options.key ?? (process.env['CORPGRID_KEY'] || (await readKey()));
+  const { name, tenant, role, gridKey } = await createGridClient({ url: given, key, pin }).whoami();
+  const others = readCredentials(file).filter((grid) => !isSame(grid));
+  writeCredentials(file, [{ urls, key, gridKey, ...(pin !== undefined && { pin }) }, ...others]);
+  if (options.json) return sayJson({ urls, name, tenant, role, file });
+  say(`logged in to ${urls.join(', ')} as ${name} (${role}, tenant ${tenant}); the key is stored in ${file}`);
+}
+
+function logout(given: string | undefined, options: Pick<GridOptions, 'json'>): void {
+  const file = requireFile();
+  const grids = readCredentials(file);
+  const urls = given === undefined ? undefined : checkGridUrls(given);
+  const removed = urls === undefined ? grids.slice(0, 1) : grids.filter((grid) => grid.urls.some((url) => urls.includes(url)));
+  const kept = grids.filter((grid) => !removed.includes(grid));
+  if (removed.length > 0) writeCredentials(file, kept);
+  const gone = removed.flatMap((grid) => grid.urls);
+  if (options.json) return sayJson({ urls: gone });
+  if (gone.length === 0) return say(`no key is stored${urls === undefined ? '' : ` for ${urls.join(', ')}`}`);
+  say(`logged out of ${gone.join(', ')}; the key stays valid until it is revoked`);
+  if (kept[0] !== undefined) say(`commands use ${kept[0].urls.join(', ')}`);
+}
+
+function requireFile(): string {
+  const file = credentialsFile();
+  if (file !== undefined) return file;
+  throw new GridError('BAD_CONFIGURATION', 'there is no place for stored credentials', {
+    path: 'CORPGRID_CREDENTIALS',
+    fix: 'set it to the path of a file',
+  });
+}
+
+/** Reads one line; a terminal does not echo it. */
+async function readKey(): Promise<string> {
+  const terminal = process.stdin.isTTY === true;
+  const lines = createInterface({ input: process.stdin, output: new Writable({ write: (_chunk, _encoding, done) => done() }), terminal });
+  if (terminal) process.stderr.write('API key: ');
+  const line = await new Promise<string | null>((resolve) => {
+    lines
+      .once('line', resolve)
+      .once('close', () => resolve(''))
+      .once('SIGINT', () => resolve(null));
+  });
+  lines.close();
+  if (terminal) process.stderr.write('\n');
+  if (line === null) process.kill(process.pid, 'SIGINT');
+  if (line?.trim()) return line.trim();
+  throw new GridError('UNAUTHENTICATED', 'no key was given', { path: '--key', fix: 'type or pipe the key, or give --key' });
+}

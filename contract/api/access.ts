@@ -1,0 +1,70 @@
+import { z } from 'zod';
+
+/** docs/security.md says what each role may do; gateway/access/permissions.ts decides it. */
+export const ROLES = ['admin', 'submitter', 'inference', 'viewer'] as const;
+export const Role = z.enum(ROLES);
+export type Role = z.infer<typeof Role>;
+
+/** A model's name, or the beginning of names followed by `*`. */
+export const ModelPattern = z
+  .string()
+  .max(120)
+  .regex(/^[^*\p{C}]+\*?$/u, 'the name of a model, or the beginning of names followed by *');
+
+/** An API key without its secret. Times are milliseconds since 1970. */
+export interface KeySummary {
+  readonly id: string;
+  readonly tenant: string;
+  readonly name: string;
+  readonly role: Role;
+  readonly createdAt: number;
+  readonly revokedAt: number | null;
+  /** Absent: the key does not expire. */
+  readonly expiresAt?: number;
+  /** The models that the key may use. Absent: all. */
+  readonly models?: readonly string[];
+  /** The key was made by a sign-in to the web UI. */
+  readonly session?: true;
+}
+
+export function keyState({ revokedAt, expiresAt }: KeySummary, now: number): 'valid' | 'revoked' | 'expired' {
+  if (revokedAt !== null) return 'revoked';
+  return expiresAt !== undefined && expiresAt <= now ? 'expired' : 'valid';
+}
+
+/** Whether a key with these scopes may use the model of this name. */
+export function isInScope(models: readonly string[] | undefined, name: string): boolean {
+  return models?.some((pattern) => (pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern)) ?? true;
+}
+
+/** One entry of the audit log. */
+export interface AuditEvent {
+  /** Grows with each entry; `before` pages by it. */
+  readonly id: number;
+  /** Milliseconds since 1970. */
+  readonly at: number;
+  /** The tenant that may read the entry. Null: it concerns the whole grid, and only admins read it. */
+  readonly tenant: string | null;
+  /** The id of the key that was used; null for a request that takes no key. */
+  readonly keyId: string | null;
+  /** The name of that key, or of the user who signed in. */
+  readonly actor: string | null;
+  readonly role: Role | null;
+  /** The route, as in `POST /api/jobs/:id/cancel`, or `socket` and the event. */
+  readonly action: string;
+  /** The id or name of what was changed or created. */
+  readonly target: string | null;
+  /** The HTTP status, or its equivalent for a socket event. */
+  readonly status: number;
+  /** The peer's IP address. Behind a proxy it is the proxy's. */
+  readonly address: string | null;
+  readonly requestId: string;
+  /** Selected settings of a successful request. Never a secret, a prompt or a job's command. */
+  readonly details: Readonly<Record<string, unknown>>;
+}
+
+/** The ways to sign in besides an API key. */
+export interface SignInMethods {
+  /** The host of the OpenID provider; null without one. */
+  readonly oidc: { readonly provider: string } | null;
+}

@@ -1,0 +1,53 @@
+import { randomBytes, randomUUID } from 'node:crypto';
+
+import { createSignInLink, type SignInLink } from '#actors/tenant/sign-in-code.ts';
+import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
+import { keyState } from '#contract/api/access.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import type { NewAuditEvent } from '#store/access-log.ts';
+import type { ApiKeyRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+const ASK = { timeoutMs: 10_000 };
+
+/** What the user who starts a coordinator can do without a key. That user has access to the database anyway; no route offers this. */
+export interface Operator {
+  /** Creates an admin key if the grid has no valid one. */
+  createFirstKey(): Promise<string | null>;
+  createAdminKey(name: string): Promise<string>;
+  isValid(key: string): Promise<boolean>;
+  /** A link that signs a browser in as an admin of this name. */
+  signInLink(name: string): Promise<SignInLink>;
+}
+
+export function createOperator({ tenants, store, clock }: { tenants: TenantRef; store: Store; clock: Clock }): Operator {
+  async function createAdminKey(name: string): Promise<string> {
+    const { key, row } = await tenants.createKey({ tenant: 'default', name, role: 'admin' }, ASK);
+    await store.recordAuditEvents([localKeyEvent('corpgrid up', row)]);
+    return key;
+  }
+  return {
+    createAdminKey,
+    async createFirstKey() {
+      const keys = await tenants.listKeys(undefined, ASK);
+      const hasAdmin = keys.some((key) => key.role === 'admin' && key.session !== true && keyState(key, clock.wall()) === 'valid');
+      return hasAdmin ? null : createAdminKey('first admin');
+    },
+    async isValid(key) {
+      try {
+        return (await tenants.authenticate(key, ASK)) !== null;
+      } catch (error) {
+        if (Refusal.is(error) && error.code === 'UNAUTHENTICATED') return false;
+        throw error;
+      }
+    },
+    signInLink: (name) => createSignInLink(store, { tenant: 'default', name, role: 'admin' }, { random: randomBytes, now: clock.wall() }),
+  };
+}
+
+/** The audit entry of a key that a command created directly in the database. */
+export function localKeyEvent(action: string, { id, name, role, createdAt }: ApiKeyRow): NewAuditEvent {
+  const nobody = { tenant: null, keyId: null, actor: null, role: null, address: null };
+  return { ...nobody, at: createdAt, action, target: id, status: 201, requestId: randomUUID(), details: { name, role } };
+}

@@ -1,0 +1,83 @@
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import type { NewAuditEvent } from '#store/access-log.ts';
+
+/** A request or socket event that was answered. */
+export interface Answered {
+  readonly action: string;
+  readonly requestId: string;
+  readonly address: string | undefined;
+  /** Undefined for a request that takes no key. */
+  readonly by: Principal | undefined;
+  /** The first path parameter. */
+  readonly parameter?: string | undefined;
+  /** The tenant that the resource in the path belongs to, if that is known. */
+  readonly owner?: string | undefined;
+  readonly body: unknown;
+  readonly status: number;
+  readonly response: unknown;
+  /** Who a route without a key found the caller to be. */
+  readonly identity?: { readonly name: string; readonly subject?: string } | undefined;
+}
+
+/** The only fields of a request body that are recorded. A field that may hold a secret, a URL or user content must not be added. */
+// prettier-ignore
+const RECORDED_FIELDS = [
+  'name', 'tenant', 'role', 'models', 'ttlSeconds', 'uses', 'owner', 'trusted', 'weight', 'maxRunning', 'maxGpus',
+  'requestsPerMinute', 'tokensPerMinute', 'monthlyTokens', 'device', 'app', 'graceSeconds', 'dryRun', 'quarantine', 'size',
+  'aliases', 'contextSize', 'sequences', 'kvCache', 'keepLoaded',
+];
+const MAX_TEXT_LENGTH = 200;
+/** A user may paste a key, token or code where its id belongs. */
+const SECRET = /(cg_[0-9A-Za-z]{16}_|cg[ts]_)[0-9A-Za-z]{16,}/g;
+
+/** The entry of the audit log, without its time. */
+export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {
+  const { action, requestId, by, parameter, status, identity } = answered;
+  // The body of a refused request was not validated.
+  const [body, response] = status < 400 ? [fieldsOf(answered.body), fieldsOf(answered.response)] : [{}, {}];
+  const created = [response['id'], response['device'], response['name'], body['sha256']].find((value) => typeof value === 'string');
+  const target = parameter ?? created;
+  const settings = RECORDED_FIELDS.flatMap((field) => (isSetting(body[field]) ? [[field, cleaned(body[field])] as const] : []));
+  return {
+    tenant: tenantOf(answered, response),
+    keyId: by?.keyId ?? null,
+    actor: by?.name ?? identity?.name ?? null,
+    role: by?.role ?? null,
+    action,
+    target: target === undefined ? null : clean(target),
+    status,
+    address: answered.address ?? null,
+    requestId,
+    details: {
+      ...Object.fromEntries(settings),
+      ...(typeof response['id'] === 'string' && response['id'] !== target && { created: clean(response['id']) }),
+      ...(identity?.subject !== undefined && { subject: clean(identity.subject) }),
+    },
+  };
+}
+
+/** An admin's action belongs to the tenant that it affects, and otherwise to the grid. */
+function tenantOf({ by, action, owner }: Answered, response: Fields): string | null {
+  if (by !== undefined && (by.role !== 'admin' || action.includes(' /v1/'))) return by.tenant;
+  return owner ?? (typeof response['tenant'] === 'string' ? response['tenant'] : null);
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+function fieldsOf(value: unknown): Fields {
+  return typeof value === 'object' && value !== null ? (value as Fields) : {};
+}
+
+function isSetting(value: unknown): boolean {
+  if (Array.isArray(value)) return value.length <= 100 && value.every((item) => typeof item === 'string');
+  return value === null || ['string', 'number', 'boolean'].includes(typeof value);
+}
+
+function cleaned(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(cleaned);
+  return typeof value === 'string' ? clean(value) : value;
+}
+
+function clean(text: string): string {
+  return text.replaceAll(SECRET, '$1…').slice(0, MAX_TEXT_LENGTH);
+}

@@ -1,0 +1,91 @@
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { TenantName } from '#contract/api/tenant-policy.ts';
+import { JobId } from '#contract/primitives.ts';
+import type { Store } from '#store/store.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import { bearerOf, whenClosed } from '../http/requests.ts';
+import type { Answered } from './audit-entry.ts';
+import type { AuditLog } from './audit-log.ts';
+import { changesState, denial, takesKey } from './permissions.ts';
+
+const ASK = { timeoutMs: 5_000 };
+
+type Draft = { -readonly [Field in 'action' | 'by' | 'parameter' | 'owner' | 'response' | 'identity']?: Answered[Field] };
+
+/** The audit entries of requests that have not been answered yet. */
+const drafts = new WeakMap<FastifyRequest, Draft>();
+
+/** For routes that take no key: names the caller in the request's audit entry. */
+export function identify(request: FastifyRequest, caller: Pick<Draft, 'by' | 'identity'>): void {
+  Object.assign(drafts.get(request) ?? {}, caller);
+}
+
+/** Applies permissions.ts to every route, before its body is read, and records every request that changes state. */
+export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: AuditLog): void {
+  const { tenants, knownKeys, host, services } = args;
+
+  function record(request: FastifyRequest, reply: FastifyReply): void {
+    const { action, by, response, ...rest } = drafts.get(request) ?? {};
+    if (action === undefined) return;
+    drafts.delete(request);
+    audit.record({
+      ...rest,
+      action,
+      by,
+      response,
+      requestId: request.id,
+      address: request.ip,
+      body: request.body,
+      status: reply.statusCode,
+    });
+  }
+
+  async function check(action: string, key: string, draft: Draft | undefined): Promise<void> {
+    const by = await tenants.authenticate(key, ASK);
+    // The route refuses an unknown key.
+    if (by === null) return;
+    if (draft !== undefined) Object.assign(draft, { by, owner: await ownerOf(services.store, by, action, draft.parameter) });
+    const refusal = denial(by, action);
+    if (refusal !== undefined) throw refusal;
+  }
+
+  // With callbacks, which keep a completion with a cached key free of promises.
+  app.addHook('preParsing', (request, reply, _payload, done) => {
+    const { url } = request.routeOptions;
+    if (url === undefined) return done();
+    const action = `${request.method === 'HEAD' ? 'GET' : request.method} ${url}`;
+    const draft = changesState(action) ? { action, parameter: Object.values(request.params as Record<string, string>)[0] } : undefined;
+    if (draft !== undefined) {
+      drafts.set(request, draft);
+      // Reading the address caches it; it is unknown once the client has left.
+      void request.ip;
+      // A handler that takes over the response bypasses `onSend`.
+      whenClosed(reply.raw, () => void (reply.sent && record(request, reply)));
+    }
+    const key = takesKey(action) ? bearerOf(request) : undefined;
+    if (key === undefined) return done();
+    const cached = draft === undefined ? knownKeys.find(key, host.clock.now()) : undefined;
+    if (cached !== undefined) return done(denial(cached, action));
+    check(action, key, draft).then(() => done(), done);
+  });
+  app.addHook('preSerialization', (request, _reply, payload, done) => {
+    const draft = drafts.get(request);
+    if (draft !== undefined) draft.response = payload;
+    done();
+  });
+  app.addHook('onSend', (request, reply, _payload, done) => {
+    record(request, reply);
+    done();
+  });
+}
+
+/** The tenant whose job, key or policy an admin is about to change. It is looked up first, because the request may delete it. */
+async function ownerOf(store: Store, by: Principal, action: string, id: string | undefined): Promise<string | undefined> {
+  if (by.role !== 'admin' || id === undefined) return undefined;
+  if (action.includes(' /api/jobs/:id')) return JobId.safeParse(id).success ? (await store.findJob(id))?.tenant : undefined;
+  if (action.includes(' /api/keys/:id')) return (await store.findApiKey(id))?.tenant;
+  return action.includes(' /api/tenants/:name') && TenantName.safeParse(id).success ? id : undefined;
+}

@@ -1,0 +1,90 @@
+import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import type { Role } from '#contract/api/access.ts';
+import { GridError } from '#runtime/errors.ts';
+
+/**
+ * What the restricted roles may do. An action is a route (`GET /api/jobs/:id`) or a socket.io event (`socket submit`). An action that is not
+ * listed here is denied to `inference` and `viewer` keys and, unless it is a GET, recorded in the audit log. Handlers check the tenant, and
+ * whether an action needs `admin`.
+ */
+
+/** These routes ignore an API key: they are public, or check a token or signature of their own. `/*` is the web UI. */
+const KEYLESS = new Set([
+  'GET /*',
+  'GET /healthz',
+  'GET /readyz',
+  'GET /api/openapi.json',
+  'GET /objects/*',
+  'PUT /objects/*',
+  'OPTIONS /v1/*',
+  'POST /api/enrol',
+  'POST /api/rotate',
+  'GET /api/sign-in',
+  'POST /api/sign-in',
+  'POST /api/sign-in/oidc/start',
+  'POST /api/sign-in/oidc',
+]);
+
+const ANY_ROLE = ['GET /api/whoami', 'POST /api/sign-out'];
+
+/** Requests to a model. The usage log records them. */
+const MODEL_CALLS = [
+  'POST /v1/chat/completions',
+  'POST /v1/completions',
+  'POST /v1/responses',
+  'POST /v1/embeddings',
+  'POST /v1/rerank',
+  'POST /v1/messages',
+  'POST /v1/messages/count_tokens',
+  'POST /tokenize',
+  'POST /detokenize',
+];
+
+const SOCKET_READS = ['jobs', 'devices', 'watch', 'unwatch', 'shard', 'why'].map((event) => `socket ${event}`);
+
+// prettier-ignore
+const ALLOWED: Readonly<Partial<Record<Role, ReadonlySet<string>>>> = {
+  inference: new Set([
+    ...ANY_ROLE, ...MODEL_CALLS,
+    'GET /v1/models', 'GET /v1/models/*', 'GET /v1/responses/:id', 'DELETE /v1/responses/:id', 'GET /v1/streams/:id', 'GET /api/receipts/:id',
+    'POST /v1/files', 'GET /v1/files', 'GET /v1/files/:id', 'GET /v1/files/:id/content', 'DELETE /v1/files/:id',
+    'POST /v1/batches', 'GET /v1/batches', 'GET /v1/batches/:id', 'POST /v1/batches/:id/cancel',
+  ]),
+  viewer: new Set([
+    ...ANY_ROLE, ...SOCKET_READS, 'socket connect',
+    'GET /api/jobs', 'GET /api/jobs/:id', 'GET /api/jobs/:id/outputs', 'GET /api/jobs/:id/receipts', 'GET /api/jobs/:id/result',
+    'GET /api/jobs/:id/log', 'GET /api/jobs/:id/logs', 'GET /api/jobs/:id/why', 'GET /api/jobs/:id/shards', 'GET /api/jobs/:id/shards/:index',
+    'GET /api/jobs/:id/shards/:index/why', 'GET /api/jobs/:id/shards/:index/output', 'GET /api/jobs/:id/shards/:index/receipt',
+    'GET /api/log', 'GET /api/log/growth', 'GET /api/log/keys', 'GET /api/receipts/:id',
+    'GET /api/cluster', 'GET /api/devices', 'GET /api/devices/:id', 'GET /api/devices/:id/trust',
+    'GET /api/models', 'GET /api/models/:name/settings', 'GET /v1/models', 'GET /v1/models/*', 'GET /api/usage', 'GET /api/events', 'GET /metrics',
+  ]),
+};
+
+/** Actions that change no stored state, although they are no GET. A signed PUT completes the recorded `POST /api/objects`, or an attempt. */
+const NOT_AUDITED = new Set([...MODEL_CALLS, ...SOCKET_READS, 'OPTIONS /v1/*', 'PUT /objects/*', 'POST /api/sign-in/oidc/start']);
+
+export function takesKey(action: string): boolean {
+  return !KEYLESS.has(action);
+}
+
+export function changesState(action: string): boolean {
+  return !action.startsWith('GET ') && !NOT_AUDITED.has(action);
+}
+
+/** Returns the error to answer with, or undefined if the role may perform the action. */
+export function denial({ role }: Principal, action: string): GridError | undefined {
+  if (role === 'admin' || role === 'submitter' || ALLOWED[role]?.has(action) === true) return undefined;
+  const may = role === 'inference' ? 'can only call models' : 'can only read its tenant’s jobs, and the state of the grid';
+  return new GridError('FORBIDDEN', `a key with the role ${role} ${may}; it may not use ${action}`, {
+    fix: 'ask an administrator of the grid for a key with another role',
+  });
+}
+
+/** Whether a key may use a file or batch. An `inference` key sees only its own; other keys see their tenant's. */
+export function mayUse(
+  by: Pick<Principal, 'keyId' | 'tenant' | 'role'>,
+  owner: { readonly tenant: string; readonly apiKey?: string },
+): boolean {
+  return owner.tenant === by.tenant && (by.role !== 'inference' || owner.apiKey === by.keyId);
+}

@@ -1,0 +1,30 @@
+import type { FastifyInstance } from 'fastify';
+import { z } from 'zod';
+
+import type { AuditEvent } from '#contract/api/access.ts';
+
+import type { AuditLog } from '../access/audit-log.ts';
+import type { GatewayArgs } from '../context.ts';
+import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
+
+const Whole = z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER);
+const Query = z.strictObject({
+  tenant: z.string().max(120).optional(),
+  key: z.string().max(120).optional(),
+  target: z.string().max(200).optional(),
+  /** Milliseconds since 1970. */
+  from: Whole.optional(),
+  /** The id of the oldest event of the previous page. */
+  before: Whole.optional(),
+  limit: Whole.min(1).max(1_000).default(100),
+});
+
+/** The audit log, newest first. A key that is no admin's reads its own tenant's entries. */
+export function eventRoutes(app: FastifyInstance, { tenants, services }: GatewayArgs, audit: AuditLog): void {
+  app.get('/api/events', async (request): Promise<readonly AuditEvent[]> => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const { tenant, key, ...query } = parse(Query, request.query);
+    await audit.flush();
+    return services.store.auditEvents({ ...query, tenant: tenantScope(by) ?? tenant, keyId: key });
+  });
+}

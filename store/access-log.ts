@@ -1,0 +1,39 @@
+import type { AuditEvent, Role } from '#contract/api/access.ts';
+
+export type NewAuditEvent = Omit<AuditEvent, 'id'>;
+
+/** Fields that are absent do not filter. */
+export interface AuditEventQuery {
+  readonly tenant?: string | undefined;
+  readonly keyId?: string | undefined;
+  readonly target?: string | undefined;
+  /** Events at or after this time. */
+  readonly from?: number | undefined;
+  /** Events with a smaller id. */
+  readonly before?: number | undefined;
+  readonly limit: number;
+}
+
+/** What a single-use sign-in link grants. The code itself is never stored. */
+export interface SignInCodeRow {
+  readonly hash: string;
+  readonly tenant: string;
+  readonly name: string;
+  readonly role: Role;
+  readonly expiresAt: number;
+}
+
+/** The audit log, and sign-ins to the web UI. */
+export interface AccessLogMethods {
+  /** Idempotent: an event whose request id is already stored is skipped. */
+  recordAuditEvents(events: readonly NewAuditEvent[]): Promise<void>;
+  /** Newest first. */
+  auditEvents(query: AuditEventQuery): Promise<readonly AuditEvent[]>;
+  /** Deletes the events from before this time, and those that more than `keep` ids follow. */
+  pruneAuditEvents(before: number, keep: number): Promise<void>;
+  createSignInCode(code: SignInCodeRow): Promise<void>;
+  /** Deletes the code and returns it, to one caller only. Null if it is unknown or had expired at `at`. */
+  takeSignInCode(hash: string, at: number): Promise<SignInCodeRow | null>;
+  /** Deletes the codes and session keys that had expired at `at`, except keys that usage records or batches refer to. */
+  pruneSignIns(at: number): Promise<void>;
+}

@@ -1,0 +1,54 @@
+import type { AccessLogMethods } from '../access-log.ts';
+import { storableText } from '../storable-text.ts';
+import type { Tables } from './tables.ts';
+import type { Connection } from './transaction.ts';
+
+export function accessLogMethods(connection: Connection, tables: Tables): AccessLogMethods {
+  return {
+    recordAuditEvents: (events) =>
+      connection.transaction('recordAuditEvents', async (tx) => {
+        await tx.statement();
+        for (const { actor, target, ...event } of events) {
+          if (tables.auditEvents.has(event.requestId)) continue;
+          const stored = { ...event, actor: actor && storableText(actor), target: target && storableText(target) };
+          tx.put(tables.auditEvents, event.requestId, { ...stored, id: ++tables.auditEventIds });
+        }
+      }),
+    auditEvents: ({ from = -Infinity, before = Infinity, limit, ...wanted }) =>
+      connection.read('auditEvents', () =>
+        [...tables.auditEvents.values()]
+          .filter((event) => event.at >= from && event.id < before)
+          .filter((event) => (['tenant', 'keyId', 'target'] as const).every((f) => wanted[f] === undefined || wanted[f] === event[f]))
+          .sort((a, b) => b.id - a.id)
+          .slice(0, limit),
+      ),
+    pruneAuditEvents: (before, keep) =>
+      connection.transaction('pruneAuditEvents', async (tx) => {
+        await tx.statement();
+        for (const { id, at, requestId } of tables.auditEvents.values())
+          if (at < before || id <= tables.auditEventIds - keep) tx.remove(tables.auditEvents, requestId);
+      }),
+    createSignInCode: (code) =>
+      connection.transaction('createSignInCode', async (tx) => {
+        await tx.statement();
+        tx.put(tables.signInCodes, code.hash, { ...code, name: storableText(code.name) });
+      }),
+    takeSignInCode: (hash, at) =>
+      connection.transaction('takeSignInCode', async (tx) => {
+        await tx.statement();
+        await tx.lock('token', [hash], 'update');
+        const code = tables.signInCodes.get(hash);
+        if (code === undefined || code.expiresAt <= at) return null;
+        tx.remove(tables.signInCodes, hash);
+        return code;
+      }),
+    pruneSignIns: (at) =>
+      connection.transaction('pruneSignIns', async (tx) => {
+        await tx.statement();
+        for (const { hash, expiresAt } of tables.signInCodes.values()) if (expiresAt <= at) tx.remove(tables.signInCodes, hash);
+        const used = new Set([...tables.usage.values(), ...tables.batches.values()].map(({ apiKey }) => apiKey));
+        for (const [hash, { id, session, expiresAt = Infinity }] of tables.apiKeys)
+          if (session === true && expiresAt <= at && !used.has(id)) tx.remove(tables.apiKeys, hash);
+      }),
+  };
+}

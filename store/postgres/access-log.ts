@@ -1,0 +1,77 @@
+import { sql } from 'kysely';
+
+import type { AuditEvent } from '#contract/api/access.ts';
+
+import type { AccessLogMethods, SignInCodeRow } from '../access-log.ts';
+import { storableText } from '../storable-text.ts';
+import type { Database } from './transaction.ts';
+
+type StoredEvent = Omit<AuditEvent, 'details'> & { readonly details: string };
+
+export function accessLogMethods(db: Database): AccessLogMethods {
+  return {
+    async recordAuditEvents(events) {
+      const rows = events.map(({ actor, target, details, ...event }, n) => ({
+        ...event,
+        n,
+        actor: actor && storableText(actor),
+        target: target && storableText(target),
+        details: JSON.stringify(details),
+      }));
+      await sql`
+        insert into audit_events (at, tenant, key_id, actor, role, action, target, status, address, request_id, details)
+        select at, tenant, "keyId", actor, role, action, target, status, address, "requestId", details
+        from json_to_recordset(${JSON.stringify(rows)}::json) as given (
+          n int, at bigint, tenant text, "keyId" text, actor text, role text, action text, target text, status int, address text,
+          "requestId" text, details text
+        )
+        order by n
+        on conflict (request_id) do nothing
+      `.execute(db);
+    },
+    async auditEvents({ tenant, keyId, target, from, before, limit }) {
+      const conditions = [
+        sql`true`,
+        ...(tenant === undefined ? [] : [sql`tenant = ${storableText(tenant)}`]),
+        ...(keyId === undefined ? [] : [sql`key_id = ${storableText(keyId)}`]),
+        ...(target === undefined ? [] : [sql`target = ${storableText(target)}`]),
+        ...(from === undefined ? [] : [sql`at >= ${from}`]),
+        ...(before === undefined ? [] : [sql`id < ${before}`]),
+      ];
+      const { rows } = await sql<StoredEvent>`
+        select id, at, tenant, key_id as "keyId", actor, role, action, target, status, address, request_id as "requestId", details
+        from audit_events where ${sql.join(conditions, sql` and `)} order by id desc limit ${limit}
+      `.execute(db);
+      return rows.map((row) => ({
+        ...row,
+        id: Number(row.id),
+        at: Number(row.at),
+        details: JSON.parse(row.details) as AuditEvent['details'],
+      }));
+    },
+    async pruneAuditEvents(before, keep) {
+      await sql`delete from audit_events where at < ${before}`.execute(db);
+      await sql`delete from audit_events where id <= (select max(id) from audit_events) - ${keep}`.execute(db);
+    },
+    async createSignInCode({ hash, tenant, name, role, expiresAt }) {
+      await sql`
+        insert into sign_in_codes (hash, tenant, name, role, expires_at)
+        values (${hash}, ${tenant}, ${storableText(name)}, ${role}, ${expiresAt})
+      `.execute(db);
+    },
+    async takeSignInCode(hash, at) {
+      const { rows } = await sql<SignInCodeRow>`
+        delete from sign_in_codes where hash = ${hash} and expires_at > ${at}
+        returning hash, tenant, name, role, expires_at as "expiresAt"
+      `.execute(db);
+      return rows[0] === undefined ? null : { ...rows[0], expiresAt: Number(rows[0].expiresAt) };
+    },
+    async pruneSignIns(at) {
+      await sql`delete from sign_in_codes where expires_at <= ${at}`.execute(db);
+      await sql`
+        delete from api_keys k where session and expires_at <= ${at}
+          and not exists (select from usage u where u.api_key = k.id) and not exists (select from batches b where b.api_key = k.id)
+      `.execute(db);
+    },
+  };
+}

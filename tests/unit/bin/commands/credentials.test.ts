@@ -1,0 +1,50 @@
+import { chmodSync, statSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { expect, it } from 'vitest';
+
+import { completeConnection, credentialsFile, readCredentials, writeCredentials } from '#bin/commands/credentials.ts';
+import { storeOperatorKey } from '#bin/commands/operator-credentials.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+const REMOTE = { urls: ['https://one', 'https://two'], key: 'remote', pin: 'pin', gridKey: 'r' };
+const LOCAL = { urls: ['http://127.0.0.1:9'], key: 'local', gridKey: 'l', dataFolder: '/data' };
+const NOTHING = { urls: undefined, key: undefined, pin: undefined };
+
+it('is turned off for tests, and otherwise in the user’s configuration folder', () => {
+  expect(credentialsFile()).toBeUndefined();
+  expect(credentialsFile({ XDG_CONFIG_HOME: '/config' }, 'linux')).toBe('/config/corpgrid/credentials.json');
+});
+
+it('sends a stored key only to the URLs that it was stored for', () => {
+  expect(completeConnection(NOTHING, [REMOTE, LOCAL])).toEqual({ url: 'https://one,https://two', key: 'remote', pin: 'pin' });
+  expect(completeConnection({ ...NOTHING, urls: LOCAL.urls }, [REMOTE, LOCAL]).key).toBe('local');
+  expect(completeConnection({ ...NOTHING, urls: ['https://one', 'https://other'] }, [REMOTE]).key).toBeUndefined();
+  expect(completeConnection({ ...NOTHING, key: 'given' }, [LOCAL])).toEqual({ url: undefined, key: 'given', pin: undefined });
+});
+
+it('writes a private file, and refuses one that is open to others or damaged', async () => {
+  const file = path.join(await temporaryFolder('credentials'), 'corpgrid', 'credentials.json');
+  expect(readCredentials(file)).toEqual([]);
+  writeCredentials(file, [REMOTE]);
+  expect([statSync(file).mode & 0o777, readCredentials(file)]).toEqual([0o600, [REMOTE]]);
+  writeFileSync(file, '{"grids":');
+  expect(() => readCredentials(file)).toThrow('is not a valid credentials file');
+  chmodSync(file, 0o640);
+  expect(() => readCredentials(file)).toThrow('other users can access');
+});
+
+it('a start reuses a valid key, replaces an invalid one, and leaves a login the default', async () => {
+  const dataFolder = await temporaryFolder('credentials');
+  const file = path.join(dataFolder, 'credentials.json');
+  const start = (firstKey: string | null, isValid: boolean, url = 'http://127.0.0.1:1'): Promise<boolean> => {
+    const operator = { isValid: async () => isValid, createAdminKey: async () => 'new' };
+    return storeOperatorKey(file, { gridKey: 'g', firstKey, tls: undefined, operator } as never, { url, dataFolder });
+  };
+  expect(await start('first', true)).toBe(true);
+  await start(null, true, 'http://127.0.0.1:2');
+  expect(readCredentials(file)).toMatchObject([{ urls: ['http://127.0.0.1:2'], key: 'first' }]);
+  writeCredentials(file, [REMOTE, ...readCredentials(file)]);
+  expect(await start(null, false)).toBe(false);
+  expect(readCredentials(file).map(({ key }) => key)).toEqual(['remote', 'new']);
+});
