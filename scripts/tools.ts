@@ -112,7 +112,13 @@ const TOOLS: readonly Tool[] = [
     without: 'a grid behind PgBouncer',
     files: [outside('pgbouncer')],
   },
-  { name: 'curl', command: 'curl', args: ['--version'], without: 'a grid with TLS', files: ['tests/integration/security/tls.slow.test.ts'] },
+  {
+    name: 'curl',
+    command: 'curl',
+    args: ['--version'],
+    without: 'a grid with TLS',
+    files: ['tests/integration/security/tls.slow.test.ts'],
+  },
   { name: 'tinyproxy', command: 'tinyproxy', args: ['-v'], without: 'a grid behind an HTTP proxy', files: [outside('http-proxy')] },
   {
     name: 'garage',

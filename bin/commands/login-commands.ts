@@ -66,7 +66,7 @@ function requireFile(): string {
 
 /** Reads one line; a terminal does not echo it. */
 async function readKey(): Promise<string> {
-  const terminal = process.stdin.isTTY === true;
+  const terminal = process.stdin.isTTY;
   const lines = createInterface({ input: process.stdin, output: new Writable({ write: (_chunk, _encoding, done) => done() }), terminal });
   if (terminal) process.stderr.write('API key: ');
   const line = await new Promise<string | null>((resolve) => {

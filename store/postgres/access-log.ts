@@ -44,8 +44,6 @@ export function accessLogMethods(db: Database): AccessLogMethods {
       `.execute(db);
       return rows.map((row) => ({
         ...row,
-        id: Number(row.id),
-        at: Number(row.at),
         details: JSON.parse(row.details) as AuditEvent['details'],
       }));
     },
@@ -64,7 +62,7 @@ export function accessLogMethods(db: Database): AccessLogMethods {
         delete from sign_in_codes where hash = ${hash} and expires_at > ${at}
         returning hash, tenant, name, role, expires_at as "expiresAt"
       `.execute(db);
-      return rows[0] === undefined ? null : { ...rows[0], expiresAt: Number(rows[0].expiresAt) };
+      return rows[0] ?? null;
     },
     async pruneSignIns(at) {
       await sql`delete from sign_in_codes where expires_at <= ${at}`.execute(db);

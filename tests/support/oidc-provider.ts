@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
-import Provider from 'oidc-provider';
+import { Provider } from 'oidc-provider';
 
 export const CLIENT = { id: 'corpgrid', secret: 'a secret/with+odd characters' };
 
@@ -16,9 +16,10 @@ export interface OidcProvider {
 
 /** oidc-provider on loopback. Its login page has a link for each user, and one that cancels. @param groups by user name */
 export async function startOidcProvider(groups: Readonly<Record<string, readonly string[]>>): Promise<OidcProvider> {
-  let provider: Provider | undefined;
+  let provider: Provider;
+  let isOpen = false;
   const server = createServer((request, response) => {
-    if (provider === undefined) response.writeHead(503).end();
+    if (!isOpen) response.writeHead(503).end();
     else if (request.url?.startsWith('/interaction/') === true) void interact(provider, request, response);
     else void provider.callback()(request, response);
   }).listen(0, '127.0.0.1');
@@ -40,6 +41,7 @@ export async function startOidcProvider(groups: Readonly<Record<string, readonly
   return {
     issuer,
     open(redirectUrl) {
+      isOpen = true;
       provider = new Provider(issuer, {
         clients: [{ client_id: CLIENT.id, client_secret: CLIENT.secret, redirect_uris: [redirectUrl] }],
         jwks: { keys: [generateKeyPairSync('rsa', { modulusLength: 2_048 }).privateKey.export({ format: 'jwk' })] },

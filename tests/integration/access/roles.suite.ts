@@ -67,7 +67,11 @@ export function rolesSuite(sceneOf: () => Scene): void {
       expect(await listed(byName.client, '/v1/models')).toEqual([name, 'alias-a', 'alias-b']);
       expect(await listed(byAlias.client, '/v1/models')).toEqual(['alias-a']);
       expect(await byAlias.client.get('/v1/models/alias-a')).toMatchObject({ id: 'alias-a' });
-      for (const [{ client }, model] of [[other, 'alias-a'], [byAlias, 'alias-b'], [byAlias, name]] as const)
+      for (const [{ client }, model] of [
+        [other, 'alias-a'],
+        [byAlias, 'alias-b'],
+        [byAlias, name],
+      ] as const)
         await expect(client.post('/v1/completions', { ...COMPLETION, model })).rejects.toMatchObject({ code: 'NOT_FOUND' });
     });
 
