@@ -4,7 +4,7 @@ import { isInScope } from '#contract/api/access.ts';
 
 /** A key's scopes must match the model's own name, or the alias by which the request names it. */
 export function mayCall({ models }: Pick<Principal, 'models'>, name: string, found: FoundModel): boolean {
-  return isInScope(models, found.model.name) || isInScope(models, name);
+  return isInScope(models, name) || isInScope(models, found.model.name);
 }
 
 /** Every name that this key may use, with its model: first the models' own names, then the aliases. */

@@ -1,5 +1,6 @@
 import { text } from 'node:stream/consumers';
 
+import { isInScope } from '#contract/api/access.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
@@ -262,7 +263,8 @@ export class Batches {
       const answer = await this.#ask(running, { by, body, requestId, isOfBatch: true });
       if (running.stopped) return null;
       if (answer.status === 200) running.models.add(body['model']);
-      const mayCome = running.models.has(body['model']) || host.clock.now() < running.fleetBackUntil;
+      const isAwaited = host.clock.now() < running.fleetBackUntil && isInScope(by.models, String(body['model']));
+      const mayCome = running.models.has(body['model']) || isAwaited;
       const pause = tries.pauseAfter(answer, mayCome, () => host.random());
       if (pause === null) {
         const failed = answer.status !== 200;
