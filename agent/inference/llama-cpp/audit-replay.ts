@@ -41,7 +41,7 @@ const ROUNDING: ReadonlyMap<GgmlType | undefined, Rounding> = new Map([
  * and an auditor reads it as a whole.
  */
 const TO_EIGHT_BITS: Rounding = { place: 0.2, likelihoods: 0.3 };
-/** A quantized cache turns the smallest difference in a key or value into a whole quantization step. Measured as `ROUNDING` was. */
+/** A quantized cache turns the smallest difference in a key or value into a whole quantization step. See docs/performance.md. */
 const CACHE_ROUNDING: Readonly<Record<KvCacheType, Rounding>> = {
   f16: { place: 0, likelihoods: 0 },
   q8_0: { place: 0.1, likelihoods: 0.2 },

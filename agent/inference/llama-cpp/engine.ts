@@ -129,6 +129,9 @@ async function load(llama: Llama, given: LoadOptions, { evaluating, grown, onLoa
       ...shape,
       batchSize: Math.min(BATCH_SIZE, shape.contextSize),
       threads: options.threads,
+      // The library would turn it off for MLA and Gemma 2, which llama.cpp supports. Attention would then take 2 KiB per head and token of
+      // context, and the cache could not be quantized.
+      flashAttention: 'auto',
       experimentalKvCacheKeyType: CACHE_TYPES[kvCache],
       experimentalKvCacheValueType: CACHE_TYPES[kvCache],
       batching: { itemPrioritizationStrategy: order },

@@ -18,17 +18,20 @@ const USES: readonly ModelUse[] = [
 ];
 
 describe('the memory estimate', () => {
-  it.each(Object.keys(ARCHITECTURES) as ArchitectureKind[])('is within 5 %% of what the engine allocates: %s', async (kind) => {
-    const file = path.join(await temporaryFolder('estimate'), 'model.gguf');
-    writeArchitecture(file, kind, SMALL);
-    for (const use of USES) {
-      const { model } = await modelOnTrial(file, { ...use, isDedicated: true });
-      await model.load();
-      const ratio = (estimateModelMemory(readGgufHeader(file), use) - ENGINE_BYTES) / model.memoryBytes;
-      await model.unload();
-      expect(Math.abs(ratio - 1), `${JSON.stringify(use)}: ratio ${ratio}`).toBeLessThan(0.05);
-    }
-  });
+  it.each(Object.keys(ARCHITECTURES) as ArchitectureKind[])(
+    'of a %s model is within 5 percent of what the engine allocates',
+    async (kind) => {
+      const file = path.join(await temporaryFolder('estimate'), 'model.gguf');
+      writeArchitecture(file, kind, SMALL);
+      for (const use of USES) {
+        const { model } = await modelOnTrial(file, { ...use, isDedicated: true });
+        await model.load();
+        const ratio = (estimateModelMemory(readGgufHeader(file), use) - ENGINE_BYTES) / model.memoryBytes;
+        await model.unload();
+        expect(Math.abs(ratio - 1), `${JSON.stringify(use)}: ratio ${ratio}`).toBeLessThan(0.05);
+      }
+    },
+  );
 
   it('gave Gemma 4 a cache of 120 GiB for 4 sequences of 32,768 tokens', async () => {
     const source = await temporaryFolder('llama-cpp');

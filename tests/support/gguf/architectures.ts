@@ -16,16 +16,6 @@ export interface Dimensions {
 }
 
 export const SMALL: Dimensions = { layers: 12, width: 512, hidden: 1_536, heads: 8, keyValueHeads: 2, headLength: 64, vocabulary: 8_000 };
-/** Those of Llama 3.1 8B. */
-export const LARGE: Dimensions = {
-  layers: 32,
-  width: 4_096,
-  hidden: 14_336,
-  heads: 32,
-  keyValueHeads: 8,
-  headLength: 128,
-  vocabulary: 128_256,
-};
 
 type Tensors = Record<string, readonly number[]>;
 
