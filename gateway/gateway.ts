@@ -16,6 +16,7 @@ import type { GatewayArgs } from './context.ts';
 import { openAiError } from './dialects/openai/errors.ts';
 import { openaiRoutes } from './dialects/openai/routes.ts';
 import { resumeOpenAiStream } from './dialects/openai/stream-events.ts';
+import { routedUrl } from './http/api-paths.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
 import { limitBodies, MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from './http/limits.ts';
 import { readOn } from './http/read-on.ts';
@@ -64,6 +65,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
     forceCloseConnections: true,
     logger: false,
     return503OnClosing: true,
+    rewriteUrl: routedUrl,
     routerOptions: { maxParamLength: 200 },
   });
   app.setErrorHandler(async (error, request, reply) => {
@@ -220,11 +222,8 @@ async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
     // The UI routes in the browser: any page address is the same document.
     if (built && wantsPage && !request.url.startsWith('/api/') && !request.url.startsWith('/v1/')) return reply.sendFile('index.html');
     const address = request.url.split('?')[0] ?? '';
-    // An OpenAI client that was given the grid's address alone: it shows only what comes in OpenAI's form.
-    const isShort = app.hasRoute({ method: request.method, url: `/v1${address}` });
-    const fix = isShort ? { fix: "the OpenAI-compatible API is under /v1: add /v1 to the client's base URL" } : {};
-    const problem = new GridError('NOT_FOUND', `nothing answers ${request.method} ${address}`, fix);
-    if (!isShort && !request.url.startsWith('/v1/')) return sendProblem(reply, request, problem);
+    const problem = new GridError('NOT_FOUND', `nothing answers ${request.method} ${address}`);
+    if (!request.url.startsWith('/v1/')) return sendProblem(reply, request, problem);
     const { status, body } = openAiError(problem, request.id);
     return reply.code(status).send(body);
   });

@@ -45,6 +45,9 @@ export const NO_TOKEN_LIMIT = 1_000_000;
 /** Editors that complete code give a dozen. */
 export const MOST_STOPS = 32;
 
+/** The default window of a repetition penalty in tokens, as in llama.cpp. */
+export const REPETITION_WINDOW = 64;
+
 export const SamplingOptions = z.strictObject({
   /** Tokens of the whole answer, those of `resume` included. */
   maxTokens: z.number().int().min(1).max(NO_TOKEN_LIMIT),

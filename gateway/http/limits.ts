@@ -30,16 +30,26 @@ function tooLargeMessage(limit: number): string {
   return `the request body is larger than the limit of ${limit / MIB} MiB`;
 }
 
-/** Parses JSON bodies within the limits, and makes Fastify's own refusal of a large body name its limit. */
-export function limitBodies(app: FastifyInstance): void {
+function parseAsJson(app: FastifyInstance, contentType: string): void {
   const parse = app.getDefaultJsonParser('error', 'error');
-  app.addContentTypeParser<string>('application/json', { parseAs: 'string' }, (request, body, done) => {
+  app.addContentTypeParser<string>(contentType, { parseAs: 'string' }, (request, body, done) => {
     // Some clients declare JSON and send no body.
     if (body === '') return done(null, undefined);
     // A route that accepts large files does not accept JSON of that size.
     if (body.length > MAX_JSON_BYTES) return done(new GridError('TOO_LARGE', tooLargeMessage(MAX_JSON_BYTES)));
     return parse(request, body, (error, value: unknown) => (error === null && isTooDeep(value) ? done(tooDeep()) : done(error, value)));
   });
+}
+
+/** Lets the routes of a scope accept JSON with the content type that `curl -d` or `fetch` sets by default, or with none. */
+export function acceptMislabelledJson(scope: FastifyInstance): void {
+  scope.removeContentTypeParser('text/plain');
+  parseAsJson(scope, '*');
+}
+
+/** Parses JSON bodies within the limits, and makes Fastify's own refusal of a large body name its limit. */
+export function limitBodies(app: FastifyInstance): void {
+  parseAsJson(app, 'application/json');
   app.addHook('onError', (request, _reply, error, done) => {
     if (error.code === 'FST_ERR_CTP_BODY_TOO_LARGE') error.message = tooLargeMessage(request.routeOptions.bodyLimit);
     done();

@@ -63,7 +63,8 @@ async function accept(context: InferenceContext, dialect: Dialect, call: Call): 
     const sampling = defaultsFor(named ?? {}, found?.settings?.sampling ?? {});
     // The response names the model and not its alias, as a stream does that another coordinator resumes.
     const resolved = found === null || found.model.name === named?.model ? call : { ...call, body: { ...named, model: found.model.name } };
-    return { completion: dialect.parse(resolved, { created: nowInSeconds(context), newSeed, sampling }), known: found, defaults: sampling };
+    const given = { created: nowInSeconds(context), newSeed, sampling, modelHash: found?.model.sha256 };
+    return { completion: dialect.parse(resolved, given), known: found, defaults: sampling };
   });
   const requests = completion.requests.map((request) => ({ ...request, sampling: withDefaults(request.sampling, defaults) }));
   const { model, n, quorum, tier, prompt = call.body } = completion;

@@ -21,6 +21,8 @@ export interface RequestDefaults {
   readonly created: number;
   /** Draws the seed for a request that has none. */
   readonly newSeed: () => number;
+  /** The SHA-256 that identifies the weights of the model that the request names, if that model exists. */
+  readonly modelHash?: string | undefined;
   /** The model's values for sampling fields that the request leaves out. The core applies them; a dialect only reports them. */
   readonly sampling?: SamplingDefaults;
 }

@@ -1,4 +1,4 @@
-import type { SamplingOptions } from '#contract/inference/generation.ts';
+import { REPETITION_WINDOW, type SamplingOptions } from '#contract/inference/generation.ts';
 import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
 
 /** The names of each value at the top level of a request body. They are the same in all dialects that have the value. */
@@ -12,9 +12,6 @@ const FIELDS: Readonly<Record<keyof SamplingDefaults, readonly string[]>> = {
   repetitionPenalty: ['repetition_penalty', 'repeat_penalty'],
 };
 const KEYS = Object.keys(FIELDS) as (keyof SamplingDefaults)[];
-
-/** Tokens that a default repetition penalty looks back on, as in llama.cpp. */
-const REPETITION_WINDOW = 64;
 
 /** Those of a model's defaults whose fields the request body leaves out or sets to null. */
 export function defaultsFor(body: object, defaults: SamplingDefaults): SamplingDefaults {

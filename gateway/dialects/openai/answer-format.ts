@@ -7,23 +7,29 @@ import { Description, JsonSchema, optional, textWithin } from './schema-parts.ts
 /** `response_format`: that an answer is JSON, and of which form. */
 export const ResponseFormat = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('text') }),
-  z.strictObject({ type: z.literal('json_object') }),
-  z.strictObject({
-    type: z.literal('json_schema'),
-    json_schema: z.strictObject({
-      name: textWithin(1, 64),
-      description: optional(Description),
+  // llama.cpp's clients put the schema beside the type.
+  z.strictObject({ type: z.literal('json_object'), schema: optional(JsonSchema) }),
+  z
+    .strictObject({
+      type: z.literal('json_schema'),
       schema: optional(JsonSchema),
-      strict: optional(z.boolean()),
-    }),
-  }),
+      json_schema: optional(
+        z.strictObject({
+          name: optional(textWithin(0, 200)),
+          description: optional(Description),
+          schema: optional(JsonSchema),
+          strict: optional(z.boolean()),
+        }),
+      ),
+    })
+    .refine((format) => (format.json_schema ?? format.schema) != null, { path: ['json_schema'] }),
 ]);
 type Format = z.infer<typeof ResponseFormat> | null | undefined;
 
 /** Undefined: any text. */
 export function schemaOf(format: Format): unknown {
   if (format == null || format.type === 'text') return undefined;
-  return (format.type === 'json_schema' ? format.json_schema.schema : undefined) ?? { type: 'object' };
+  return (format.type === 'json_schema' ? format.json_schema?.schema : undefined) ?? format.schema ?? { type: 'object' };
 }
 
 /**
@@ -31,8 +37,9 @@ export function schemaOf(format: Format): unknown {
  * of the first message that is no answer, so that the next turn of the conversation begins alike, and no template sees a role that it would not have.
  */
 export function withSchema(messages: readonly ChatMessage[], format: Format): ChatMessage[] {
-  if (format?.type !== 'json_schema' || format.json_schema.schema == null) return [...messages];
-  const { name, description, schema } = format.json_schema;
+  if (format?.type !== 'json_schema' || format.json_schema?.schema == null) return [...messages];
+  const { description, schema } = format.json_schema;
+  const name = format.json_schema.name ?? 'response';
   const about = description == null || description === '' ? name : `${name}: ${description}`;
   const wanted = `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`;
   const told = messages.findIndex(({ role }) => role === 'system' || role === 'user');

@@ -11,7 +11,7 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 /** `POST /v1/chat/completions`. */
 export const chatDialect: Dialect = {
   formatError,
-  parse(call, { created, newSeed }) {
+  parse(call, { created, newSeed, modelHash }) {
     const {
       model,
       request,
@@ -19,14 +19,29 @@ export const chatDialect: Dialect = {
       quorum,
       stream,
       calls,
+      customTools,
+      ignored,
       logprobs,
       includeUsage: withUsage,
       tier: asked,
     } = parseChatRequest(call.body, newSeed);
     const id = `chatcmpl-${call.requestId}`;
     const tier = tierFor(call, asked);
+    const fingerprint = modelHash === undefined ? undefined : `fp_${modelHash.slice(0, 10)}`;
     const formatOf = (index: number): ChoiceFormat => {
-      return { kind: 'chat', id, created, tier, choice: { index, of: n, n }, withUsage, calls, logprobs, thoughts: true };
+      return {
+        kind: 'chat',
+        id,
+        created,
+        tier,
+        fingerprint,
+        choice: { index, of: n, n },
+        withUsage,
+        calls,
+        customTools,
+        logprobs,
+        thoughts: true,
+      };
     };
     return {
       id,
@@ -36,13 +51,14 @@ export const chatDialect: Dialect = {
       quorum,
       tier,
       stream,
+      ignored,
       renderBody() {
-        const reading = readingOf(id, { calls, logprobs, thoughts: true });
+        const reading = readingOf(id, { calls, customTools, logprobs, thoughts: true });
         const choices = Array.from({ length: n }, (_, index) => new WholeChoice(index, reading(index)));
         return {
           text: (index, text, likelihoods) => choices[index]?.text(text, likelihoods),
           finished: (index, reason) => choices[index]?.finished(reason),
-          body: (usage) => chatCompletion({ id, created, model, tier }, choices, usageOf(usage)),
+          body: (usage) => chatCompletion({ id, created, model, tier, fingerprint }, choices, usageOf(usage)),
         };
       },
       renderEvents: (index) => eventsOf(formatOf(index), model, (error) => formatError(error, call.requestId)),

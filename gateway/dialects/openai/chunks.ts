@@ -1,9 +1,10 @@
 import type { TokenLogprob } from '#contract/inference/generation.ts';
-import { AnswerReader } from '#gateway/inference/answer-reader.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
 
 import type { Tier } from '#gateway/inference/tier.ts';
+
+import { type CallKinds, CallReader } from './custom-tools.ts';
 
 /**
  * The objects of OpenAI's chat API, field for field as its published schema has them
@@ -34,6 +35,8 @@ export interface AnswerHead {
 export interface ChatHead extends AnswerHead {
   /** As which it is served. */
   readonly tier: Tier;
+  /** Identifies the model's weights. A stream that an older coordinator started has none. */
+  readonly fingerprint?: string | undefined;
 }
 
 export function usageOf({ promptTokens, completionTokens, cachedTokens, thoughtTokens = 0 }: ReplyUsage): Usage {
@@ -63,27 +66,26 @@ function logprobsOf(tokens: readonly TokenLogprob[]): object {
 }
 
 /** How the text of one choice is read. */
-export interface ChoiceReading {
+export interface ChoiceReading extends CallKinds {
   readonly logprobs: boolean;
-  /** It may hold calls. */
-  readonly calls: boolean;
-  /** What a model thinks before it answers is told apart. */
-  readonly thoughts: boolean;
   /** Of a call, by its index in the choice. */
   readonly callId: (index: number) => string;
 }
 
-interface ToolCallObject {
-  readonly id: string;
-  readonly type: 'function';
-  readonly function: { readonly name: string; arguments: string };
+type ToolCallObject =
+  | { readonly id: string; readonly type: 'function'; readonly function: { readonly name: string; arguments: string } }
+  | { readonly id: string; readonly type: 'custom'; readonly custom: { readonly name: string; input: string } };
+
+/** A call before its arguments. */
+function callObject(id: string, name: string, isCustom: boolean): ToolCallObject {
+  return isCustom ? { id, type: 'custom', custom: { name, input: '' } } : { id, type: 'function', function: { name, arguments: '' } };
 }
 
 /** A choice of a whole answer, collected. */
 export class WholeChoice {
   readonly #index: number;
   readonly #reading: ChoiceReading;
-  readonly #reader: AnswerReader;
+  readonly #reader: CallReader;
   readonly #calls: ToolCallObject[] = [];
   readonly #logprobs: TokenLogprob[] = [];
   #content = '';
@@ -93,7 +95,7 @@ export class WholeChoice {
   constructor(index: number, reading: ChoiceReading) {
     this.#index = index;
     this.#reading = reading;
-    this.#reader = new AnswerReader(reading);
+    this.#reader = new CallReader(reading);
   }
 
   text(text: string, logprobs: readonly TokenLogprob[]): void {
@@ -137,24 +139,25 @@ export class WholeChoice {
       if (part.type === 'content') this.#content += part.text;
       else if (part.type === 'thought') this.#thoughts += part.text;
       else if (part.type === 'call')
-        this.#calls.push({ id: this.#reading.callId(part.index), type: 'function', function: { name: part.name, arguments: '' } });
+        this.#calls.push(callObject(this.#reading.callId(part.index), part.name, this.#reader.isCustom(part.index)));
       else {
         const call = this.#calls[part.index];
-        if (call !== undefined) call.function.arguments += part.text;
+        if (call?.type === 'custom') call.custom.input += part.text;
+        else if (call !== undefined) call.function.arguments += part.text;
       }
     }
   }
 }
 
-function finishOf(reason: 'stop' | 'length', reader: AnswerReader): FinishReason {
+function finishOf(reason: 'stop' | 'length', reader: CallReader): FinishReason {
   return reason === 'stop' && reader.complete > 0 ? 'tool_calls' : reason;
 }
 
 export function chatCompletion(head: ChatHead, choices: readonly WholeChoice[], usage: Usage): object {
-  const { id, created, model, tier } = head;
+  const { id, created, model, tier, fingerprint } = head;
   // As plain objects: a `toJSON` on the way takes V8 off its fast path.
   const plain = choices.map((choice) => choice.toJSON());
-  return { id, object: 'chat.completion', created, model, choices: plain, usage, system_fingerprint: null, service_tier: tier };
+  return { id, object: 'chat.completion', created, model, choices: plain, usage, system_fingerprint: fingerprint, service_tier: tier };
 }
 
 /** Writes the events of one choice of a streamed answer. In order: `begin` once, `text` for each piece, `finished` once. */
@@ -162,7 +165,7 @@ export class ChoiceStream {
   readonly #before: string;
   readonly #after: string;
   readonly #reading: ChoiceReading;
-  readonly #reader: AnswerReader;
+  readonly #reader: CallReader;
 
   /** @param withUsage the client asked for usage: every chunk but the last says null */
   constructor(head: ChatHead, index: number, { reading, withUsage }: { reading: ChoiceReading; withUsage: boolean }) {
@@ -170,7 +173,7 @@ export class ChoiceStream {
     this.#before = `data: ${chunkHead(head)},"choices":[{"index":${index},"delta":`;
     this.#after = `}]${withUsage ? ',"usage":null' : ''}}\n\n`;
     this.#reading = reading;
-    this.#reader = new AnswerReader(reading);
+    this.#reader = new CallReader(reading);
   }
 
   begin(): string {
@@ -199,10 +202,11 @@ export class ChoiceStream {
     if (part.type === 'content') return `{"content":${JSON.stringify(part.text)}}`;
     if (part.type === 'thought') return `{"reasoning_content":${JSON.stringify(part.text)}}`;
     const { index } = part;
+    const isCustom = this.#reader.isCustom(index);
     const call =
       part.type === 'call'
-        ? { index, id: this.#reading.callId(index), type: 'function', function: { name: part.name, arguments: '' } }
-        : { index, function: { arguments: part.text } };
+        ? { index, ...callObject(this.#reading.callId(index), part.name, isCustom) }
+        : { index, ...(isCustom ? { custom: { input: part.text } } : { function: { arguments: part.text } }) };
     return JSON.stringify({ tool_calls: [call] });
   }
 
@@ -211,8 +215,8 @@ export class ChoiceStream {
   }
 }
 
-function chunkHead({ id, created, model, tier }: ChatHead): string {
-  const head = { id, object: 'chat.completion.chunk', created, model, system_fingerprint: null, service_tier: tier };
+function chunkHead({ id, created, model, tier, fingerprint }: ChatHead): string {
+  const head = { id, object: 'chat.completion.chunk', created, model, system_fingerprint: fingerprint, service_tier: tier };
   return JSON.stringify(head).slice(0, -1);
 }
 

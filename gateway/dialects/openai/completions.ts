@@ -21,6 +21,7 @@ export const textDialect: Dialect = {
       stream,
       logprobs,
       echoes,
+      ignored,
       includeUsage: withUsage,
       tier: asked,
     } = parseCompletionRequest(call.body, newSeed);
@@ -39,6 +40,7 @@ export const textDialect: Dialect = {
       quorum,
       tier,
       stream,
+      ignored,
       renderBody() {
         const choices = Array.from({ length: count }, (_, index) => new TextChoice(index, { logprobs, echo: echoOf(index) }));
         return {

@@ -31,6 +31,11 @@ export class BadChatRequest extends GridError {
   }
 }
 
+/** @throws BadChatRequest */
+export function refuse(param: string, why: string): never {
+  throw new BadChatRequest('invalid_value', param, `Invalid value for '${param}': ${why}.`);
+}
+
 /** OpenAI's names for the refusals that have one there; the rest keep theirs, in lower case. */
 const CODES: Readonly<Record<string, string>> = {
   UNAUTHENTICATED: 'invalid_api_key',

@@ -7,11 +7,13 @@ import { keepBytes, keepStream } from '#actors/retention/want-object.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { mayUse } from '#gateway/access/permissions.ts';
 import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
+import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
 import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { FileRow } from '#store/rows.ts';
 
 import { readMultipart } from './multipart.ts';
+import { ignoredParts } from './request-body.ts';
 
 /** `/v1/files`: what batches read and write. Bytes are objects; a file is a name for one. */
 
@@ -82,13 +84,13 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
       done(null, body),
     );
 
-    scope.post('/v1/files', { bodyLimit: FILE_LIMIT }, async (request) => {
+    scope.post('/v1/files', { bodyLimit: FILE_LIMIT }, async (request, reply) => {
       const by = await callerOf(request);
       const parts = Buffer.isBuffer(request.body) ? readMultipart(request.body, request.headers['content-type'] ?? '') : null;
       const file = parts?.find(({ name }) => name === 'file');
       if (parts === null || file === undefined) throw new GridError('BAD_REQUEST', "Missing required parameter: 'file'.", { path: 'file' });
-      const stray = parts.find(({ name }) => name !== 'file' && name !== 'purpose');
-      if (stray !== undefined) throw new GridError('BAD_REQUEST', `Unknown parameter: '${stray.name}'.`, { path: stray.name });
+      const others = parts.map(({ name }) => name).filter((name) => name !== 'file' && name !== 'purpose');
+      void reply.headers(ignoredHeader(ignoredParts(others)));
       const purpose = parts.find(({ name }) => name === 'purpose')?.bytes.toString('utf8') ?? '';
       if (!PURPOSES.some((known) => known === purpose))
         throw new GridError('BAD_REQUEST', `Invalid value for 'purpose': supported: ${PURPOSES.join(', ')}.`, { path: 'purpose' });

@@ -1,7 +1,5 @@
 import { z } from 'zod';
 
-import { withoutNulls } from './schema-errors.ts';
-
 /** The maximum number of field sets that get their own schema. Real clients use a few, but a client could send any number. */
 const MOST_SETS = 64;
 
@@ -36,8 +34,5 @@ export function givenFields<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.
     return made;
   }
 
-  return (body) => {
-    const said = withoutNulls(body);
-    return (typeof said === 'object' && said !== null ? schemaFor(said) : schema).safeParse(said);
-  };
+  return (body) => (typeof body === 'object' && body !== null ? schemaFor(body) : schema).safeParse(body);
 }

@@ -1,6 +1,7 @@
 import type { FastifyInstance, RouteHandlerMethod } from 'fastify';
 
 import { withAliases } from '#gateway/inference/model-names.ts';
+import { acceptMislabelledJson } from '#gateway/http/limits.ts';
 import { authenticate, bearerOf, causeOf, callerOf, serverRefusal } from '#gateway/http/requests.ts';
 import { completeWhole, serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
@@ -20,6 +21,7 @@ import { allowOrigins } from './origins.ts';
 import { KeptResponses } from './responses/kept-responses.ts';
 import { responsesDialect } from './responses/responses.ts';
 import { embeddingWhole, rerankWhole } from './tasks.ts';
+import { detokenizeWhole, tokenizeWhole } from './tokenizer.ts';
 
 const ASK = { timeoutMs: 5_000 };
 
@@ -38,6 +40,7 @@ export function openaiRoutes(app: FastifyInstance, context: StreamingContext): v
   void app.register(async (scope) => {
     scope.addHook('onClose', async () => responses.close());
     allowOrigins(scope, args.allowedOrigins);
+    acceptMislabelledJson(scope);
     scope.setErrorHandler(async (error, request, reply) => {
       const refused = serverRefusal(error);
       const known = refused && new GridError(refused.status === 413 ? 'TOO_LARGE' : 'BAD_REQUEST', refused.message);
@@ -93,6 +96,8 @@ export function openaiRoutes(app: FastifyInstance, context: StreamingContext): v
     for (const [path, whole] of [
       ['/v1/embeddings', embeddingWhole],
       ['/v1/rerank', rerankWhole],
+      ['/v1/tokenize', tokenizeWhole],
+      ['/v1/detokenize', detokenizeWhole],
     ] as const) {
       scope.post(path, async (request, reply) => {
         const by = await callerOf(args, request);

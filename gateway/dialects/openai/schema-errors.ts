@@ -7,20 +7,8 @@ import { BadChatRequest } from './errors.ts';
 type Issue = z.core.$ZodIssue;
 type Path = readonly PropertyKey[];
 
-/** Fields of OpenAI's API that this grid knows of and does not serve. */
-const NOT_SERVED = new Set([
-  'annotations', 'audio', 'function_call', 'functions', 'modalities', 'moderation', 'prediction', 'reasoning_effort',
-  'refusal', 'service_tier', 'web_search_options', 'include_obfuscation', 'best_of', 'suffix', 'background', 'conversation',
-  'include', 'prompt', 'truncation', 'reasoning', 'context_management', 'output_expires_after',
-]); // prettier-ignore
-
-/** JSON clients write null for what they do not say, also where it is nothing that is served here. */
-export function withoutNulls<T>(body: T): T {
-  if (typeof body !== 'object' || body === null || Array.isArray(body)) return body;
-  const isUnsaid = ([name, value]: [string, unknown]): boolean => value === null && NOT_SERVED.has(name);
-  const fields = Object.entries(body);
-  return fields.some(isUnsaid) ? (Object.fromEntries(fields.filter((field) => !isUnsaid(field))) as T) : body;
-}
+/** Fields for which OpenAI has values that this grid does not serve. */
+const NOT_SERVED = new Set(['modalities', 'reasoning_effort', 'service_tier', 'background', 'reasoning']);
 
 /** `messages[0].content`; a key of the client's own making is cut to a sane length. */
 export function paramOf(path: Path): string {
@@ -50,24 +38,17 @@ function innermost(issue: Issue): Issue {
   return deepest === undefined || (fitting.length === 0 && deepest.path.length === issue.path.length) ? issue : deepest;
 }
 
-function unknownKey(path: Path, key: string): BadChatRequest {
-  const param = paramOf([...path, key]);
-  return NOT_SERVED.has(key)
-    ? new BadChatRequest('unsupported_parameter', param, `Unsupported parameter: '${param}' is not supported by this grid yet.`)
-    : new BadChatRequest('unknown_parameter', param, `Unknown parameter: '${param}'.`);
-}
-
 /** An enum's values as a sentence shows them. */
 function choices(values: readonly unknown[]): string {
   return values.map((value) => JSON.stringify(value)).join(', ');
 }
 
 function describe(issue: Issue): string {
-  if (issue.code === 'invalid_type') return `expected ${issue.expected === 'never' ? 'null' : issue.expected}`;
+  if (issue.code === 'invalid_type') return `expected ${issue.expected}`;
   if (issue.code === 'invalid_value') return `supported: ${choices(issue.values)}`;
   if (issue.code === 'invalid_union') {
     const kinds = 'options' in issue ? issue.options : undefined;
-    return kinds === undefined ? 'expected a string or a list' : `supported: ${choices(kinds.filter((kind) => kind !== undefined))}`;
+    return kinds === undefined ? 'expected a string or a list' : `supported: ${choices(kinds.filter((kind) => kind != null))}`;
   }
   if (issue.code === 'too_big') return `expected at most ${amount(issue.maximum, issue.origin)}`;
   if (issue.code === 'too_small') return `expected at least ${amount(issue.minimum, issue.origin)}`;
@@ -88,7 +69,6 @@ export function badChatRequest(body: unknown, issues: readonly Issue[]): BadChat
     return new BadChatRequest('invalid_type', '', 'The body of the request must be a JSON object.');
   }
   const issue = innermost(issues[0] as Issue); // a failed parse has at least one
-  if (issue.code === 'unrecognized_keys') return unknownKey(issue.path, issue.keys[0] ?? '');
   const param = paramOf(issue.path);
   const value = valueAt(body, issue.path);
   if (value === undefined) return new BadChatRequest('missing_required_parameter', param, `Missing required parameter: '${param}'.`);

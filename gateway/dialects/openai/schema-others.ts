@@ -2,20 +2,18 @@ import { z } from 'zod';
 
 import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 
-import { BadChatRequest } from './errors.ts';
-import { givenFields } from './given-fields.ts';
+import { refuse } from './errors.ts';
 import { lastLook } from './last-look.ts';
-import { badChatRequest, withoutNulls } from './schema-errors.ts';
+import { bodyParser } from './request-body.ts';
 import {
-  Harmless,
   ModelName,
   optional,
-  quorumProblem,
   RunFields,
   runOf,
   SamplingFields,
   samplingOf,
   StreamFields,
+  streamOf,
   Text,
   Token,
   TokenLimit,
@@ -42,17 +40,18 @@ export const CompletionBody = z.strictObject({
   max_tokens: optional(TokenLimit),
   ...SamplingFields,
   n: optional(z.int().min(1).max(128)),
-  best_of: optional(z.literal(1)),
+  best_of: optional(z.int().min(1)),
   echo: optional(z.boolean()),
   logprobs: optional(z.int().min(0).max(5)),
-  suffix: optional(z.literal('')),
+  suffix: optional(Text),
   ...RunFields,
-  ...Harmless,
 });
-const parseCompletion = givenFields(CompletionBody);
+const parseCompletion = bodyParser(CompletionBody);
 
 export interface CompletionRequest {
   readonly model: string;
+  /** The fields that have no effect. */
+  readonly ignored: readonly string[];
   readonly stream: boolean;
   readonly includeUsage: boolean;
   readonly n: number;
@@ -68,24 +67,17 @@ export interface CompletionRequest {
 
 const isTokens = (value: readonly unknown[]): value is number[] => typeof value[0] === 'number';
 
-function refuse(param: string, why: string): never {
-  throw new BadChatRequest('invalid_value', param, `Invalid value for '${param}': ${why}.`);
-}
-
 /** What the client calls that place in the request that an agent gets. */
 function nameOf([field, part]: readonly PropertyKey[]): string {
   if (field !== 'sampling') return String(field);
   return part === 'logitBias' ? 'logit_bias' : String(part);
 }
 
-/** @throws BadChatRequest that names the first field that is unknown, not supported, or wrong */
+/** @throws BadChatRequest that names the first field that is invalid or not supported */
 export function parseCompletionRequest(body: unknown, randomSeed: () => number): CompletionRequest {
-  const parsed = parseCompletion(body);
-  if (!parsed.success) throw badChatRequest(body, parsed.error.issues);
-  const { data } = parsed;
-  if (data.stream_options != null && data.stream !== true) refuse('stream_options', "is only allowed when 'stream' is true");
-  const problem = quorumProblem(data);
-  if (problem !== null) refuse('quorum', problem);
+  const { data, ignored } = parseCompletion(body);
+  const streaming = streamOf(data, ignored);
+  if ((data.best_of ?? 1) > (data.n ?? 1)) refuse('best_of', "may not exceed 'n': the grid does not rank choices");
   const { prompt } = data;
   const prompts: readonly (string | number[])[] = typeof prompt === 'string' || isTokens(prompt) ? [prompt] : prompt;
   const answers = prompts.length * (data.n ?? 1);
@@ -94,16 +86,20 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
   const echo = data.echo ?? false;
   if (echo && prompts.some((each) => typeof each !== 'string')) refuse('echo', 'is served for prompts that are text');
   if (echo && data.logprobs != null) refuse('echo', "is not served together with 'logprobs'");
-  const sampling = samplingOf(data, { maxTokens: data.max_tokens ?? 16, logprobs: data.logprobs ?? undefined, randomSeed });
+  const suffix = data.suffix ?? '';
+  if (suffix !== '' && prompts.some((each) => typeof each !== 'string')) refuse('suffix', 'is served for prompts that are text');
+  const sampling = samplingOf(data, { maxTokens: data.max_tokens ?? 16, logprobs: data.logprobs ?? undefined, randomSeed, ignored });
   return {
     model: data.model,
-    stream: data.stream ?? false,
-    includeUsage: data.stream_options?.include_usage ?? false,
+    ignored,
+    ...streaming,
     n: data.n ?? 1,
     logprobs: data.logprobs != null,
     quorum: data.quorum ?? 1,
     tier: tierOf(data.service_tier),
     requests: prompts.map((prompt) => {
+      // The two sides of a gap are the user's file, in which the name of a control token is text.
+      if (suffix !== '') return lastLook(GenerationRequest, { prompt, suffix, sampling, ...runOf(data) }, nameOf);
       const names = typeof prompt === 'string' && MAY_NAME_TOKENS.test(prompt) ? { controlTokens: true } : {};
       return lastLook(GenerationRequest, { prompt, ...names, sampling, ...runOf(data) }, nameOf);
     }),
@@ -117,11 +113,13 @@ export const EmbeddingBody = z.strictObject({
   encoding_format: optional(z.enum(['float', 'base64'])),
   dimensions: optional(z.int().min(1).max(100_000)),
   service_tier: ServiceTier,
-  ...Harmless,
 });
+const parseEmbedding = bodyParser(EmbeddingBody);
 
 export interface EmbeddingRequest {
   readonly model: string;
+  /** The fields that have no effect. */
+  readonly ignored: readonly string[];
   readonly tier: Tier;
   readonly task: ModelTask;
   readonly base64: boolean;
@@ -129,14 +127,13 @@ export interface EmbeddingRequest {
   readonly dimensions: number | undefined;
 }
 
-/** @throws BadChatRequest that names the first field that is unknown, not supported, or wrong */
+/** @throws BadChatRequest that names the first field that is invalid or not supported */
 export function parseEmbeddingRequest(body: unknown): EmbeddingRequest {
-  const parsed = EmbeddingBody.safeParse(withoutNulls(body));
-  if (!parsed.success) throw badChatRequest(body, parsed.error.issues);
-  const { model, input, encoding_format: encoding, dimensions, service_tier: tier } = parsed.data;
+  const { data, ignored } = parseEmbedding(body);
+  const { model, input, encoding_format: encoding, dimensions, service_tier: tier } = data;
   const inputs: (string | number[])[] = typeof input === 'string' || isTokens(input) ? [input] : input;
   const task = lastLook(ModelTask, { kind: 'embedding', inputs }, () => 'input');
-  return { model, tier: tierOf(tier), task, base64: encoding === 'base64', dimensions: dimensions ?? undefined };
+  return { model, ignored, tier: tierOf(tier), task, base64: encoding === 'base64', dimensions: dimensions ?? undefined };
 }
 
 const Document = z.union([Text, z.strictObject({ text: Text })]);
@@ -147,11 +144,13 @@ export const RerankBody = z.strictObject({
   top_n: optional(z.int().min(1)),
   return_documents: optional(z.boolean()),
   service_tier: ServiceTier,
-  ...Harmless,
 });
+const parseRerank = bodyParser(RerankBody);
 
 export interface RerankRequest {
   readonly model: string;
+  /** The fields that have no effect. */
+  readonly ignored: readonly string[];
   readonly tier: Tier;
   readonly task: ModelTask;
   readonly documents: readonly string[];
@@ -161,10 +160,9 @@ export interface RerankRequest {
 
 /** Cohere's and Jina's form, which llama.cpp and vLLM serve too. @throws BadChatRequest that names the first field that is wrong */
 export function parseRerankRequest(body: unknown): RerankRequest {
-  const parsed = RerankBody.safeParse(withoutNulls(body));
-  if (!parsed.success) throw badChatRequest(body, parsed.error.issues);
-  const { model, query, top_n: topN, return_documents: returnDocuments, service_tier: tier } = parsed.data;
-  const documents = parsed.data.documents.map((document) => (typeof document === 'string' ? document : document.text));
+  const { data, ignored } = parseRerank(body);
+  const { model, query, top_n: topN, return_documents: returnDocuments, service_tier: tier } = data;
+  const documents = data.documents.map((document) => (typeof document === 'string' ? document : document.text));
   const task = lastLook(ModelTask, { kind: 'rerank', query, documents });
-  return { model, tier: tierOf(tier), task, documents, topN: topN ?? documents.length, returnDocuments: returnDocuments ?? false };
+  return { model, ignored, tier: tierOf(tier), task, documents, topN: topN ?? documents.length, returnDocuments: returnDocuments ?? false };
 }

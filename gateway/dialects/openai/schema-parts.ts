@@ -1,8 +1,10 @@
 import { z } from 'zod';
 
 import type { SamplingOptions } from '#contract/inference/generation.ts';
-import { MOST_STOPS } from '#contract/inference/generation.ts';
+import { MOST_STOPS, NO_TOKEN_LIMIT, REPETITION_WINDOW } from '#contract/inference/generation.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 
+import { refuse } from './errors.ts';
 import { ServiceTier } from './service-tier.ts';
 
 /** What the requests of several endpoints have in common. */
@@ -17,47 +19,44 @@ export const textWithin = (least: number, most: number) =>
     .min(least)
     .max(most)
     .refine((text) => text.isWellFormed(), 'must be well-formed Unicode');
-export const Text = textWithin(0, 1_000_000);
+/** Text for the model. Clients truncate tool results in the middle of a character, so an unpaired surrogate becomes U+FFFD. */
+const contentWithin = (most: number) =>
+  z
+    .string()
+    .max(most)
+    .overwrite((text) => text.toWellFormed());
+export const Text = contentWithin(1_000_000);
 export const ModelName = textWithin(1, 120);
-export const Description = textWithin(0, 20_000);
+export const Description = contentWithin(20_000);
 export const JsonSchema = z.record(z.string(), z.unknown());
-export const CallId = textWithin(1, 100);
-const Stop = textWithin(1, 200);
-export const TokenLimit = z.int().min(1).max(1_000_000);
+/** An id only pairs a call with its result. One that agents would not accept, such as one with a signature in it, is replaced by its hash. */
+export const CallId = Text.overwrite((id) => (id === '' || id.length > 100 ? `call_${sha256Hex(Buffer.from(id)).slice(0, 24)}` : id));
+const Stop = textWithin(0, 200);
+/** -1 means no limit, as in llama.cpp, and so does Ollama's -2. */
+export const TokenLimit = z.int().refine((limit) => limit > 0 || limit === -1 || limit === -2, 'expected at least 1, or -1 for no limit');
 export const Token = z.int().min(0).max(0x7fff_ffff);
 
 /** The author of an answer, and two more. */
 const MOST_QUORUM = 3;
 
-/** Where a prompt may be cached. Engines see by themselves what they have read before, and the answer is the same. */
-const CacheHint = optional(z.record(textWithin(0, 64), z.unknown()));
-/** Of a message or a part of one: Anthropic's, GitHub Copilot's and OpenAI's. */
-export const CacheHints = { cache_control: CacheHint, copilot_cache_control: CacheHint, prompt_cache_breakpoint: CacheHint };
+const RepetitionPenalty = optional(z.number().refine((value) => value === 0 || (value >= 0.01 && value <= 100), 'expected 0.01 to 100'));
 
-/** Fields that describe the request to its sender, or give a server hints, and change nothing about what is right in the answer. */
-export const Harmless = {
-  user: optional(textWithin(0, 512)),
-  safety_identifier: optional(textWithin(0, 512)),
-  prompt_cache_key: optional(textWithin(0, 512)),
-  prompt_cache_retention: optional(textWithin(0, 40)),
-  prompt_cache_options: CacheHint,
-  metadata: optional(
-    z.record(textWithin(0, 64), textWithin(0, 512)).refine((record) => Object.keys(record).length <= 16, 'has more than 16 entries'),
-  ),
-};
-export const Verbosity = optional(z.enum(['low', 'medium', 'high']));
-
-/** How tokens are chosen. `top_k` and `min_p` are llama.cpp's and vLLM's, not OpenAI's. */
+/** How tokens are chosen. `top_k`, `min_p` and the repetition penalty are llama.cpp's and vLLM's, not OpenAI's. */
 export const SamplingFields = {
   temperature: optional(z.number().min(0).max(2)),
   top_p: optional(z.number().min(0).max(1)),
   // Both 0 and -1 are all tokens.
   top_k: optional(z.int().min(-1).max(1_000_000)),
   min_p: optional(z.number().min(0).max(1)),
-  seed: optional(z.int()),
+  // Python draws seeds of 64 bits, which JSON parsing rounds.
+  seed: optional(z.number().refine(Number.isInteger, 'expected an integer')),
   stop: optional(z.union([Stop, z.array(Stop).max(MOST_STOPS)])),
   frequency_penalty: optional(z.number().min(-2).max(2)),
   presence_penalty: optional(z.number().min(-2).max(2)),
+  repeat_penalty: RepetitionPenalty,
+  repetition_penalty: RepetitionPenalty,
+  // -1 is the whole context, and 0 turns the penalty off.
+  repeat_last_n: optional(z.int().min(-1)),
   logit_bias: optional(
     z
       .record(z.string().regex(/^\d{1,10}$/, 'expected token ids'), z.number().min(-100).max(100))
@@ -67,7 +66,7 @@ export const SamplingFields = {
 
 export const StreamFields = {
   stream: optional(z.boolean()),
-  stream_options: optional(z.strictObject({ include_usage: optional(z.boolean()), include_obfuscation: optional(z.literal(false)) })),
+  stream_options: optional(z.strictObject({ include_usage: optional(z.boolean()) })),
 };
 
 /** How it is computed. All but the tier is ours alone. */
@@ -79,15 +78,22 @@ export const RunFields = {
   service_tier: ServiceTier,
 };
 
-/** Why a quorum and a stream do not go together; null: they do. */
-export function quorumProblem({
-  quorum,
-  stream,
-}: {
-  readonly quorum?: number | null | undefined;
-  readonly stream?: boolean | null | undefined;
-}): string | null {
-  return (quorum ?? 1) > 1 && stream === true ? 'is not supported with streaming: streamed text cannot be retracted' : null;
+type StreamBody = { readonly [K in keyof typeof StreamFields]?: z.output<(typeof StreamFields)[K]> };
+
+/**
+ * @param ignored receives the fields that have no effect
+ * @throws BadChatRequest for a stream with a quorum
+ */
+export function streamOf(
+  { stream, stream_options: options, quorum }: StreamBody & { readonly quorum?: number | null | undefined },
+  ignored: string[],
+): { stream: boolean; includeUsage: boolean } {
+  if (stream !== true) {
+    if (options != null) ignored.push('stream_options');
+    return { stream: false, includeUsage: false };
+  }
+  if ((quorum ?? 1) > 1) refuse('quorum', 'is not supported with streaming: streamed text cannot be retracted');
+  return { stream, includeUsage: options?.include_usage ?? false };
 }
 
 export function runOf({ deterministic }: { readonly deterministic?: boolean | null | undefined }): { deterministic?: true } {
@@ -96,29 +102,53 @@ export function runOf({ deterministic }: { readonly deterministic?: boolean | nu
 
 type SamplingBody = { readonly [K in keyof typeof SamplingFields]?: z.output<(typeof SamplingFields)[K]> };
 
+function repetitionOf(body: SamplingBody, ignored: string[]): Pick<SamplingOptions, 'repetition'> {
+  // 1 changes nothing, and settings pages send 0 for "off".
+  const [penalty, other = penalty] = [body.repeat_penalty, body.repetition_penalty].filter(
+    (value) => value != null && value !== 0 && value !== 1,
+  );
+  if (penalty !== other) refuse('repetition_penalty', "conflicts with 'repeat_penalty'");
+  const window = body.repeat_last_n ?? REPETITION_WINDOW;
+  if (penalty == null) {
+    if (body.repeat_last_n != null) ignored.push('repeat_last_n');
+    return {};
+  }
+  return window === 0 ? {} : { repetition: { penalty, window: withinLimit(window) } };
+}
+
+function withinLimit(tokens: number): number {
+  return tokens < 0 ? NO_TOKEN_LIMIT : Math.min(tokens, NO_TOKEN_LIMIT);
+}
+
 /**
+ * @param ignored receives the fields that have no effect
  * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that brings none
  * @param logprobs alternatives to report with each token; undefined: no log-probabilities
  */
 export function samplingOf(
   body: SamplingBody,
-  { maxTokens, logprobs, randomSeed }: { maxTokens: number; logprobs: number | undefined; randomSeed: () => number },
+  {
+    maxTokens,
+    logprobs,
+    randomSeed,
+    ignored,
+  }: { ignored: string[]; maxTokens: number; logprobs: number | undefined; randomSeed: () => number },
 ): SamplingOptions {
-  const stop = body.stop ?? [];
   const temperature = body.temperature ?? 1;
   const bias = Object.entries(body.logit_bias ?? {}).map(([token, value]) => ({ token: Number(token), bias: value }));
   return {
-    maxTokens,
+    maxTokens: withinLimit(maxTokens),
     temperature,
     // 0 means: only the likeliest token. The engine always keeps one.
     topP: Math.max(body.top_p ?? 1, 1e-9),
     // OpenAI's seeds are 64 bits wide and may be negative; the engine's are 32.
     seed: body.seed == null ? randomSeed() : Number(BigInt.asUintN(32, BigInt(body.seed))),
-    stop: typeof stop === 'string' ? [stop] : stop,
+    stop: [body.stop ?? []].flat().filter((text) => text !== ''),
     ...(body.top_k == null || body.top_k <= 0 ? {} : { topK: body.top_k }),
     ...(body.min_p == null || body.min_p === 0 ? {} : { minP: body.min_p }),
     ...(body.frequency_penalty == null || body.frequency_penalty === 0 ? {} : { frequencyPenalty: body.frequency_penalty }),
     ...(body.presence_penalty == null || body.presence_penalty === 0 ? {} : { presencePenalty: body.presence_penalty }),
+    ...repetitionOf(body, ignored),
     ...(bias.length === 0 ? {} : { logitBias: bias }),
     ...(logprobs === undefined ? {} : { logprobs }),
     // So that an answer whose machine goes away draws elsewhere what it would have drawn there.

@@ -33,8 +33,10 @@ const StreamState = z.union([
     ...Common,
     kind: z.literal('chat').default('chat'),
     id: z.string().regex(/^chatcmpl-[\w-]{1,80}$/),
+    fingerprint: z.string().optional(),
     withUsage: z.boolean(),
     calls: z.boolean(),
+    customTools: z.array(z.string()).optional(),
     logprobs: z.boolean(),
     thoughts: Thoughts,
   }),
@@ -51,6 +53,7 @@ const StreamState = z.union([
     kind: z.literal('response'),
     id: z.string().regex(/^resp_\w{1,80}$/),
     calls: z.boolean(),
+    customTools: z.array(z.string()).optional(),
     thoughts: Thoughts,
     echo: z.record(z.string(), z.unknown()),
     // Older coordinators knew none of these.
@@ -81,7 +84,7 @@ export function resumeOpenAiStream(text: string, model: string): ResumedChoice |
 export function eventsOf(format: ChoiceFormat, model: string, formatError: FormatError): EventRenderer {
   if (format.kind === 'response') return responseEvents(responseWriterOf(format, model), formatError);
   const { id, created, tier, withUsage, choice: { index } } = format; // prettier-ignore
-  const head: ChatHead = { id, created, model, tier };
+  const head: ChatHead = { id, created, model, tier, fingerprint: format.kind === 'chat' ? format.fingerprint : undefined };
   const choice =
     format.kind === 'chat'
       ? new ChoiceStream(head, index, { reading: readingOf(id, format)(index), withUsage })
@@ -114,8 +117,11 @@ export function responseEvents(writer: ResponseWriter, formatError: FormatError)
 }
 
 /** Ids of calls come from the answer's own, so that they are the same again. */
-export function readingOf(id: string, { calls, logprobs, thoughts }: Omit<ChoiceReading, 'callId'>): (index: number) => ChoiceReading {
+export function readingOf(
+  id: string,
+  { calls, customTools, logprobs, thoughts }: Omit<ChoiceReading, 'callId'>,
+): (index: number) => ChoiceReading {
   const callId = (index: number, n: number): string =>
     `call_${id.slice('chatcmpl-'.length).replaceAll('-', '').slice(0, 20)}_${index}_${n}`;
-  return (index) => ({ calls, logprobs, thoughts, callId: (n) => callId(index, n) });
+  return (index) => ({ calls, customTools, logprobs, thoughts, callId: (n) => callId(index, n) });
 }

@@ -28,12 +28,13 @@ function floats(bytes: Uint8Array): Float32Array {
 
 /** @throws what `openAiError` can show */
 export async function embeddingWhole(context: InferenceContext, call: Call): Promise<Whole> {
-  const { model, tier, task, base64, dimensions } = await admitAndParse(context, call, parseEmbeddingRequest);
+  const { model, tier, task, ignored, base64, dimensions } = await admitAndParse(context, call, parseEmbeddingRequest);
   const vectors: Float32Array[] = [];
   return startTask(context, call, {
     model,
     tier,
     task,
+    ignored,
     values(values) {
       for (const bytes of values.vectors ?? []) vectors.push(shortened(floats(bytes), dimensions));
     },
@@ -53,12 +54,13 @@ export async function embeddingWhole(context: InferenceContext, call: Call): Pro
 
 /** @throws what `openAiError` can show */
 export async function rerankWhole(context: InferenceContext, call: Call): Promise<Whole> {
-  const { model, tier, task, documents, topN, returnDocuments } = await admitAndParse(context, call, parseRerankRequest);
+  const { model, tier, task, ignored, documents, topN, returnDocuments } = await admitAndParse(context, call, parseRerankRequest);
   const scores: number[] = [];
   return startTask(context, call, {
     model,
     tier,
     task,
+    ignored,
     values: (values) => void scores.push(...(values.scores ?? [])),
     render(promptTokens) {
       const results = scores

@@ -147,6 +147,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /v1/completions': { access: 'anyKey', body: COMPLETION },
   'POST /v1/embeddings': { access: 'anyKey', body: { model: MODEL, input: ['a'], encoding_format: 'float' }, status: 400 },
   'POST /v1/rerank': { access: 'anyKey', body: { model: MODEL, query: 'a', documents: ['a'], top_n: 1 }, status: 400 },
+  'POST /v1/tokenize': { access: 'anyKey', body: { model: MODEL, content: 'a', add_special: true }, status: 400 },
+  'POST /v1/detokenize': { access: 'anyKey', body: { model: MODEL, tokens: [300] }, status: 400 },
   'POST /v1/responses': { access: 'anyKey', body: RESPONSE },
   'GET /v1/responses/:id': { access: 'keyOnly', of: the.response, query: { stream: 'false' } },
   'DELETE /v1/responses/:id': { access: 'keyOnly', of: the.response },

@@ -147,9 +147,8 @@ describe('the OpenAI door, with the official client', () => {
     const unknown = await refusal(openai, { model: 'gpt-5' });
     expect(unknown).toBeInstanceOf(NotFoundError);
     expect(unknown).toMatchObject({ status: 404, code: 'model_not_found', param: 'model' });
-    // Without the end of its address a client said "404 status code (no body)".
-    const short = await refusal(new OpenAI({ baseURL: grid.url, apiKey: key, maxRetries: 0 }), {});
-    expect(short).toMatchObject({ status: 404, message: expect.stringContaining('add /v1 to the client') });
+    // A base URL without /v1 works.
+    expect(await refusal(new OpenAI({ baseURL: grid.url, apiKey: key, maxRetries: 0 }), {})).toBeNull();
     for (const wrong of ['nonsense', `cg_${'x'.repeat(16)}_${'y'.repeat(32)}`]) {
       const stranger = await refusal(clientWith(wrong), {});
       expect(stranger).toBeInstanceOf(AuthenticationError);
@@ -161,7 +160,7 @@ describe('the OpenAI door, with the official client', () => {
       [{ temperature: 9 }, 'temperature', 'invalid_value'],
       [{ messages: [] }, 'messages', 'invalid_value'],
       [{ messages: [{ role: 'user', content: 7 }] }, 'messages[0].content', 'invalid_value'],
-      [{ colour: 'red' }, 'colour', 'unknown_parameter'],
+      [{ guided_regex: 'red' }, 'guided_regex', 'unsupported_parameter'],
     ];
     for (const [changes, param, code] of fields) {
       const error = await refusal(openai, changes);

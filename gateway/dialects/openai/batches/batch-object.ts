@@ -62,8 +62,8 @@ export function parseBatch({ body, open, cancelAt }: BatchRow): BatchObject {
   return open && cancelAt !== null ? { ...batch, status: 'cancelling', cancelling_at: Math.floor(cancelAt / 1_000) } : batch;
 }
 
-/** One line of the input. */
-export const BatchLine = z.strictObject({
+/** One line of the input. Other fields are ignored. */
+export const BatchLine = z.object({
   custom_id: z.string().min(1).max(512),
   method: z.literal('POST'),
   url: z.string().max(200),

@@ -4,13 +4,14 @@ import { z } from 'zod';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { mayUse } from '#gateway/access/permissions.ts';
 import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
+import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
 import { nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { BatchRow } from '#store/rows.ts';
 
 import { BadChatRequest } from '../errors.ts';
 import { findFile } from '../files.ts';
-import { badChatRequest } from '../schema-errors.ts';
+import { bodyParser } from '../request-body.ts';
 import { optional, textWithin } from '../schema-parts.ts';
 import { type BatchObject, batchText, parseBatch, WINDOW_SECONDS } from './batch-object.ts';
 import type { Batches } from './batches.ts';
@@ -21,6 +22,7 @@ export const Body = z.strictObject({
   completion_window: z.literal('24h'),
   metadata: optional(z.record(textWithin(0, 64), textWithin(0, 512))),
 });
+const parseBody = bodyParser(Body);
 const Params = z.object({ id: z.string().regex(/^batch_[\w-]{1,100}$/) });
 const Query = z.object({ limit: z.coerce.number().int().min(1).max(100).default(20), after: z.string().max(200).optional() });
 const UNBEGUN = {
@@ -39,11 +41,11 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
   }
   const shown = (row: BatchRow): BatchObject => batches.current(row.id) ?? parseBatch(row);
 
-  scope.post('/v1/batches', async (request) => {
+  scope.post('/v1/batches', async (request, reply) => {
     const by = await authenticate(tenants, bearerOf(request));
-    const parsed = Body.safeParse(request.body);
-    if (!parsed.success) throw badChatRequest(request.body, parsed.error.issues);
-    const { input_file_id: input, endpoint, completion_window: window, metadata } = parsed.data;
+    const { data, ignored } = parseBody(request.body);
+    void reply.headers(ignoredHeader(ignored));
+    const { input_file_id: input, endpoint, completion_window: window, metadata } = data;
     if (!batches.serves(endpoint))
       throw new BadChatRequest('invalid_value', 'endpoint', `Invalid value for 'endpoint': '${endpoint}' is not served in batches.`);
     await findFile(context, input, by);

@@ -5,6 +5,7 @@ import { withAliases } from '#gateway/inference/model-names.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
+import { IGNORED_HEADER } from '#gateway/inference/ignored-header.ts';
 import { type Call, nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { BatchResultRow, BatchRow } from '#store/rows.ts';
@@ -268,7 +269,12 @@ export class Batches {
       const pause = tries.pauseAfter(answer, mayCome, () => host.random());
       if (pause === null) {
         const failed = answer.status !== 200;
-        const response = { status_code: answer.status, request_id: requestId, body: answer.body };
+        const response = {
+          status_code: answer.status,
+          request_id: requestId,
+          body: answer.body,
+          ...(answer.ignored !== undefined && { headers: { [IGNORED_HEADER]: answer.ignored } }),
+        };
         return { failed, body: JSON.stringify({ id: `batch_req_${randomId()}`, custom_id: customId, response, error: null }) };
       }
       if (this.#isLate(running.batch)) return null;
@@ -276,11 +282,11 @@ export class Batches {
     }
   }
 
-  async #ask(running: RunningBatch, call: Call): Promise<Answered> {
+  async #ask(running: RunningBatch, call: Call): Promise<Answered & { readonly ignored?: string | undefined }> {
     try {
       const whole = await this.#endpoints[running.batch.endpoint]?.(this.#context, call);
       if (whole === undefined) throw new Error(`nothing serves ${running.batch.endpoint}`);
-      return await running.wait(whole);
+      return { ...(await running.wait(whole)), ignored: whole.headers[IGNORED_HEADER] };
     } catch (error) {
       // A budget lasts for a month, a batch for a day.
       const limited = error instanceof RateLimited && error.admission.limit !== 'budget';

@@ -1,57 +1,44 @@
 import { z } from 'zod';
 
-import { CacheHints, CallId, optional, Text, textWithin } from '../schema-parts.ts';
-import { decodeThoughts } from './encoded-thoughts.ts';
+import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
+
+import { CallId, optional, Text, textWithin } from '../schema-parts.ts';
+import { Arguments } from '../schema-tools.ts';
+import { unknownFieldFilter } from '../unknown-fields.ts';
 
 /** The items of a Responses API conversation: messages, function calls, their outputs, and reasoning. */
 
-const InputText = z.strictObject({
-  type: z.enum(['input_text', 'output_text', 'text']),
-  text: Text,
-  annotations: z.array(z.unknown()).optional(),
-  logprobs: z.unknown().optional(),
-  // OpenAI's client puts what it has parsed beside the text, a null if it was nothing, and hands that back with the conversation.
-  parsed: z.unknown().optional(),
-  ...CacheHints,
-});
-export const Content = z.union([Text, z.array(InputText).min(1).max(1_000)]);
-export const Namespace = textWithin(1, 64);
+const InputText = z.strictObject({ type: z.enum(['input_text', 'output_text', 'text']), text: Text });
+export const Content = z.union([Text, z.array(InputText).max(1_000)]);
+/** Of a tool or a namespace. */
+export const Name = textWithin(1, MAX_TOOL_NAME);
 const Ids = { id: optional(textWithin(0, 200)), status: optional(textWithin(0, 40)) };
-/** Of calls. No programs are run here that could make one. */
-const Caller = { caller: optional(z.strictObject({ type: z.literal('direct') })) };
-/** What was said in a conversation, in the order in which it was. */
+const Called = { call_id: CallId, name: Name, namespace: optional(Name), ...Ids };
 export const Item = z.discriminatedUnion('type', [
   z.strictObject({
     type: z.literal('message').optional(),
     role: z.enum(['system', 'developer', 'user', 'assistant']),
     content: Content,
-    // Whether more was to come. No template has a place for it, and Python's client writes a null there.
-    phase: optional(z.enum(['commentary', 'final_answer'])),
     ...Ids,
   }),
-  z.strictObject({
-    type: z.literal('function_call'),
-    call_id: CallId,
-    name: textWithin(1, 64),
-    arguments: Text,
-    parsed_arguments: z.unknown().optional(),
-    namespace: optional(Namespace),
-    ...Caller,
-    ...Ids,
-  }),
-  z.strictObject({ type: z.literal('function_call_output'), call_id: CallId, output: Content, ...Caller, ...Ids }),
+  z.strictObject({ type: z.literal('function_call'), arguments: Arguments, ...Called }),
+  z.strictObject({ type: z.literal('custom_tool_call'), input: Text, ...Called }),
+  z.strictObject({ type: z.literal('function_call_output'), call_id: CallId, output: Content, ...Ids }),
+  z.strictObject({ type: z.literal('custom_tool_call_output'), call_id: CallId, output: Content, ...Ids }),
   z.strictObject({
     type: z.literal('reasoning'),
-    summary: z.array(z.strictObject({ type: z.literal('summary_text'), text: Text })).max(1_000),
-    content: optional(z.array(z.strictObject({ type: z.literal('reasoning_text'), text: Text })).max(1_000)),
-    encrypted_content: optional(
-      z
-        .string()
-        .refine((text) => text === '' || decodeThoughts(text) !== null, 'was created by another server, and only that server can read it'),
-    ),
+    summary: optional(z.array(z.strictObject({ type: z.literal('summary_text'), text: Text })).max(1_000)),
+    content: optional(z.array(z.strictObject({ type: z.enum(['reasoning_text', 'text']), text: Text })).max(1_000)),
+    encrypted_content: optional(z.string()),
     ...Ids,
   }),
 ]);
 export type ConversationItem = z.infer<typeof Item>;
-/** Items of an answer are as clients hand them back. */
-export const ConversationItems = z.array(Item);
+
+const Items = z.array(Item);
+const withoutUnknown = unknownFieldFilter(Items);
+
+/** The output of a response as the items that a client would send back, or undefined if a request could not contain them. */
+export function itemsOf(output: unknown): ConversationItem[] | undefined {
+  return Items.safeParse(withoutUnknown(output, () => {})).data;
+}

@@ -1,7 +1,7 @@
-import { type AnswerKinds, AnswerReader } from '#gateway/inference/answer-reader.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
 
+import { type CallKinds, CallReader } from '../custom-tools.ts';
 import type { OpenAiErrorBody } from '../errors.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
 import { encodeThoughts } from './encoded-thoughts.ts';
@@ -36,7 +36,15 @@ interface ResponseObject {
 
 /** The model's reasoning or its message. */
 type Words = { readonly type: 'reasoning' | 'message'; readonly id: string; text: string };
-type Call = { readonly type: 'function_call'; readonly id: string; readonly callId: string; readonly called: string; arguments: string };
+/** For a custom tool, `arguments` is its plain input. */
+type Call = {
+  readonly type: 'call';
+  readonly isCustom: boolean;
+  readonly id: string;
+  readonly callId: string;
+  readonly called: string;
+  arguments: string;
+};
 type ItemStatus = 'in_progress' | 'completed' | 'incomplete';
 
 function partOf({ type }: Words, text: string): object {
@@ -53,17 +61,17 @@ const PREFIX = { reasoning: 'rs', message: 'msg' } as const;
 export class ResponseWriter {
   readonly #head: ResponseHead;
   readonly #unique: string;
-  readonly #reader: AnswerReader;
+  readonly #reader: CallReader;
   readonly #items: (Words | Call)[] = [];
   #sequence = 0;
   /** The last item is still being written. */
   #writing = false;
   #incomplete = false;
 
-  constructor(head: ResponseHead, { kinds, unique }: { kinds: AnswerKinds; unique: string }) {
+  constructor(head: ResponseHead, { kinds, unique }: { kinds: CallKinds; unique: string }) {
     this.#head = head;
     this.#unique = unique;
-    this.#reader = new AnswerReader(kinds);
+    this.#reader = new CallReader(kinds);
   }
 
   begin(): string {
@@ -128,12 +136,21 @@ export class ResponseWriter {
       const last = this.#items.at(-1);
       const at = this.#items.length;
       if (part.type === 'call') {
-        const id = `fc_${this.#unique}_${at}`;
-        events += this.#open({ type: 'function_call', id, callId: `call_${this.#unique}_${part.index}`, called: part.name, arguments: '' });
+        const isCustom = this.#reader.isCustom(part.index);
+        const id = `${isCustom ? 'ctc' : 'fc'}_${this.#unique}_${at}`;
+        events += this.#open({
+          type: 'call',
+          isCustom,
+          id,
+          callId: `call_${this.#unique}_${part.index}`,
+          called: part.name,
+          arguments: '',
+        });
       } else if (part.type === 'arguments') {
-        if (last?.type !== 'function_call') continue;
+        if (last?.type !== 'call') continue;
         last.arguments += part.text;
-        events += this.#event('response.function_call_arguments.delta', { item_id: last.id, output_index: at - 1, delta: part.text });
+        const type = last.isCustom ? 'response.custom_tool_call_input.delta' : 'response.function_call_arguments.delta';
+        events += this.#event(type, { item_id: last.id, output_index: at - 1, delta: part.text });
       } else events += this.#say(part.type === 'thought' ? 'reasoning' : 'message', part.text);
     }
     return events;
@@ -157,7 +174,7 @@ export class ResponseWriter {
     this.#writing = true;
     const at = this.#items.length - 1;
     const added = this.#event('response.output_item.added', { output_index: at, item: this.#itemObject(item, 'in_progress') });
-    if (item.type === 'function_call') return closed + added;
+    if (item.type === 'call') return closed + added;
     const where = { item_id: item.id, output_index: at, content_index: 0 };
     const part = this.#event('response.content_part.added', { ...where, part: partOf(item, '') });
     return closed + added + part + (item.type === 'reasoning' ? this.#summaryEvent('part.added', { part: summaryOf('') }) : '');
@@ -170,8 +187,10 @@ export class ResponseWriter {
     const at = this.#items.length - 1;
     // Events are numbered as they are written: the item's own end is the last.
     const done = (): string => this.#event('response.output_item.done', { output_index: at, item: this.#itemObject(item, status) });
-    if (item.type === 'function_call') {
+    if (item.type === 'call') {
       const { id, called, arguments: json } = item;
+      if (item.isCustom)
+        return this.#event('response.custom_tool_call_input.done', { item_id: id, output_index: at, input: json }) + done();
       const { name } = unqualified(called, this.#head.namespaces);
       return this.#event('response.function_call_arguments.done', { item_id: id, output_index: at, name, arguments: json }) + done();
     }
@@ -191,8 +210,10 @@ export class ResponseWriter {
 
   #itemObject(item: Words | Call, status: ItemStatus): object {
     const { id, type } = item;
-    if (type === 'function_call') {
-      return { type, id, call_id: item.callId, ...unqualified(item.called, this.#head.namespaces), arguments: item.arguments, status };
+    if (type === 'call') {
+      const call = { id, call_id: item.callId, ...unqualified(item.called, this.#head.namespaces) };
+      if (item.isCustom) return { type: 'custom_tool_call', ...call, input: item.arguments, status };
+      return { type: 'function_call', ...call, arguments: item.arguments, status };
     }
     const content = status === 'in_progress' ? [] : [partOf(item, item.text)];
     if (type === 'message') return { type, id, role: 'assistant', status, content };

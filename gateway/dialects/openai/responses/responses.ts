@@ -3,7 +3,7 @@ import type { ReplyUsage } from '#gateway/inference/reply.ts';
 
 import { openAiError, type OpenAiErrorReply } from '../errors.ts';
 import { ONLY_CHOICE, responseEvents, responseWriterOf, streamStateOf } from '../stream-events.ts';
-import { ConversationItems } from './conversation-items.ts';
+import { itemsOf } from './conversation-items.ts';
 import type { KeptResponses } from './kept-responses.ts';
 import { parseResponsesRequest } from './schema-responses.ts';
 
@@ -14,21 +14,32 @@ export function responsesDialect(responses: KeptResponses): Dialect {
   return {
     formatError,
     parse({ by: { keyId }, body, requestId }, { created, newSeed, sampling: { temperature, topP } = {} }) {
-      const { chat, added, echo: given, ...form } = parseResponsesRequest(body, newSeed, responses.of(keyId));
-      const { model, request, quorum, tier, stream, calls } = chat;
+      const { chat, added, ignored, echo: given, ...form } = parseResponsesRequest(body, newSeed, responses.of(keyId));
+      const { model, request, quorum, tier, stream, calls, customTools } = chat;
       const id = `resp_${requestId.replaceAll('-', '')}`;
       const echo = { ...given, ...(temperature !== undefined && { temperature }), ...(topP !== undefined && { top_p: topP }) };
-      const format = { kind: 'response', id, created, tier, choice: ONLY_CHOICE, thoughts: true, calls, echo, ...form } as const;
+      const format = {
+        kind: 'response',
+        id,
+        created,
+        tier,
+        choice: ONLY_CHOICE,
+        thoughts: true,
+        calls,
+        customTools,
+        echo,
+        ...form,
+      } as const;
       const writer = responseWriterOf(format, model);
 
       /** Returns the complete response, and stores it if the request allows that. */
       function finish(usage: ReplyUsage): object {
         const response = writer.whole(usage);
         if (added === null) return response;
-        const output = ConversationItems.safeParse(response.output);
+        const output = itemsOf(response.output);
         // An agent can return anything, such as a call whose name is too long for a later request.
-        if (!output.success) return response;
-        responses.keep({ id, keyId, turn: { previous: added.previous, items: [...added.items, ...output.data] }, response });
+        if (output === undefined) return response;
+        responses.keep({ id, keyId, turn: { previous: added.previous, items: [...added.items, ...output] }, response });
         return response;
       }
 
@@ -40,6 +51,7 @@ export function responsesDialect(responses: KeptResponses): Dialect {
         quorum,
         tier,
         stream,
+        ignored,
         // The stored responses that the request refers to are not in its body.
         prompt: { messages: request.messages, toolUse: request.toolUse },
         renderBody: () => ({

@@ -1,12 +1,11 @@
 import { z } from 'zod';
 
 import { BadChatRequest } from '../errors.ts';
-import { givenFields } from '../given-fields.ts';
 import { MOST_BYTES, tooLarge } from '../last-look.ts';
-import { badChatRequest } from '../schema-errors.ts';
+import { bodyParser } from '../request-body.ts';
 import {
   Description,
-  Harmless,
+  JsonSchema,
   ModelName,
   optional,
   RunFields,
@@ -15,14 +14,14 @@ import {
   Text,
   textWithin,
   TokenLimit,
-  Verbosity,
 } from '../schema-parts.ts';
 import { Effort } from '../schema-thinking.ts';
 import { type ChatRequest, parseChatRequest } from '../schema.ts';
-import { Content, type ConversationItem, Item, Namespace } from './conversation-items.ts';
+import { Content, type ConversationItem, Item } from './conversation-items.ts';
 import { decodeThoughts } from './encoded-thoughts.ts';
 import { type KeptTurn, NOTHING_KEPT, type Referable } from './kept-responses.ts';
 import type { ResponseForm } from './response-objects.ts';
+import { Choice, chatChoiceOf, chatToolsOf, type PlacedTool, Tool } from './response-tools.ts';
 import { qualified } from './tool-namespaces.ts';
 
 /**
@@ -31,35 +30,19 @@ import { qualified } from './tool-namespaces.ts';
  */
 
 const ItemReference = z.strictObject({ type: z.literal('item_reference'), id: textWithin(1, 200) });
-const FunctionTool = z.strictObject({
-  type: z.literal('function'),
-  name: textWithin(1, 64),
-  description: optional(Description),
-  parameters: optional(z.record(z.string(), z.unknown())),
-  strict: optional(z.boolean()),
-});
-const Tool = z.discriminatedUnion('type', [
-  FunctionTool,
-  z
-    .strictObject({
-      type: z.literal('namespace'),
-      name: Namespace,
-      description: optional(Description),
-      tools: z.array(FunctionTool).min(1).max(128),
-    })
-    .refine(({ name, tools }) => tools.every((tool) => qualified(tool.name, name).length <= 64), {
-      path: ['name'],
-      message: "has more than 64 characters with '__' and the name of one of its tools",
-    }),
-]);
+/** Calls of built-in tools in a conversation that began at OpenAI. */
+const SkippedItem = z.looseObject({ type: z.enum(['web_search_call', 'image_generation_call', 'tool_search_call', 'tool_search_output']) });
+const isSkipped = (item: { readonly type?: string | undefined }): item is z.infer<typeof SkippedItem> =>
+  SkippedItem.shape.type.options.some((type) => type === item.type);
+const ENCRYPTED_REASONING = 'reasoning.encrypted_content';
 const Format = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('text') }),
   z.strictObject({ type: z.literal('json_object') }),
   z.strictObject({
     type: z.literal('json_schema'),
-    name: textWithin(1, 64),
+    name: optional(textWithin(0, 200)),
     description: optional(Description),
-    schema: z.record(z.string(), z.unknown()),
+    schema: JsonSchema,
     strict: optional(z.boolean()),
   }),
 ]);
@@ -69,7 +52,7 @@ export const Body = z.strictObject({
   input: z.union([
     Text.min(1),
     z
-      .array(z.discriminatedUnion('type', [...Item.options, ItemReference]))
+      .array(z.discriminatedUnion('type', [...Item.options, ItemReference, SkippedItem]))
       .min(1)
       .max(10_000),
   ]),
@@ -77,35 +60,30 @@ export const Body = z.strictObject({
   instructions: optional(Text),
   stream: optional(z.boolean()),
   max_output_tokens: optional(TokenLimit),
-  temperature: SamplingFields.temperature,
-  top_p: SamplingFields.top_p,
+  ...SamplingFields,
   tools: optional(z.array(Tool).max(128)),
-  tool_choice: optional(
-    z.union([z.enum(['auto', 'none', 'required']), z.strictObject({ type: z.literal('function'), name: textWithin(1, 64) })]),
-  ),
+  tool_choice: optional(Choice),
   parallel_tool_calls: optional(z.boolean()),
-  text: optional(z.strictObject({ format: optional(Format), verbosity: Verbosity })),
-  // Only these have anything to include: the others are for tools and contents that are not served.
-  include: optional(z.array(z.literal('reasoning.encrypted_content')).max(20)),
+  text: optional(z.strictObject({ format: optional(Format) })),
+  include: optional(z.array(textWithin(0, 100)).max(20)),
   background: optional(z.literal(false)),
   top_logprobs: optional(z.literal(0)),
-  // Of tools that a server has itself.
-  max_tool_calls: optional(z.int().min(0)),
   stream_options: StreamFields.stream_options,
-  // The grid cannot produce a concise summary.
-  reasoning: optional(z.strictObject({ effort: optional(Effort), summary: optional(z.enum(['auto', 'detailed'])) })),
-  truncation: optional(z.literal('disabled')),
+  reasoning: optional(z.strictObject({ effort: optional(Effort), summary: optional(z.enum(['auto', 'concise', 'detailed', 'none'])) })),
+  truncation: optional(z.enum(['disabled', 'auto'])),
   store: optional(z.boolean()),
-  // Codex's, about itself.
-  client_metadata: optional(z.record(textWithin(0, 200), Text)),
+  // The response repeats these two.
+  user: optional(textWithin(0, 512)),
+  metadata: optional(JsonSchema),
   ...RunFields,
-  ...Harmless,
 });
 type Body = z.infer<typeof Body>;
-const parseBody = givenFields(Body);
+const parseBody = bodyParser(Body, { prompt: "This grid does not store prompts: send the text as 'instructions'." });
 
 export interface ResponsesRequest extends ResponseForm {
   readonly chat: ChatRequest;
+  /** The fields that have no effect. */
+  readonly ignored: readonly string[];
   /** What this request adds to the conversation, when its answer is to be kept with it. */
   readonly added: KeptTurn | null;
 }
@@ -122,29 +100,15 @@ interface Turn {
   readonly reasoning_content?: string | undefined;
 }
 
-function thoughtsOf({ content, encrypted_content: encoded, summary }: Extract<z.infer<typeof Item>, { type: 'reasoning' }>): string {
-  if (content == null && encoded != null && encoded !== '') return decodeThoughts(encoded) ?? '';
-  return (content ?? summary).map(({ text }) => text).join('\n');
+function thoughtsOf({ content, encrypted_content: encoded, summary }: Extract<ConversationItem, { type: 'reasoning' }>): string {
+  const decoded = content == null && encoded != null ? decodeThoughts(encoded) : null;
+  return decoded ?? (content ?? summary ?? []).map(({ text }) => text).join('\n');
 }
 
-interface PlacedFunction {
-  /** As errors name it. */
-  readonly place: string;
-  readonly namespace?: string;
-  readonly tool: z.infer<typeof FunctionTool>;
-}
-
-/** All functions, as the model is told of them: it sees what a namespace is about once, with the first of its functions. */
-function functionsOf({ tools }: Body): PlacedFunction[] {
-  return (tools ?? []).flatMap((tool, at): PlacedFunction[] => {
-    const place = `tools[${at}]`;
-    if (tool.type === 'function') return [{ place, tool }];
-    const { name: namespace, description: about } = tool;
-    return tool.tools.map((each, index) => {
-      const description = [index === 0 ? about : null, each.description].filter((text) => text != null && text !== '').join('\n\n');
-      return { place: `${place}.tools[${index}]`, namespace, tool: { ...each, name: qualified(each.name, namespace), description } };
-    });
-  });
+function callOf(item: Extract<ConversationItem, { type: 'function_call' | 'custom_tool_call' }>): object {
+  const name = qualified(item.name, item.namespace);
+  if (item.type === 'custom_tool_call') return { id: item.call_id, type: 'custom', custom: { name, input: item.input } };
+  return { id: item.call_id, type: 'function', function: { name, arguments: item.arguments } };
 }
 
 /** Consecutive calls form one assistant turn, together with the reasoning that precedes its message or calls. */
@@ -159,23 +123,19 @@ function messagesOf(items: readonly ConversationItem[], instructions: string | n
     }
     const thought = { reasoning_content: thoughts };
     thoughts = undefined;
-    if (item.type === 'function_call') {
-      const call = {
-        id: item.call_id,
-        type: 'function',
-        function: { name: qualified(item.name, item.namespace), arguments: item.arguments },
-      };
+    if (item.type === 'function_call' || item.type === 'custom_tool_call') {
+      const call = callOf(item);
       const last = messages.at(-1);
       if (last?.role === 'assistant' && thought.reasoning_content === undefined) last.tool_calls = [...(last.tool_calls ?? []), call];
       else messages.push({ role: 'assistant', content: null, tool_calls: [call], ...thought });
-    } else if (item.type === 'function_call_output') {
+    } else if (item.type === 'function_call_output' || item.type === 'custom_tool_call_output') {
       messages.push({ role: 'tool', content: textOf(item.output), tool_call_id: item.call_id });
     } else messages.push({ role: item.role, content: textOf(item.content), ...(item.role === 'assistant' ? thought : {}) });
   }
   return messages;
 }
 
-function chatBodyOf(body: Body, items: readonly ConversationItem[], functions: readonly PlacedFunction[]): object {
+function chatBodyOf(body: Body, items: readonly ConversationItem[], tools: readonly PlacedTool[]): object {
   const { tool_choice: choice, text, max_output_tokens: limit } = body;
   const format = text?.format;
   const { type, ...schema } = format ?? { type: 'text' };
@@ -184,11 +144,11 @@ function chatBodyOf(body: Body, items: readonly ConversationItem[], functions: r
     messages: messagesOf(items, body.instructions),
     stream: body.stream,
     max_completion_tokens: limit,
-    temperature: body.temperature,
-    top_p: body.top_p,
-    tools: functions.map(({ tool: { type: kind, ...made } }) => ({ type: kind, function: made })),
-    tool_choice: choice == null || typeof choice === 'string' ? choice : { type: 'function', function: { name: choice.name } },
-    parallel_tool_calls: functions.length === 0 ? undefined : body.parallel_tool_calls,
+    stream_options: body.stream_options,
+    ...Object.fromEntries(Object.entries(body).filter(([name]) => Object.hasOwn(SamplingFields, name))),
+    tools: tools.map(({ tool }) => tool),
+    tool_choice: chatChoiceOf(choice),
+    parallel_tool_calls: body.parallel_tool_calls,
     reasoning_effort: body.reasoning?.effort,
     response_format: type === 'json_schema' ? { type, json_schema: schema } : { type },
     deterministic: body.deterministic,
@@ -204,27 +164,29 @@ const NAMES: readonly (readonly [RegExp, string])[] = [
   [/^response_format/, 'text.format'],
   [/^max_completion_tokens/, 'max_output_tokens'],
   [/^reasoning_effort/, 'reasoning.effort'],
-  [/^(tools\[\d+\])\.function\./, '$1.'],
+  [/^(tools\[\d+\])\.(?:function|custom)\./, '$1.'],
 ];
 
-const NOT_KEPT = "This grid does not store conversations: set 'previous_response_id', or send the whole conversation.";
-const NOT_RUN = 'This grid does not run hosted tools such as web search: disable them in the client.';
-
-/** Clients add some tools without their users knowing, such as Codex's web search. */
-function adviceOn({ path = '' }: BadChatRequest, body: unknown): string | null {
-  if (path === 'conversation') return NOT_KEPT;
-  const [, list, at] = /^(input|tools)\[(\d+)\]\.type$/.exec(path) ?? [];
-  if (list === undefined) return null;
-  const type = (body as Record<string, { type: unknown }[]>)[list]?.[Number(at)]?.type;
-  if (list === 'input') return null;
-  return typeof type === 'string' && type !== 'custom' ? NOT_RUN : null;
+/** The known fields that have no effect in this request. */
+function ignoredIn({ input, include, truncation }: Body): string[] {
+  const items = typeof input === 'string' ? [] : input;
+  const isForeign = (encoded: string): boolean => encoded !== '' && decodeThoughts(encoded) === null;
+  return [
+    ...items.filter(isSkipped).map(({ type }) => `input[].type=${type}`),
+    // Only the server that encrypted it can read it.
+    ...(items.some((item) => item.type === 'reasoning' && isForeign(item.encrypted_content ?? '')) ? ['input[].encrypted_content'] : []),
+    ...(include ?? []).filter((name) => name !== ENCRYPTED_REASONING).map((name) => `include[]=${name}`),
+    // An input that exceeds the context is still refused.
+    ...(truncation === 'auto' ? ['truncation'] : []),
+  ];
 }
 
 /** What the request says, with all that it refers to in the place of the references. */
 function saidIn({ input }: Body, kept: Referable): readonly ConversationItem[] {
   if (typeof input === 'string') return [{ role: 'user', content: input }];
   let referred = 0;
-  return input.map((item, at) => {
+  return input.flatMap((item, at): ConversationItem | [] => {
+    if (isSkipped(item)) return [];
     if (item.type !== 'item_reference') return item;
     const known = kept.item(item.id, `input[${at}].id`);
     // A name of a few bytes may stand for a megabyte, and thousands of times.
@@ -234,33 +196,29 @@ function saidIn({ input }: Body, kept: Referable): readonly ConversationItem[] {
   });
 }
 
-/** @throws BadChatRequest that names the first field that is unknown, not supported, or wrong */
+/** @throws BadChatRequest that names the first field that is invalid or not supported */
 export function parseResponsesRequest(body: unknown, randomSeed: () => number, kept: Referable = NOTHING_KEPT): ResponsesRequest {
-  const parsed = parseBody(body);
-  if (!parsed.success) {
-    const error = badChatRequest(body, parsed.error.issues);
-    const advice = adviceOn(error, body);
-    throw advice === null ? error : new BadChatRequest(error.openAiCode, error.path ?? '', `${error.message} ${advice}`);
-  }
-  const { data } = parsed;
-  const functions = functionsOf(data);
+  const { data, ignored } = parseBody(body);
+  const tools = chatToolsOf(data.tools ?? []);
   const before = data.previous_response_id == null ? null : kept.upTo(data.previous_response_id);
   const items = saidIn(data, kept);
   const isKept = kept.isKept && data.store !== false;
   try {
+    const chat = parseChatRequest(chatBodyOf(data, [...(before?.items ?? []), ...items], tools), randomSeed);
     return {
-      chat: parseChatRequest(chatBodyOf(data, [...(before?.items ?? []), ...items], functions), randomSeed),
+      chat,
+      ignored: [...ignored, ...ignoredIn(data), ...chat.ignored],
       added: isKept ? { previous: before?.previous ?? null, items } : null,
       echo: echoOf(data, isKept),
-      namespaces: Object.fromEntries(functions.flatMap(({ tool, namespace }) => (namespace === undefined ? [] : [[tool.name, namespace]]))),
-      encodesThoughts: (data.include ?? []).length > 0,
-      summarises: data.reasoning?.summary != null,
+      namespaces: Object.fromEntries(tools.flatMap(({ inNamespace }) => (inNamespace === undefined ? [] : [inNamespace]))),
+      encodesThoughts: data.include?.includes(ENCRYPTED_REASONING) ?? false,
+      summarises: (data.reasoning?.summary ?? 'none') !== 'none',
     };
   } catch (error) {
     if (!(error instanceof BadChatRequest)) throw error;
     const param = NAMES.reduce((at, [found, name]) => at.replace(found, name), error.path ?? '').replace(
       /^tools\[(\d+)\]/,
-      (place, at: string) => functions[Number(at)]?.place ?? place,
+      (place, at: string) => tools[Number(at)]?.place ?? place,
     );
     throw new BadChatRequest(error.openAiCode, param, error.message.replaceAll(`'${error.path}'`, `'${param}'`));
   }

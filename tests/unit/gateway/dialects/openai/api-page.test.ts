@@ -7,6 +7,7 @@ import { Body as Batch } from '#gateway/dialects/openai/batches/batch-routes.ts'
 import { Body as Response } from '#gateway/dialects/openai/responses/schema-responses.ts';
 import { CompletionBody, EmbeddingBody, RerankBody } from '#gateway/dialects/openai/schema-others.ts';
 import { Body as Chat } from '#gateway/dialects/openai/schema.ts';
+import { DetokenizeBody, TokenizeBody } from '#gateway/dialects/openai/tokenizer.ts';
 import { ERRORS } from '#runtime/errors.ts';
 
 /** docs/openai-api.md and the door say the same: whoever changes one of them finds here what the other lacks. */
@@ -47,6 +48,8 @@ describe('the page of the OpenAI door', () => {
     ['completions', CompletionBody],
     ['embeddings', EmbeddingBody],
     ['rerank', RerankBody],
+    ['tokenize', TokenizeBody],
+    ['detokenize', DetokenizeBody],
     ['batches', Batch],
   ])('has every field of /v1/%s', (where, { shape }) => {
     expect(rowsUnder(`### \`POST /v1/${where}\``)).toEqual(Object.keys(shape).sort());

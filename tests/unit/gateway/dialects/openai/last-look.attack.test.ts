@@ -74,10 +74,14 @@ describe('half a character', () => {
     ['messages[0].tool_call_id', { messages: [{ role: 'tool', content: 'x', tool_call_id: half }] }],
     ['messages[0].tool_calls[0].id', { messages: [{ role: 'assistant', tool_calls: [call] }] }],
     ['tools[0].function.description', { tools: [{ type: 'function', function: { name: 'f', description: half } }] }],
-    ['model', { model: half }],
-    ['user', { user: half }],
-  ])('is refused as %s: nobody could sign the request', (param, fields) => {
-    expect(refused(() => parseChatRequest({ ...hi, ...fields }, seed))).toMatchObject({ status: 400, param });
+  ])('is replaced in %s, so that the request can be signed', (_param, fields) => {
+    const { request } = parseChatRequest({ ...hi, ...fields }, seed);
+    expect(JSON.stringify(request)).toContain('"a\ufffd"');
+    expect(requestDigestOf(request, sha256)).toMatch(/^[0-9a-f]{64}$/);
+  });
+
+  it('is refused in the name of a model', () => {
+    expect(refused(() => parseChatRequest({ ...hi, model: half }, seed))).toMatchObject({ status: 400, param: 'model' });
   });
 
   it('may stand in a schema, which goes its way as text', () => {

@@ -15,13 +15,14 @@ async function ask(allowed: readonly string[], method: 'OPTIONS' | 'GET', origin
   return {
     status: answer.statusCode,
     origin: answer.headers['access-control-allow-origin'],
+    exposed: answer.headers['access-control-expose-headers'],
     names: answer.headers['access-control-allow-headers'],
   };
 }
 
 it('pages of the origins that were named may ask from a browser, and no others', async () => {
-  expect(await ask([OURS], 'OPTIONS', OURS)).toEqual({ status: 204, origin: OURS, names: 'authorization, x-stainless-os' });
-  expect(await ask([OURS], 'GET', OURS)).toMatchObject({ status: 200, origin: OURS });
+  expect(await ask([OURS], 'OPTIONS', OURS)).toEqual({ status: 204, origin: OURS, exposed: '*', names: 'authorization, x-stainless-os' });
+  expect(await ask([OURS], 'GET', OURS)).toMatchObject({ status: 200, origin: OURS, exposed: '*' });
   expect(await ask(['*'], 'GET', 'null')).toMatchObject({ origin: 'null' });
   expect((await ask([OURS], 'GET', 'https://elsewhere.example')).origin).toBeUndefined();
   expect(await ask([], 'OPTIONS', OURS)).toMatchObject({ status: 404, origin: undefined });

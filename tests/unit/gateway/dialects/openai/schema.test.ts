@@ -10,7 +10,12 @@ import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts'
 const minimal = { model: 'tiny', messages: [{ role: 'user', content: 'hi' }] };
 const TOOL = { type: 'function', function: { name: 'f', parameters: { type: 'object', properties: { a: { type: 'integer' } } } } };
 const schemaFormat = (schema: unknown) => ({ type: 'json_schema', json_schema: { name: 's', schema, strict: true } });
-const parse = (body: unknown): ChatRequest => parseChatRequest(body, () => 4711);
+const ignoredIn = (body: unknown): readonly string[] => parseChatRequest(body, () => 4711).ignored;
+
+function parse(body: unknown): Omit<ChatRequest, 'ignored'> {
+  const { ignored: _ignored, ...request } = parseChatRequest(body, () => 4711);
+  return request;
+}
 
 function refusal(body: unknown): { message: string; param: string | null; code: string | null } {
   try {
@@ -93,7 +98,7 @@ describe('a chat request', () => {
     const named = [{ role: 'user', content: 'hi', name: 'Ann' }];
     expect(parse({ ...minimal, ...nothing, messages: named })).toEqual(parse(minimal));
     expect(parse({ ...minimal, ...hints })).toEqual(parse(minimal));
-    expect(refusal({ ...minimal, top_q: null })).toMatchObject({ code: 'unknown_parameter', param: 'top_q' });
+    expect(ignoredIn({ ...minimal, ...nothing, top_q: null })).toEqual([]);
   });
 
   it('was refused for ordinary tools, whose schemas say what no grammar can', () => {
@@ -128,9 +133,9 @@ describe('a chat request', () => {
     const plain = parse({ ...minimal, messages: [answer, user] });
     expect(parse({ ...minimal, messages: [dumped, user] })).toEqual(plain);
     expect(parse({ ...minimal, messages: [{ ...dumped, annotations: [] }, user] })).toEqual(plain);
-    for (const said of [{ annotations: [{}] }, { audio: { id: 'a' } }, { function_call: { name: 'f', arguments: '{}' } }])
+    for (const said of [{ audio: { id: 'a' } }, { function_call: { name: 'f', arguments: '{}' } }])
       expect(refusal({ ...minimal, messages: [{ ...answer, ...said }] })).toMatchObject({
-        code: 'unsupported_value',
+        code: 'unsupported_parameter',
         param: `messages[0].${Object.keys(said)[0]}`,
       });
   });
@@ -140,9 +145,6 @@ describe('a chat request', () => {
     const history = (more: object): object => ({ ...minimal, messages: [{ role: 'assistant', tool_calls: [call], ...more }, { role: 'tool', tool_call_id: 'c', content: '3' }] }); // prettier-ignore
     const fields = { refusal: null, reasoning_content: 'one' };
     expect(parse(history({ provider_specific_fields: fields }))).toEqual(parse(history({})));
-    expect(refusal(history({ provider_specific_fields: { refusal: 'No.' } }))).toMatchObject({
-      param: 'messages[0].provider_specific_fields.refusal',
-    });
   });
 
   it('was refused for the nulls that Hugging Face’s client writes into the calls that it hands back', () => {
@@ -190,7 +192,6 @@ describe('a chat request', () => {
     expect(refusal({ ...minimal, reasoning_effort: 'high', chat_template_kwargs: { enable_thinking: false } })).toMatchObject({
       param: 'chat_template_kwargs.enable_thinking',
     });
-    expect(refusal({ ...minimal, chat_template_kwargs: { tone: 'kind' } })).toMatchObject({ param: 'chat_template_kwargs.tone' });
   });
 
   it('was refused for the thoughts that clients hand back', () => {
@@ -237,8 +238,7 @@ describe('a chat request', () => {
     ['no messages', { model: 'tiny' }, 'messages', 'missing_required_parameter', /messages/],
     ['empty messages', { ...minimal, messages: [] }, 'messages', 'invalid_value', /messages/],
     ['a model that is a number', { ...minimal, model: 3 }, 'model', 'invalid_type', /expected string/],
-    ['a field that nobody knows', { ...minimal, top_q: 1 }, 'top_q', 'unknown_parameter', /Unknown parameter: 'top_q'/],
-    ['functions of the old kind', { ...minimal, functions: [] }, 'functions', 'unsupported_parameter', /not supported/],
+    ['functions of the old kind', { ...minimal, functions: [{ name: 'f' }] }, 'functions', 'unsupported_parameter', /not supported/],
     ['a choice among no tools', { ...minimal, tool_choice: 'required' }, 'tool_choice', 'invalid_value', /needs 'tools'/],
     [
       'a choice of a tool that is not there',
@@ -248,7 +248,7 @@ describe('a chat request', () => {
       /'g'/,
     ],
     ['two tools of one name', { ...minimal, tools: [TOOL, TOOL] }, 'tools[1].function.name', 'invalid_value', /another tool/],
-    ['a tool of another kind', { ...minimal, tools: [{ type: 'web_search' }] }, 'tools[0].type', 'invalid_value', /function/],
+    ['a tool of another kind', { ...minimal, tools: [{ type: 'file_search' }] }, 'tools[0].type', 'invalid_value', /function/],
     [
       'a schema that cannot be enforced',
       { ...minimal, response_format: schemaFormat({ type: 'array', uniqueItems: true }) },
@@ -271,7 +271,6 @@ describe('a chat request', () => {
       'invalid_schema',
       /cannot be enforced/,
     ],
-    ['alternatives without log probabilities', { ...minimal, top_logprobs: 2 }, 'top_logprobs', 'invalid_value', /logprobs/],
     ['too many choices', { ...minimal, n: 129 }, 'n', 'invalid_value', /n/],
     ['a penalty out of range', { ...minimal, frequency_penalty: 3 }, 'frequency_penalty', 'invalid_value', /frequency/],
     ['a bias on a word', { ...minimal, logit_bias: { word: 1 } }, 'logit_bias.word', 'invalid_value', /logit_bias/],
@@ -285,30 +284,8 @@ describe('a chat request', () => {
     ['a temperature above 2', { ...minimal, temperature: 2.5 }, 'temperature', 'invalid_value', /temperature/],
     ['a temperature in words', { ...minimal, temperature: 'hot' }, 'temperature', 'invalid_type', /expected number/],
     ['no tokens', { ...minimal, max_tokens: 0 }, 'max_tokens', 'invalid_value', /max_tokens/],
-    [
-      'two limits that differ',
-      { ...minimal, max_tokens: 1, max_completion_tokens: 2 },
-      'max_tokens',
-      'invalid_value',
-      /max_completion_tokens/,
-    ],
     ['33 stop strings', { ...minimal, stop: Array(33).fill('a') }, 'stop', 'invalid_value', /expected at most 32 items/],
-    ['an empty stop string', { ...minimal, stop: ['a', ''] }, 'stop[1]', 'invalid_value', /stop\[1\]/],
     ['half a character to stop at', { ...minimal, stop: '\ud83d' }, 'stop', 'invalid_value', /Unicode/],
-    [
-      'stream options without a stream',
-      { ...minimal, stream_options: { include_usage: true } },
-      'stream_options',
-      'invalid_value',
-      /'stream' is true/,
-    ],
-    [
-      'a stream option that nobody knows',
-      { ...minimal, stream: true, stream_options: { usage: 1 } },
-      'stream_options.usage',
-      'unknown_parameter',
-      /Unknown/,
-    ],
     [
       'a role that does not exist',
       { ...minimal, messages: [{ role: 'robot', content: 'x' }] },
@@ -332,14 +309,6 @@ describe('a chat request', () => {
     ],
     ['a number for content', user(5), 'messages[0].content', 'invalid_value', /a string or a list/],
     ['a picture', user([{ type: 'text', text: 'a' }, { type: 'image_url', image_url: { url: 'x' } }]), 'messages[0].content[1].type', 'invalid_value', /supported: "text"/], // prettier-ignore
-    [
-      'a text part with more in it',
-      user([{ type: 'text', text: 'a', cache: 1 }]),
-      'messages[0].content[0].cache',
-      'unknown_parameter',
-      /Unknown/,
-    ],
-    ['a metadata value that is no text', { ...minimal, metadata: { a: 1 } }, 'metadata.a', 'invalid_type', /metadata\.a/],
   ];
 
   it.each(wrong)('with %s is refused by the name of its field', (_what, body, param, code, message) => {
@@ -348,13 +317,13 @@ describe('a chat request', () => {
     expect(error.message).toMatch(message);
   });
 
-  it('is refused, whatever its extra field is called', () => {
+  it('ignores and reports an extra field, whatever it is called', () => {
     fc.assert(
       fc.property(fc.string({ minLength: 1, maxLength: 200 }), fc.jsonValue(), (key, value) => {
         fc.pre(!Object.hasOwn(parsedKeys, key));
         const body = Object.fromEntries([...Object.entries(minimal), [key, value]]);
-        const error = refusal(body);
-        expect(error.param).toBe(key.slice(0, 100));
+        expect(parse(body)).toEqual(parse(minimal));
+        expect(ignoredIn(body)).toEqual(value === null ? [] : [key]);
       }),
       { numRuns: 500, seed: 20260104 },
     );

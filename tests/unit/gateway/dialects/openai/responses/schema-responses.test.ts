@@ -79,16 +79,7 @@ it.each([
 });
 
 it.each([
-  [
-    { type: 'computer_call', id: 'cu_1' },
-    'type',
-    /supported: "message", "function_call", "function_call_output", "reasoning", "item_reference"\.$/,
-  ],
-  [
-    { type: 'reasoning', id: 'rs_1', summary: [], encrypted_content: 'x' },
-    'encrypted_content',
-    /created by another server, and only that server can read it\.$/,
-  ],
+  [{ type: 'computer_call', id: 'cu_1' }, 'type', /supported: "message", "function_call", "custom_tool_call", .*"item_reference"/],
   [{ type: 'function_call', name: 'f', arguments: '{}' }, 'call_id', /^Missing required parameter/],
 ])('an item that cannot be taken was refused for being no message: %j', (item, param, message) => {
   const parse = (): unknown => parseResponsesRequest({ model: 'tiny', input: [{ role: 'user', content: 'one' }, item] }, () => 1);
@@ -145,10 +136,13 @@ it('a call to a tool in a namespace is one of that tool when it comes back', () 
   expect(chat.request.messages?.[1]?.toolCalls).toEqual([{ id: 'c', name: 'goals__create', arguments: '{}' }]);
 });
 
-it('Codex’s search of the web, which it brings along by itself, was refused without a word of what to do', () => {
-  const tools = [...CODEX.tools, { type: 'web_search', external_web_access: false }];
-  const refused = expect.objectContaining({ path: 'tools[2].type', message: expect.stringMatching(/disable them in the client\.$/) as unknown }); // prettier-ignore
-  expect(() => parseResponsesRequest({ ...CODEX, tools }, () => 1)).toThrow(refused);
+it('skips the web search that Codex offers by default, and refuses tools that the grid would have to run', () => {
+  const parse = (tool: object): ReturnType<typeof parseResponsesRequest> =>
+    parseResponsesRequest({ ...CODEX, tools: [tool, ...CODEX.tools] }, () => 1);
+  const { chat, ignored } = parse({ type: 'web_search', external_web_access: false });
+  expect(chat.request.toolUse?.tools).toHaveLength(3);
+  expect(ignored).toEqual(['prompt_cache_key', 'client_metadata', 'tools[].type=web_search']);
+  expect(() => parse({ type: 'mcp', server_label: 'a' })).toThrow(expect.objectContaining({ path: 'tools[0].type' }));
   const untyped = [{ name: 'f' }];
   expect(() => parseResponsesRequest({ ...CODEX, tools: untyped }, () => 1)).toThrow(/^Missing required parameter: 'tools\[0\]\.type'\.$/);
 });
@@ -161,11 +155,11 @@ it('a tool in a namespace that is wrong is named where it stands', () => {
   const strict = { name: 'x', strict: true, parameters: { type: 'object', patternProperties: { a: {} } } };
   expect(() => parse(strict)).toThrow(expect.objectContaining({ path: expect.stringMatching(/^tools\[2\]\.tools\[0\]\.parameters/) }));
   expect(() => parse({ name: 'x y' })).toThrow(expect.objectContaining({ path: 'tools[2].tools[0].name' }));
-  expect(() => parse({ name: 'x'.repeat(59) })).toThrow("'tools[2].name': has more than 64 characters with '__' and the name");
-  expect(() => parse({ name: 'x'.repeat(58) })).not.toThrow();
+  expect(() => parse({ name: 'x'.repeat(195) })).toThrow("'tools[2].name': has more than 200 characters with '__' and the name");
+  expect(() => parse({ name: 'x'.repeat(194) })).not.toThrow();
 });
 
-it('thoughts that come back as encrypted_content alone are still known; what another server has locked is refused', () => {
+it('thoughts that come back as encrypted_content alone are still known; what another server has encrypted is ignored', () => {
   const thought = (encoded: string): unknown => {
     const input = [{ role: 'user', content: 'one' }, { type: 'reasoning', id: 'rs_1', summary: [], encrypted_content: encoded }, { role: 'assistant', content: 'two' }]; // prettier-ignore
     return parseResponsesRequest({ model: 'tiny', input }, () => 1).chat.request.messages?.[1];
@@ -173,5 +167,5 @@ it('thoughts that come back as encrypted_content alone are still known; what ano
   expect(thought(encodeThoughts('Hm – first …'))).toEqual({ role: 'assistant', content: 'two', thoughts: 'Hm – first …' });
   // Servers that lock nothing say so with an empty text.
   expect(thought('')).toEqual({ role: 'assistant', content: 'two' });
-  expect(() => thought('gAAAAABo')).toThrow(expect.objectContaining({ path: 'input[1].encrypted_content' }));
+  expect(thought('gAAAAABo')).toEqual({ role: 'assistant', content: 'two' });
 });

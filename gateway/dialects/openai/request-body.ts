@@ -1,0 +1,85 @@
+import type { z } from 'zod';
+
+import { BadChatRequest } from './errors.ts';
+import { givenFields } from './given-fields.ts';
+import { badChatRequest, paramOf } from './schema-errors.ts';
+import { unknownFieldFilter } from './unknown-fields.ts';
+
+/**
+ * Parses the body of every OpenAI endpoint. Clients add their own fields and those of other servers, so an unknown field is ignored and
+ * reported. It is refused only if the response would be wrong without it.
+ */
+
+/** More than fit into the response header. A request can have millions. */
+const MAX_REPORTED = 500;
+
+const USE_TOOLS = "Use 'tools' and 'tool_calls'.";
+const USE_FORMAT = "Use 'response_format' with a JSON Schema.";
+const NO_EXPIRY = 'Files do not expire; delete them with DELETE /v1/files/ID.';
+const NO_AUDIO = 'The grid serves no audio.';
+const OWN_TEMPLATE = "The grid applies the model's own chat template; send a prompt of your own to /v1/completions.";
+
+/** Fields of OpenAI, llama.cpp, vLLM and Ollama that cannot be ignored, with what to do instead. */
+const REFUSED = new Map([
+  ['functions', USE_TOOLS],
+  ['messages[].function_call', USE_TOOLS],
+  ['audio', NO_AUDIO],
+  ['messages[].audio', NO_AUDIO],
+  ['messages[].images', "Send images as content parts of the type 'image_url'."],
+  ['moderation', 'The grid does not moderate content.'],
+  ...['grammar', 'json_schema', 'structured_outputs', 'guided_json', 'guided_regex', 'guided_choice', 'guided_grammar'].map(
+    (name) => [name, USE_FORMAT] as const,
+  ),
+  ['chat_template', OWN_TEMPLATE],
+  ['continue_final_message', OWN_TEMPLATE],
+  ['conversation', "This grid does not store conversations: set 'previous_response_id', or send the whole conversation."],
+  ['output_expires_after', NO_EXPIRY],
+]);
+
+export interface ParsedBody<T> {
+  readonly data: T;
+  /** Paths without indices, such as `messages[].id`. The endpoint adds the known fields that have no effect in this request. */
+  readonly ignored: string[];
+}
+
+/** Null, false, and empty strings, lists and objects ask for nothing. */
+function isEmpty(value: unknown): boolean {
+  return typeof value === 'object' && value !== null ? Object.keys(value).length === 0 : !value;
+}
+
+/**
+ * @param alsoRefused the endpoint's own additions to `REFUSED`
+ * @returns a parser that throws BadChatRequest, naming the first field that is invalid or refused
+ */
+export function bodyParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$strict>>(
+  schema: S,
+  alsoRefused: Readonly<Record<string, string>> = {},
+): (body: unknown) => ParsedBody<z.output<S>> {
+  const refused = new Map([...REFUSED, ...Object.entries(alsoRefused)]);
+  const withoutUnknown = unknownFieldFilter(schema);
+  const parse = givenFields(schema);
+  return (body) => {
+    const ignored = new Set<string>();
+    const known = withoutUnknown(body, (path, value) => {
+      if (value === null || value === undefined) return;
+      const name = path.map((part, depth) => (typeof part === 'number' ? '[]' : depth === 0 ? part : `.${part}`)).join('');
+      const advice = refused.get(name);
+      if (advice !== undefined && !isEmpty(value)) throw unsupportedParameter(paramOf(path), advice);
+      if (ignored.size < MAX_REPORTED) ignored.add(name);
+    });
+    const parsed = parse(known);
+    if (!parsed.success) throw badChatRequest(known, parsed.error.issues);
+    return { data: parsed.data, ignored: [...ignored] };
+  };
+}
+
+function unsupportedParameter(param: string, advice: string): BadChatRequest {
+  return new BadChatRequest('unsupported_parameter', param, `Unsupported parameter: '${param}' is not supported by this grid. ${advice}`);
+}
+
+/** The fields of an upload besides its file and purpose. @throws BadChatRequest */
+export function ignoredParts(names: readonly string[]): readonly string[] {
+  const expiry = names.find((name) => name.startsWith('expires_after'));
+  if (expiry !== undefined) throw unsupportedParameter(paramOf([expiry]), NO_EXPIRY);
+  return names;
+}

@@ -1,0 +1,98 @@
+import { z } from 'zod';
+
+import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
+
+import { InputGrammar } from '../custom-tools.ts';
+import { Description, JsonSchema, optional } from '../schema-parts.ts';
+import { Mode, SkippedTool } from '../schema-tools.ts';
+import { Name } from './conversation-items.ts';
+import { qualified } from './tool-namespaces.ts';
+
+/** The tools of a Responses request, and their translation into those of a chat request. */
+
+const Callable = z.discriminatedUnion('type', [
+  z.strictObject({
+    type: z.literal('function'),
+    name: Name,
+    description: optional(Description),
+    parameters: optional(JsonSchema),
+    strict: optional(z.boolean()),
+  }),
+  z.strictObject({
+    type: z.literal('custom'),
+    name: Name,
+    description: optional(Description),
+    format: optional(
+      z.discriminatedUnion('type', [
+        z.strictObject({ type: z.literal('text') }),
+        z.strictObject({ type: z.literal('grammar'), ...InputGrammar }),
+      ]),
+    ),
+  }),
+]);
+
+export const Tool = z.discriminatedUnion('type', [
+  ...Callable.options,
+  z
+    .strictObject({
+      type: z.literal('namespace'),
+      name: Name,
+      description: optional(Description),
+      tools: z.array(Callable).min(1).max(128),
+    })
+    .refine(({ name, tools }) => tools.every((tool) => qualified(tool.name, name).length <= MAX_TOOL_NAME), {
+      path: ['name'],
+      message: `has more than ${MAX_TOOL_NAME} characters with '__' and the name of one of its tools`,
+    }),
+  SkippedTool,
+]);
+
+const NamedTool = z.strictObject({ type: z.enum(['function', 'custom']), name: Name });
+export const Choice = z.union([
+  Mode,
+  z.discriminatedUnion('type', [
+    NamedTool,
+    z.strictObject({ type: z.literal('allowed_tools'), mode: Mode, tools: z.array(NamedTool).max(128) }),
+  ]),
+]);
+
+export interface PlacedTool {
+  /** Its place in the Responses request, for errors. */
+  readonly place: string;
+  /** The name that the model knows, and the namespace. */
+  readonly inNamespace?: readonly [name: string, namespace: string];
+  /** As a chat request has it. */
+  readonly tool: object;
+}
+
+function chatToolOf(tool: z.infer<typeof Callable>): object {
+  const { name, description } = tool;
+  if (tool.type === 'function')
+    return { type: 'function', function: { name, description, parameters: tool.parameters, strict: tool.strict } };
+  if (tool.format?.type !== 'grammar') return { type: 'custom', custom: { name, description } };
+  const { type, ...grammar } = tool.format;
+  return { type: 'custom', custom: { name, description, format: { type, grammar } } };
+}
+
+/** The model sees the description of a namespace once, with its first tool. */
+export function chatToolsOf(tools: readonly z.infer<typeof Tool>[]): PlacedTool[] {
+  return tools.flatMap((tool, at): PlacedTool[] => {
+    const place = `tools[${at}]`;
+    if (tool.type === 'function' || tool.type === 'custom') return [{ place, tool: chatToolOf(tool) }];
+    if (tool.type !== 'namespace') return [{ place, tool }];
+    return tool.tools.map((each, index) => {
+      const name = qualified(each.name, tool.name);
+      const description = [index === 0 ? tool.description : null, each.description]
+        .filter((text) => text != null && text !== '')
+        .join('\n\n');
+      return { place: `${place}.tools[${index}]`, inNamespace: [name, tool.name], tool: chatToolOf({ ...each, name, description }) };
+    });
+  });
+}
+
+export function chatChoiceOf(choice: z.infer<typeof Choice> | null | undefined): unknown {
+  const named = ({ type, name }: z.infer<typeof NamedTool>): object => ({ type, [type]: { name } });
+  if (choice == null || typeof choice === 'string') return choice;
+  if (choice.type !== 'allowed_tools') return named(choice);
+  return { type: choice.type, allowed_tools: { mode: choice.mode, tools: choice.tools.map(named) } };
+}

@@ -1,0 +1,142 @@
+import { z } from 'zod';
+
+import { MAX_TOOL_NAME, type ToolCall, type ToolChoice } from '#contract/inference/generation.ts';
+
+import { CUSTOM_PARAMETERS, customArguments, describeCustomTool, InputGrammar } from './custom-tools.ts';
+import { refuse } from './errors.ts';
+import { CallId, Description, JsonSchema, optional, Text } from './schema-parts.ts';
+
+/** The tools of a chat request, the choice among them, and earlier calls. */
+
+const ToolName = z
+  .string()
+  .regex(new RegExp(`^[\\w.-]{1,${MAX_TOOL_NAME}}$`), `must be 1 to ${MAX_TOOL_NAME} letters, digits, dots, dashes or underscores`);
+
+/** Built-in tools of OpenAI that clients such as Codex offer by default. The model works without them. */
+export const SkippedTool = z.looseObject({
+  type: z.enum([
+    'web_search', 'web_search_2025_08_26', 'web_search_preview', 'web_search_preview_2025_03_11', 'image_generation', 'tool_search', 'local_shell',
+  ]),
+}); // prettier-ignore
+
+export const Tool = z.discriminatedUnion('type', [
+  z.strictObject({
+    type: z.literal('function'),
+    function: z.strictObject({
+      name: ToolName,
+      description: optional(Description),
+      parameters: optional(JsonSchema),
+      strict: optional(z.boolean()),
+    }),
+  }),
+  z.strictObject({
+    type: z.literal('custom'),
+    custom: z.strictObject({
+      name: ToolName,
+      description: optional(Description),
+      format: optional(
+        z.discriminatedUnion('type', [
+          z.strictObject({ type: z.literal('text') }),
+          z.strictObject({ type: z.literal('grammar'), grammar: z.strictObject(InputGrammar) }),
+        ]),
+      ),
+    }),
+  }),
+  SkippedTool,
+]);
+
+const Named = z.strictObject({ name: ToolName });
+const NamedTool = z.discriminatedUnion('type', [
+  z.strictObject({ type: z.literal('function'), function: Named }),
+  z.strictObject({ type: z.literal('custom'), custom: Named }),
+]);
+/** `any` is Mistral's name for `required`. */
+export const Mode = z.enum(['auto', 'none', 'required', 'any']);
+export const Choice = z.union([
+  Mode,
+  z.discriminatedUnion('type', [
+    ...NamedTool.options,
+    z.strictObject({ type: z.literal('allowed_tools'), allowed_tools: z.strictObject({ mode: Mode, tools: z.array(NamedTool).max(128) }) }),
+  ]),
+]);
+
+/** Ollama's clients send arguments as an object, and a streamed call without arguments is collected as an empty string. */
+export const Arguments = z
+  .union([Text, JsonSchema])
+  .nullish()
+  .transform((given) =>
+    typeof given === 'string' && given.trim() !== '' ? given : JSON.stringify(typeof given === 'string' ? {} : (given ?? {})),
+  );
+
+export const Call = z.discriminatedUnion('type', [
+  z.strictObject({ id: CallId, type: optional(z.literal('function')), function: z.strictObject({ name: ToolName, arguments: Arguments }) }),
+  z.strictObject({ id: CallId, type: z.literal('custom'), custom: z.strictObject({ name: ToolName, input: Text }) }),
+]);
+
+export function callOf(call: z.infer<typeof Call>): ToolCall {
+  if (call.type === 'custom') return { id: call.id, name: call.custom.name, arguments: customArguments(call.custom.input) };
+  return { id: call.id, ...call.function };
+}
+
+export interface OfferedTool {
+  /** Its place in the request, such as `tools[2].function`. */
+  readonly param: string;
+  readonly name: string;
+  readonly description: string | null | undefined;
+  readonly parameters: object;
+  readonly isStrict: boolean;
+  readonly isCustom: boolean;
+}
+
+const NO_PARAMETERS = { type: 'object', properties: {}, additionalProperties: false };
+
+function offeredOf(tool: z.infer<typeof Tool>, index: number, ignored: string[]): OfferedTool[] {
+  if (tool.type === 'function') {
+    const { name, description, parameters, strict } = tool.function;
+    const param = `tools[${index}].function`;
+    return [{ param, name, description, parameters: parameters ?? NO_PARAMETERS, isStrict: strict === true, isCustom: false }];
+  }
+  if (tool.type === 'custom') {
+    const { name, format } = tool.custom;
+    const description = describeCustomTool(tool.custom.description, format?.type === 'grammar' ? format.grammar : undefined);
+    return [{ param: `tools[${index}].custom`, name, description, parameters: CUSTOM_PARAMETERS, isStrict: false, isCustom: true }];
+  }
+  ignored.push(`tools[].type=${tool.type}`);
+  return [];
+}
+
+const nameOf = (tool: z.infer<typeof NamedTool>): string => (tool.type === 'custom' ? tool.custom : tool.function).name;
+const modeOf = (mode: z.infer<typeof Mode>): ToolChoice => (mode === 'any' ? 'required' : mode);
+
+interface ToolFields {
+  readonly tools?: readonly z.infer<typeof Tool>[] | null | undefined;
+  readonly tool_choice?: z.infer<typeof Choice> | null | undefined;
+  readonly parallel_tool_calls?: boolean | null | undefined;
+}
+
+/**
+ * The tools that the model is offered, and the choice among them.
+ *
+ * @param ignored receives the fields that have no effect
+ * @throws BadChatRequest
+ */
+export function toolsOf(body: ToolFields, ignored: string[]): { tools: OfferedTool[]; choice: ToolChoice } {
+  let tools = (body.tools ?? []).flatMap((tool, index) => offeredOf(tool, index, ignored));
+  const twice = tools.find(({ name }, index) => tools.findIndex((other) => other.name === name) !== index);
+  if (twice !== undefined) refuse(`${twice.param}.name`, 'is the name of another tool too');
+  const checked = (name: string): string =>
+    tools.some((tool) => tool.name === name) ? name : refuse('tool_choice', `'${name}' is not among the tools`);
+  const given = body.tool_choice ?? 'auto';
+  let choice: ToolChoice;
+  if (typeof given === 'string') choice = modeOf(given);
+  else if (given.type === 'allowed_tools') {
+    const allowed = given.allowed_tools.tools.map((tool) => checked(nameOf(tool)));
+    tools = tools.filter(({ name }) => allowed.includes(name));
+    choice = modeOf(given.allowed_tools.mode);
+  } else choice = { name: checked(nameOf(given)) };
+  if (tools.length > 0) return { tools, choice };
+  if (choice === 'required') refuse('tool_choice', "needs 'tools'");
+  if (body.tool_choice != null) ignored.push('tool_choice');
+  if (body.parallel_tool_calls != null) ignored.push('parallel_tool_calls');
+  return { tools, choice };
+}
