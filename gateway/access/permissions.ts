@@ -36,8 +36,8 @@ const MODEL_CALLS = [
   'POST /v1/rerank',
   'POST /v1/messages',
   'POST /v1/messages/count_tokens',
-  'POST /tokenize',
-  'POST /detokenize',
+  'POST /v1/tokenize',
+  'POST /v1/detokenize',
 ];
 
 const SOCKET_READS = ['jobs', 'devices', 'watch', 'unwatch', 'shard', 'why'].map((event) => `socket ${event}`);

@@ -29,14 +29,14 @@ export const ACCESS = {
  * `colleague` gets. So does `inference`, except that it sees no files and batches of other keys.
  */
 export const OPEN_TO = {
-  inference: /^\w+ \/(v1\/|(de)?tokenize$|api\/(whoami|sign-out|receipts\/:id)$)/,
+  inference: /^\w+ \/(v1\/|api\/(whoami|sign-out|receipts\/:id)$)/,
   viewer:
     /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|log|receipts|cluster|devices|models(\/:name\/settings)?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why)$/,
 } as const;
 
 /** The rows that leave no entry in the audit log. */
 export const UNAUDITED =
-  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|(de)?tokenize$|api\/sign-in\/oidc)|^(jobs|devices|watch|unwatch|shard|why)$/;
+  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/oidc)|^(jobs|devices|watch|unwatch|shard|why)$/;
 
 export interface Row {
   readonly access: keyof typeof ACCESS;

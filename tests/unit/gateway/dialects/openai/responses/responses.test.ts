@@ -47,7 +47,8 @@ async function endpointWith(say: (sink: GenerationSink) => void, tokensPerMinute
 it.each([false, true])(
   'an answer that its machine has made up is answered, and cannot be referred to: it ended the coordinator (stream: %s)',
   async (stream) => {
-    const name = 'x'.repeat(150);
+    // Half of a character, which no request may have in a name.
+    const name = String.raw`x\ud800`;
     const ask = await endpointWith((sink) => {
       sink.started('device');
       sink.text(`<tool_call>\n{"name": "${name}", "arguments": {}}\n</tool_call>`, 5, []);
