@@ -5,6 +5,7 @@ import { expect, it } from 'vitest';
 
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
 import { GGUF_LIMITS } from '#contract/gguf/gguf-frame.ts';
+import { MAX_IMAGE_BYTES, MAX_IMAGE_PIXELS, MAX_IMAGES } from '#contract/inference/chat-image.ts';
 import { MAX_TEXT_LENGTH, MOST_SCHEMA, MOST_STOPS } from '#contract/inference/generation.ts';
 import { MAX_KERNEL_BYTES } from '#contract/jobs/gpu-kernel.ts';
 import { MAX_NEEDS } from '#contract/jobs/job-spec.ts';
@@ -59,6 +60,9 @@ const LIMITS = {
   'line of a batch': MAX_BATCH_LINE_BYTES,
   'completion request, as the model receives it': MOST_BYTES,
   'characters of a message, prompt or document': MAX_TEXT_LENGTH,
+  'images of a request': MAX_IMAGES,
+  'image files of a request, together': MAX_IMAGE_BYTES,
+  "pixels of a request's images, together": MAX_IMAGE_PIXELS,
   'choices of a text completion, over all prompts': MAX_CHOICES_PER_REQUEST,
   'stop sequences': MOST_STOPS,
   'characters of a JSON schema': MOST_SCHEMA,

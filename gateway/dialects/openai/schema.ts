@@ -31,6 +31,7 @@ import {
 } from './schema-parts.ts';
 import { ThinkingFields, thinkingOf, ThoughtFields, thoughtsOf } from './schema-thinking.ts';
 import { Call, callOf, Choice, type OfferedTool, Tool, toolsOf } from './schema-tools.ts';
+import { BadImage, ImageReader, joinParts } from '#gateway/inference/images.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
 import { tierOf } from './service-tier.ts';
 
@@ -38,6 +39,8 @@ import { tierOf } from './service-tier.ts';
 
 const TextPart = z.strictObject({ type: z.literal('text'), text: Text });
 const Content = z.union([Text, z.array(TextPart).max(1000)]).nullable();
+const ImagePart = z.strictObject({ type: z.literal('image_url'), image_url: z.union([z.string(), z.strictObject({ url: z.string() })]) });
+const MixedContent = z.union([Text, z.array(z.discriminatedUnion('type', [TextPart, ImagePart])).max(1000)]).nullable();
 
 const AssistantFields = { tool_calls: optional(z.array(Call).max(128)), ...ThoughtFields };
 const AssistantPart = z.discriminatedUnion('type', [
@@ -48,13 +51,14 @@ const AssistantPart = z.discriminatedUnion('type', [
 ]);
 
 const Message = z.discriminatedUnion('role', [
-  z.strictObject({ role: z.enum(['system', 'developer', 'user']), content: Content }),
+  z.strictObject({ role: z.enum(['system', 'developer']), content: Content }),
+  z.strictObject({ role: z.literal('user'), content: MixedContent }),
   z.strictObject({
     role: z.literal('assistant'),
     content: optional(z.union([Text, z.array(AssistantPart).max(1000)])),
     ...AssistantFields,
   }),
-  z.strictObject({ role: z.literal('tool'), content: Content, tool_call_id: CallId }),
+  z.strictObject({ role: z.literal('tool'), content: MixedContent, tool_call_id: CallId }),
 ]);
 
 export const Body = z.strictObject({
@@ -103,11 +107,30 @@ function textOf(content: z.infer<typeof Content> | null | undefined): string {
   return typeof content === 'string' ? content : content.map((part) => part.text).join('\n');
 }
 
-function messageOf(message: z.infer<typeof Message>, ignored: string[]): ChatMessage {
-  if (message.role === 'assistant') return assistantMessageOf(message, ignored);
-  const content = textOf(message.content);
-  if (message.role === 'tool') return { role: 'tool', content, toolCallId: message.tool_call_id };
-  return { role: message.role === 'developer' ? 'system' : message.role, content };
+/** @param at the message's index @throws BadChatRequest */
+function mixedContentOf(content: z.infer<typeof MixedContent>, at: number, images: ImageReader): Pick<ChatMessage, 'content' | 'images'> {
+  if (!Array.isArray(content)) return { content: content ?? '' };
+  try {
+    return joinParts(
+      content.map((part, index) => {
+        if (part.type === 'text') return part.text;
+        const url = typeof part.image_url === 'string' ? part.image_url : part.image_url.url;
+        return images.fromUrl(url, `messages[${at}].content[${index}].image_url`);
+      }),
+    );
+  } catch (error) {
+    throw error instanceof BadImage ? new BadChatRequest('invalid_image', error.path ?? '', error.message) : error;
+  }
+}
+
+function messagesOf({ messages }: Body, ignored: string[]): ChatMessage[] {
+  const images = new ImageReader();
+  return messages.map((message, at): ChatMessage => {
+    if (message.role === 'assistant') return assistantMessageOf(message, ignored);
+    if (message.role === 'user') return { role: 'user', ...mixedContentOf(message.content, at, images) };
+    if (message.role === 'tool') return { role: 'tool', ...mixedContentOf(message.content, at, images), toolCallId: message.tool_call_id };
+    return { role: 'system', content: textOf(message.content) };
+  });
 }
 
 function assistantMessageOf(message: Extract<z.infer<typeof Message>, { role: 'assistant' }>, ignored: string[]): ChatMessage {
@@ -239,7 +262,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number): ChatR
   );
   const calls = toolUse !== undefined && toolUse.choice !== 'none';
   const request: GenerationRequest = {
-    messages: withSchema(withOneSystem(data.messages.map((message) => messageOf(message, ignored))), data.response_format),
+    messages: withSchema(withOneSystem(messagesOf(data, ignored)), data.response_format),
     sampling: samplingOf(data, {
       maxTokens: data.max_completion_tokens ?? data.max_tokens ?? NO_TOKEN_LIMIT,
       logprobs: data.logprobs === true ? (data.top_logprobs ?? 0) : undefined,

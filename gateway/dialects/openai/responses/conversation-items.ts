@@ -9,7 +9,8 @@ import { unknownFieldFilter } from '../unknown-fields.ts';
 /** The items of a Responses API conversation: messages, function calls, their outputs, and reasoning. */
 
 const InputText = z.strictObject({ type: z.enum(['input_text', 'output_text', 'text']), text: Text });
-export const Content = z.union([Text, z.array(InputText).max(1_000)]);
+const InputImage = z.strictObject({ type: z.literal('input_image'), image_url: optional(z.string()) });
+export const Content = z.union([Text, z.array(z.discriminatedUnion('type', [InputText, InputImage])).max(1_000)]);
 /** Of a tool or a namespace. */
 export const Name = textWithin(1, MAX_TOOL_NAME);
 const Ids = { id: optional(textWithin(0, 200)), status: optional(textWithin(0, 40)) };

@@ -88,13 +88,18 @@ export interface ResponsesRequest extends ResponseForm {
   readonly added: KeptTurn | null;
 }
 
-function textOf(content: z.infer<typeof Content>): string {
-  return typeof content === 'string' ? content : content.map(({ text }) => text).join('\n');
+function chatContentOf(content: z.infer<typeof Content>): string | object[] {
+  if (typeof content === 'string') return content;
+  if (content.every((part) => part.type !== 'input_image')) return content.map(({ text }) => text).join('\n');
+  // An image that has only a `file_id` is refused like any other without a data URL.
+  return content.map((part) =>
+    part.type === 'input_image' ? { type: 'image_url', image_url: part.image_url ?? '' } : { type: 'text', text: part.text },
+  );
 }
 
 interface Turn {
   readonly role: string;
-  readonly content: string | null;
+  readonly content: string | object[] | null;
   tool_calls?: object[];
   readonly tool_call_id?: string;
   readonly reasoning_content?: string | undefined;
@@ -129,8 +134,8 @@ function messagesOf(items: readonly ConversationItem[], instructions: string | n
       if (last?.role === 'assistant' && thought.reasoning_content === undefined) last.tool_calls = [...(last.tool_calls ?? []), call];
       else messages.push({ role: 'assistant', content: null, tool_calls: [call], ...thought });
     } else if (item.type === 'function_call_output' || item.type === 'custom_tool_call_output') {
-      messages.push({ role: 'tool', content: textOf(item.output), tool_call_id: item.call_id });
-    } else messages.push({ role: item.role, content: textOf(item.content), ...(item.role === 'assistant' ? thought : {}) });
+      messages.push({ role: 'tool', content: chatContentOf(item.output), tool_call_id: item.call_id });
+    } else messages.push({ role: item.role, content: chatContentOf(item.content), ...(item.role === 'assistant' ? thought : {}) });
   }
   return messages;
 }

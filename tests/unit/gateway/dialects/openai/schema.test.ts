@@ -308,7 +308,7 @@ describe('a chat request', () => {
       /content/,
     ],
     ['a number for content', user(5), 'messages[0].content', 'invalid_value', /a string or a list/],
-    ['a picture', user([{ type: 'text', text: 'a' }, { type: 'image_url', image_url: { url: 'x' } }]), 'messages[0].content[1].type', 'invalid_value', /supported: "text"/], // prettier-ignore
+    ['a sound', user([{ type: 'text', text: 'a' }, { type: 'input_audio', input_audio: { data: 'x' } }]), 'messages[0].content[1].type', 'invalid_value', /supported: "text"/], // prettier-ignore
   ];
 
   it.each(wrong)('with %s is refused by the name of its field', (_what, body, param, code, message) => {
