@@ -43,7 +43,8 @@ export async function infillPrompt(http: HttpClient, prefix: string, suffix: str
     const marks = await Promise.all(names.map((name) => read(name, true)));
     if (marks.some((tokens) => tokens.length !== 1)) continue;
     const [, between = [], end = []] = marks;
-    return (await Promise.all([read(names[0], true, true), read(prefix, false), between, read(suffix, false), end])).flat();
+    const [begin, before, after] = await Promise.all([read(names[0], true, true), read(prefix, false), read(suffix, false)]);
+    return [...begin, ...before, ...between, ...after, ...end];
   }
   throw new ServedError('UNSUPPORTED', "it has no fill-in-the-middle tokens, which 'suffix' needs");
 }
