@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
+import { stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { randomFrom, randomWeights } from '#tests/support/gguf/random-weights.ts';
@@ -14,7 +14,7 @@ import { type Benchmark, rounded } from './benchmark.ts';
 /** Llama 3.1 8B with fewer layers: each of its two largest tensors has 1 GB. */
 const LLAMA_8B: Config = {
   architectures: ['LlamaForCausalLM'],
-  num_hidden_layers: 6,
+  num_hidden_layers: 3,
   hidden_size: 4_096,
   intermediate_size: 14_336,
   num_attention_heads: 32,
@@ -22,6 +22,7 @@ const LLAMA_8B: Config = {
   vocab_size: 128_256,
   max_position_embeddings: 8_192,
 };
+const BASELINE_BYTES = 256 * 1024 ** 2;
 const REPORT_PEAK = `process.on('exit', () => console.error('peak', process.resourceUsage().maxRSS))`;
 
 export const convert: Benchmark = {
@@ -36,12 +37,14 @@ export const convert: Benchmark = {
       writeTextFiles(folder, config, largeTokenizer());
       await writeFile(weights, weightFile(config));
 
-      note('hashing its weights, as the baseline');
+      const { size } = await stat(weights);
+
+      note('hashing the start of its weights, as the baseline');
       const hashStart = performance.now();
       const hash = createHash('sha256');
-      const stream = createReadStream(weights, { highWaterMark: 1024 ** 2 });
+      const stream = createReadStream(weights, { end: BASELINE_BYTES - 1, highWaterMark: 1024 ** 2 });
       for await (const chunk of stream) hash.update(chunk as Uint8Array);
-      const hashSeconds = (performance.now() - hashStart) / 1000;
+      const hashRate = stream.bytesRead / ((performance.now() - hashStart) / 1000);
 
       note('pulling it');
       const pullStart = performance.now();
@@ -50,17 +53,17 @@ export const convert: Benchmark = {
         CORPGRID_KEY: grid.adminKey,
         NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(REPORT_PEAK)}`,
       });
-      const pullSeconds = (performance.now() - pullStart) / 1000;
+      const pullRate = size / ((performance.now() - pullStart) / 1000);
       if (code !== 0) throw new Error(`the pull failed: ${stderr}`);
       const peakBytes = 1024 * Number(/^peak (\d+)$/m.exec(stderr)?.[1]);
       return {
         figures: {
-          modelMB: rounded(stream.bytesRead / 1e6),
+          modelMB: rounded(size / 1e6),
           peakMB: rounded(peakBytes / 1e6),
-          pullSeconds: rounded(pullSeconds),
-          hashSeconds: rounded(hashSeconds),
+          pullMBPerSecond: rounded(pullRate / 1e6),
+          hashMBPerSecond: rounded(hashRate / 1e6),
         },
-        ratios: { peakToModel: rounded(peakBytes / stream.bytesRead), pullToHash: rounded(pullSeconds / hashSeconds) },
+        ratios: { peakToModel: rounded(peakBytes / size), pullToHashRate: rounded(pullRate / hashRate) },
         targets: { peakMB: { atMost: 500 } },
         absent: {},
       };

@@ -46,7 +46,7 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
     const started = spawn(process.execPath, [...nodeFlags(args), path.join(ROOT, 'bin', 'corpgrid.ts'), ...args], {
       stdio: ['pipe', 'ignore', 'inherit'],
       // The token goes by environment, not by argument: arguments can be read by everybody on the machine.
-      env: { ...process.env, CORPGRID_TOKEN: token, CORPGRID_PIN: coordinator.tls?.pin ?? 'none' },
+      env: { ...process.env, HF_TOKEN: undefined, CORPGRID_TOKEN: token, CORPGRID_PIN: coordinator.tls?.pin ?? 'none' },
       // A process group of its own: Ctrl-C is for the coordinator, which ends its agent before itself.
       detached: process.platform !== 'win32',
     });
