@@ -1,10 +1,12 @@
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { stat, writeFile } from 'node:fs/promises';
+import { mkdtemp, rm, stat, writeFile } from 'node:fs/promises';
+import { createServer, type Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { randomFrom, randomWeights } from '#tests/support/gguf/random-weights.ts';
-import { startGrid } from '#tests/support/grid.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { type Config, encodeFloats, safetensorsHeader, tensorShapes, writeTextFiles } from '#tests/support/safetensors/model-folder.ts';
 import { byteAlphabet, PIPELINES, tokenizerJson } from '#tests/support/safetensors/tokenizers.ts';
@@ -26,11 +28,11 @@ const BASELINE_BYTES = 256 * 1024 ** 2;
 const REPORT_PEAK = `process.on('exit', () => console.error('peak', process.resourceUsage().maxRSS))`;
 
 export const convert: Benchmark = {
-  about: 'peak memory and time of `models pull FOLDER`, which converts safetensors to GGUF, uploads and stores the result',
+  about: 'peak memory and time of `models pull FOLDER`, which converts safetensors to GGUF and uploads the result',
   async run({ quick, note }) {
-    const grid = await startGrid();
+    const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-convert-'));
+    const sink = await startSink();
     try {
-      const folder = path.join(grid.folder, 'model');
       const weights = path.join(folder, 'model.safetensors');
       const config = quick ? { ...LLAMA_8B, hidden_size: 512, intermediate_size: 2_048 } : LLAMA_8B;
       note('writing the model');
@@ -48,13 +50,14 @@ export const convert: Benchmark = {
 
       note('pulling it');
       const pullStart = performance.now();
-      const { code, stderr } = await runCorpgrid(['models', 'pull', folder], {
-        CORPGRID_URL: grid.url,
-        CORPGRID_KEY: grid.adminKey,
+      const { code, stderr } = await runCorpgrid(['models', 'pull', folder, '--name', 'm', '--json'], {
+        CORPGRID_URL: sink.url,
+        CORPGRID_KEY: 'cg_bench',
         NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(REPORT_PEAK)}`,
       });
       const pullRate = size / ((performance.now() - pullStart) / 1000);
       if (code !== 0) throw new Error(`the pull failed: ${stderr}`);
+      if (sink.uploaded() < size) throw new Error('the model was not uploaded completely');
       const peakBytes = 1024 * Number(/^peak (\d+)$/m.exec(stderr)?.[1]);
       return {
         figures: {
@@ -68,10 +71,28 @@ export const convert: Benchmark = {
         absent: {},
       };
     } finally {
-      await grid.end();
+      sink.server.close();
+      await rm(folder, { recursive: true, force: true });
     }
   },
 };
+
+/** Answers the command like a grid and discards the upload, so that the figures are those of the command alone. */
+async function startSink(): Promise<{ server: Server; url: string; uploaded: () => number }> {
+  let uploaded = 0;
+  const responses: Record<string, unknown> = {};
+  const server = createServer((request, response) => {
+    request.on('data', (chunk: Buffer) => void (uploaded += chunk.length));
+    request.on('end', () => response.setHeader('content-type', 'application/json').end(JSON.stringify(responses[request.url ?? ''] ?? {})));
+  });
+  server.requestTimeout = 0;
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  responses['/api/whoami'] = { role: 'admin' };
+  responses['/api/objects'] = { state: 'missing', put: { method: 'PUT', url: `${url}/object`, headers: {} } };
+  responses['/api/models'] = [{ name: 'm' }];
+  return { server, url, uploaded: () => uploaded };
+}
 
 function* weightFile(config: Config): Generator<Uint8Array> {
   const shapes = tensorShapes(config);
