@@ -115,7 +115,8 @@ function translate(family: Family, config: Config): ModelConfig {
   const headSize = config.head_dim ?? family.headSize ?? width / heads;
   if (headSize % 2 !== 0 || headSize > 512) throw damaged(FILE, `a head has ${headSize} dimensions; that must be even and at most 512`);
   if (heads % keyValueHeads !== 0) throw damaged(FILE, 'num_attention_heads is not a multiple of num_key_value_heads');
-  if (!['silu', 'swish'].includes(config.hidden_act)) throw unsupported(FILE, `hidden_act: ${config.hidden_act} is not supported, silu is`);
+  if (!['silu', 'swish'].includes(config.hidden_act))
+    throw unsupported(FILE, `hidden_act: ${JSON.stringify(config.hidden_act)} is not supported, silu is`);
   if (architecture === 'qwen2' && headSize * heads !== width)
     throw unsupported(FILE, 'the engine does not support this head_dim for Qwen2');
   if (architecture === 'qwen3' && config.attention_bias) throw unsupported(FILE, 'the engine does not support attention_bias for Qwen3');

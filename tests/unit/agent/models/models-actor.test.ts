@@ -55,12 +55,18 @@ interface Scene {
   readonly models: ModelsRef;
   readonly told: string[];
   readonly logged: string[];
+  /** Of each engine that was started for a file. */
+  readonly engines: EngineEvents[];
   /** A model that the grid gives. */
   readonly given: { readonly model: string; readonly sha256: string; readonly file: ModelDelivery };
 }
 
-async function scene(offered: readonly (OfferedModel | OfferedUpstream)[], gpus = NO_GPUS, mayLoad = Promise.resolve()): Promise<Scene> {
-  const host = realHost();
+async function scene(
+  offered: readonly (OfferedModel | OfferedUpstream)[],
+  gpus = NO_GPUS,
+  mayLoad = Promise.resolve(),
+  host = realHost(),
+): Promise<Scene> {
   const bytes = encodeGguf(tinyLlama());
   const server = await serveFile(bytes);
   onTestFinished(() => server.close());
@@ -74,6 +80,7 @@ async function scene(offered: readonly (OfferedModel | OfferedUpstream)[], gpus 
   };
   const folder = await temporaryFolder('models');
   const told: string[] = [];
+  const engines: EngineEvents[] = [];
   const send = (message: FromAgent, taken?: () => void): void => {
     if (message.type === 'modelState')
       told.push(
@@ -81,6 +88,7 @@ async function scene(offered: readonly (OfferedModel | OfferedUpstream)[], gpus 
           message.state,
           ...(message.gpus ?? []),
           ...(message.sequences ? [`x${message.sequences}`] : []),
+          ...(message.state === 'loading' && message.receivedBytes ? [message.receivedBytes] : []),
           ...(message.cpuBytes ? ['offloaded'] : []),
         ].join(' '),
       );
@@ -95,7 +103,10 @@ async function scene(offered: readonly (OfferedModel | OfferedUpstream)[], gpus 
     restart: 'permanent',
     args: {
       host, offered, send, sequences: 1, gpus, log, isInUse: () => false, gridUrl: () => server.url,
-      engineFor: ({ sha256 }) => engine(sha256, [], mayLoad).engine,
+      engineFor: ({ sha256 }) => (events) => {
+        engines.push(events);
+        return engine(sha256, [], mayLoad).engine(events);
+      },
       files: (inUse) => new ModelFiles({ folder, quotaBytes: bytes.length, inUse }),
       signatory: { device: 'dev-0123456789', key: generateKeyPair() },
       logs: new GenerationLogs({ after: (ms, run) => host.scheduler.after(ms, run), send }),
@@ -110,7 +121,7 @@ async function scene(offered: readonly (OfferedModel | OfferedUpstream)[], gpus 
     chunks: { sha256: sha256Hex(chunks), size: chunks.length, bytes: chunks },
     contextSize: 64,
   } as const;
-  return { models, told, logged, given: { model: 'tiny', sha256: sha256Hex(bytes), file } };
+  return { models, told, logged, engines, given: { model: 'tiny', sha256: sha256Hex(bytes), file } };
 }
 
 it('a model that is asked for on other GPUs while it loads is reported where it lies', async () => {
@@ -247,4 +258,20 @@ it('a loaded model keeps the sequences that fitted, and reloads for other settin
   expect(await order({ kvCache: 'f16', sequences: 4, isFixed: true })).toBe('ready 1 x4 after 2 loads');
   expect(await order({ kvCache: 'q8_0', sequences: 4, isFixed: true })).toBe('ready 1 x4 after 3 loads');
   expect(await order(undefined)).toBe('ready 1 after 4 loads');
+});
+
+it('the progress of a load is reported at most twice a second', async () => {
+  let now = 0;
+  const host = realHost();
+  const loaded = Promise.withResolvers<void>();
+  const { models, told, given, engines } = await scene([], NO_GPUS, loaded.promise, { ...host, clock: { ...host.clock, now: () => now } });
+  models.load(given);
+  await waitUntil('the engine is started', () => engines.length > 0);
+  for (const share of [0.25, 0.5, 0.75, 1]) {
+    now += 300;
+    engines[0]?.onMessage({ type: 'loadProgress', share });
+  }
+  loaded.resolve();
+  await waitUntil('it is ready', () => told.includes('ready'));
+  expect(told.slice(-4)).toEqual(['loading', `loading ${given.file.size / 2}`, `loading ${given.file.size}`, 'ready']);
 });

@@ -89,7 +89,7 @@ describe('the conversion of a safetensors folder', () => {
     ['has the type I32', {}, rewrite(WEIGHTS, (text) => text.replace('"F32"', '"I32"'), 'latin1')],
     ['rope scaling longrope', { config: { rope_scaling: { rope_type: 'longrope' } } }],
     ['rope_scaling.factor: is missing', { config: { rope_scaling: { rope_type: 'yarn' } } }],
-    ['hidden_act: gelu', { config: { hidden_act: 'gelu' } }],
+    ['hidden_act: "gelu"', { config: { hidden_act: 'gelu' } }],
     ['hidden_size: is missing', {}, rewrite('config.json', (text) => text.replace('hidden_size', 'size'))],
     ['invalid JSON', {}, rewrite('config.json', (text) => text.slice(0, 50))],
     ['PEFT adapter', {}, (at) => renameSync(at('config.json'), at('adapter_config.json'))],
