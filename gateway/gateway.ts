@@ -13,9 +13,7 @@ import { GridError } from '#runtime/errors.ts';
 import { AuditLog } from './access/audit-log.ts';
 import { guardRoutes } from './access/guard-routes.ts';
 import type { GatewayArgs } from './context.ts';
-import { openAiError } from './dialects/openai/errors.ts';
-import { openaiRoutes } from './dialects/openai/routes.ts';
-import { resumeOpenAiStream } from './dialects/openai/stream-events.ts';
+import { dialectRoutes, resumeStream, sendDialectError } from './dialects/routes.ts';
 import { routedUrl } from './http/api-paths.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
 import { limitBodies, MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from './http/limits.ts';
@@ -113,7 +111,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   // All dialects share the rate limits and the resumable streams.
   const streams = new KeptStreams(args.host);
   app.addHook('onClose', async () => streams.close());
-  openaiRoutes(app, { args, admission: new AdmissionControl(args.services.store, args.host.clock), streams });
+  dialectRoutes(app, { args, admission: new AdmissionControl(args.services.store, args.host.clock), streams });
   await serveUi(app, args.uiFolder);
 
   await app.ready();
@@ -130,7 +128,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
       return port;
     },
     audience: people.audience,
-    revive: reviver(args, streams, resumeOpenAiStream),
+    revive: reviver(args, streams, resumeStream),
     async listen(host, wanted) {
       try {
         await app.listen({ host, port: wanted });
@@ -224,7 +222,6 @@ async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
     const address = request.url.split('?')[0] ?? '';
     const problem = new GridError('NOT_FOUND', `nothing answers ${request.method} ${address}`);
     if (!request.url.startsWith('/v1/')) return sendProblem(reply, request, problem);
-    const { status, body } = openAiError(problem, request.id);
-    return reply.code(status).send(body);
+    return sendDialectError(reply, problem);
   });
 }

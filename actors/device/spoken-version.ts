@@ -154,8 +154,9 @@ export function receiptInItsWords(request: GenerationRequest, features: Readonly
 }
 
 /** Whether the task is one of the tokenizer that the agent does not know. */
-export function lacksTokenizer({ kind }: ModelTask, features: ReadonlySet<string>): boolean {
-  return (kind === 'tokenize' || kind === 'detokenize') && !features.has(TOKENIZER);
+export function lacksTokenizer(task: ModelTask, features: ReadonlySet<string>): boolean {
+  if (task.kind === 'tokenize-prompt') return !features.has(TOKENIZER) || inItsWords(task.request, features) === null;
+  return (task.kind === 'tokenize' || task.kind === 'detokenize') && !features.has(TOKENIZER);
 }
 
 /** A task as an agent can read it: an older auditor looks at the tokens alone. */

@@ -138,6 +138,7 @@ export function mostValues(work: Work): number {
     case 'rerank':
       return task.documents.length;
     case 'tokenize':
+    case 'tokenize-prompt':
     case 'detokenize':
       return 1;
     case 'score':

@@ -268,6 +268,8 @@ export const ModelTask = z.discriminatedUnion('kind', [
   /** One vector for each input, of unit length. */
   z.strictObject({ kind: z.literal('embedding'), inputs: z.array(Input).min(1).max(2048) }),
   ...TokenizerTask.options,
+  /** The tokens of the prompt that the request would get, even if they exceed the context. Only for agents with the feature `tokenizer`. */
+  z.strictObject({ kind: z.literal('tokenize-prompt'), request: GenerationRequest.omit({ resume: true }) }),
   /** One score for each document, higher is better. */
   z.strictObject({ kind: z.literal('rerank'), query: Text, documents: z.array(Text).min(1).max(2048) }),
   /** Teacher-forced: one prefill over prompt and `tokens`; for each token its log-probability and its gap to the likeliest one. */
@@ -334,7 +336,7 @@ export const ValuesMessage = z.strictObject({
   vectors: z.array(Bytes).max(2048).optional(),
   /** rerank. */
   scores: z.array(z.number()).max(2048).optional(),
-  /** tokenize. */
+  /** tokenize, tokenize-prompt. */
   tokens: tokenList(0, MAX_TOKENIZED).optional(),
   /** detokenize. */
   text: Text.optional(),

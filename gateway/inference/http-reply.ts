@@ -14,14 +14,16 @@ export interface Whole {
 /** The headers that tell a refused client when to retry. */
 export function retryHeaders(error: unknown, status: number): Record<string, string> {
   if (error instanceof RateLimited) {
-    const { headers, retryAfterMs } = error.admission;
+    const { headers, retryAfterMs, limit } = error.admission;
     return {
       ...headers,
       'retry-after': String(Math.max(1, Math.ceil(retryAfterMs / 1_000))),
       'retry-after-ms': String(Math.ceil(retryAfterMs)),
+      // The official clients would otherwise retry, or wait for the next month.
+      ...(limit === 'budget' && { 'x-should-retry': 'false' }),
     };
   }
-  return status === 429 || status === 503 ? { 'retry-after': '1' } : {};
+  return status === 429 || status === 503 || status === 529 ? { 'retry-after': '1' } : {};
 }
 
 export async function sendError(reply: FastifyReply, { status, body }: HttpReply): Promise<FastifyReply> {

@@ -1,5 +1,5 @@
 import type { TaskValues } from '#actors/generation/generation-sink.ts';
-import type { ModelTask } from '#contract/inference/generation.ts';
+import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 
 import type { HttpReply } from './dialect.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
@@ -20,6 +20,12 @@ export interface Task {
   /** Called after the last values. */
   render(promptTokens: number): HttpReply;
   formatError(error: unknown): HttpReply;
+}
+
+/** The task that returns the tokens of a request's prompt. Images have no token ids, and are left out. */
+export function promptTask(request: GenerationRequest): ModelTask {
+  const messages = request.messages?.map(({ images: _images, ...message }) => message);
+  return { kind: 'tokenize-prompt', request: { ...request, ...(messages && { messages, nativeTemplate: true }) } };
 }
 
 /** @throws as `admitToModel` */

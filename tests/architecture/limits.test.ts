@@ -16,7 +16,7 @@ import { MAX_INLINE_SHARDS, MAX_SHARDS, MODEL_LIMIT, OBJECT_LIMIT } from '#contr
 import { MAX_MODULE_BYTES } from '#contract/wasm/wasm-module.ts';
 import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#gateway/dialects/openai/batches/batch-object.ts';
 import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
-import { MOST_BYTES } from '#gateway/dialects/openai/last-look.ts';
+import { MOST_BYTES } from '#gateway/inference/request/last-look.ts';
 import { MAX_CHOICES_PER_REQUEST } from '#gateway/dialects/openai/schema-others.ts';
 import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_JSON_DEPTH, MAX_UNAUTHENTICATED_BYTES } from '#gateway/http/limits.ts';
 import { MAX_SCHEMA_DEPTH } from '#contract/inference/grammar/json-schema.ts';

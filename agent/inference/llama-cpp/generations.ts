@@ -148,11 +148,10 @@ export class Generations {
     this.#options.send({ type: 'ended', id, end });
   }
 
-  async #prompt(request: PromptRequest): Promise<PromptTokens> {
+  async #prompt(request: PromptRequest, contextSize = this.#options.loaded.options.contextSize): Promise<PromptTokens> {
     const { resume } = request;
     const { host, loaded } = this.#options;
     const { template, tokenizer, model, purpose } = loaded;
-    const { contextSize } = loaded.options;
     if (purpose !== 'text') throw new Failure('UNSUPPORTED', `the model is made for ${purpose} and writes no text`);
     const before = checkTokens(model, resume?.tokens ?? []);
     const { parts, place }: WrittenPrompt =
@@ -181,7 +180,7 @@ export class Generations {
         loaded,
         pool: this.#pool,
         tenant,
-        promptOf: (asked) => this.#prompt(asked),
+        promptOf: (asked, room) => this.#prompt(asked, room),
         grammarOf: (request, place) => this.#grammar(request, place),
         cancelled,
         rounds: this.#rounds,

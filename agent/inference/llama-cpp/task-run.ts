@@ -1,6 +1,6 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { ModelTask } from '#contract/inference/generation.ts';
+import { MAX_TOKENIZED, type ModelTask } from '#contract/inference/generation.ts';
 
 import { type GenerationEnd, shortReason, type TaskValues } from '../host-protocol.ts';
 import { unitVector } from '../unit-vector.ts';
@@ -20,8 +20,8 @@ export interface TaskOptions {
   readonly loaded: LoadedModel;
   readonly pool: SequencePool;
   readonly tenant: string | undefined;
-  /** The prompt of a score task in tokens, checked to fit the context together with the tokens to score. @throws Failure */
-  readonly promptOf: (task: PromptRequest) => Promise<PromptTokens>;
+  /** The prompt of a score task in tokens, checked to fit the context, or `room` tokens, together with the tokens to score. @throws Failure */
+  readonly promptOf: (task: PromptRequest, room?: number) => Promise<PromptTokens>;
   readonly grammarOf: AuditOptions['grammarOf'];
   readonly cancelled: AbortSignal;
   readonly rounds: Turns;
@@ -49,6 +49,8 @@ export async function runTask(task: ModelTask, options: TaskOptions): Promise<Ge
   else if (task.kind === 'audit') await audit(task, counting);
   else if (task.kind === 'tokenize' || task.kind === 'detokenize')
     options.values(await runTokenizerTask(task, options.loaded, options.pause));
+  else if (task.kind === 'tokenize-prompt')
+    options.values({ from: 0, tokens: (await options.promptOf(task.request, MAX_TOKENIZED)).tokens });
   else await score(task, counting);
   return { outcome: options.cancelled.aborted ? 'cancelled' : 'stop', promptTokens, completionTokens: 0 };
 }

@@ -29,10 +29,10 @@ import { createHttpClient, type HttpClient, ServedError } from '../http-engine/h
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
 import { computeByHttp } from '../http-engine/served-tasks.ts';
 import { freePort } from './free-port.ts';
-import type { LlamaManner } from './llama-chat.ts';
+import { type LlamaManner, prepareCompletion } from './llama-chat.ts';
 import { completeByLlama, mannerOf } from './llama-completion.ts';
 import { completeWithImages, type ImageServer } from './llama-images.ts';
-import { runTokenizerTask } from './llama-tokens.ts';
+import { checkedValues, runTokenizerTask } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
 import { ServerSlots } from './server-slots.ts';
 
@@ -196,6 +196,11 @@ function createBackend(
       if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
       if (task.task.kind === 'tokenize' || task.task.kind === 'detokenize') {
         await runTokenizerTask(http, task.task, { size: file.header.vocabularySize, isSpaced: manner?.isSpaced ?? false }, task);
+        return 0;
+      }
+      if (task.task.kind === 'tokenize-prompt') {
+        const { prompt } = await prepareCompletion(http, task.task.request, manner ?? { thoughts: null, isSpaced: false }, task.signal);
+        task.values(checkedValues({ tokens: [...prompt] }));
         return 0;
       }
       // It hands out what the model's head says, which only these models have brought between 0 and 1 already.

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { TokenizerTask } from '#contract/inference/generation.ts';
 
+import type { TaskValues } from '../host-protocol.ts';
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { ServedTask } from '../http-engine/served-tasks.ts';
 import { sizeProblem } from '../tokenizer-limits.ts';
@@ -71,7 +72,12 @@ export async function runTokenizerTask(
     const text = await detokenize(http, task.tokens, signal);
     result = { text: isSpaced && text.startsWith(' ') ? text.slice(1) : text };
   }
+  values(checkedValues(result));
+}
+
+/** @throws ServedError if the result does not fit into one message */
+export function checkedValues(result: { tokens: number[] } | { text: string }): TaskValues {
   const problem = sizeProblem(result);
   if (problem !== null) throw new ServedError('PROMPT', problem);
-  values({ from: 0, ...result });
+  return { from: 0, ...result };
 }

@@ -1,17 +1,13 @@
 import type { z } from 'zod';
 
-import { BadChatRequest } from './errors.ts';
-import { givenFields } from './given-fields.ts';
-import { badChatRequest, paramOf } from './schema-errors.ts';
-import { unknownFieldFilter } from './unknown-fields.ts';
+import { unsupportedParameter } from '#gateway/inference/request/bad-request.ts';
+import { lenientParser, type ParsedBody } from '#gateway/inference/request/lenient-parser.ts';
+import { paramOf } from '#gateway/inference/request/schema-errors.ts';
 
 /**
  * Parses the body of every OpenAI endpoint. Clients add their own fields and those of other servers, so an unknown field is ignored and
  * reported. It is refused only if the response would be wrong without it.
  */
-
-/** More than fit into the response header. A request can have millions. */
-const MAX_REPORTED = 500;
 
 const USE_TOOLS = "Use 'tools' and 'tool_calls'.";
 const USE_FORMAT = "Use 'response_format' with a JSON Schema.";
@@ -36,17 +32,6 @@ const REFUSED = new Map([
   ['output_expires_after', NO_EXPIRY],
 ]);
 
-export interface ParsedBody<T> {
-  readonly data: T;
-  /** Paths without indices, such as `messages[].id`. The endpoint adds the known fields that have no effect in this request. */
-  readonly ignored: string[];
-}
-
-/** Null, false, and empty strings, lists and objects ask for nothing. */
-function isEmpty(value: unknown): boolean {
-  return typeof value === 'object' && value !== null ? Object.keys(value).length === 0 : !value;
-}
-
 /**
  * @param alsoRefused the endpoint's own additions to `REFUSED`
  * @returns a parser that throws BadChatRequest, naming the first field that is invalid or refused
@@ -55,26 +40,7 @@ export function bodyParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$
   schema: S,
   alsoRefused: Readonly<Record<string, string>> = {},
 ): (body: unknown) => ParsedBody<z.output<S>> {
-  const refused = new Map([...REFUSED, ...Object.entries(alsoRefused)]);
-  const withoutUnknown = unknownFieldFilter(schema);
-  const parse = givenFields(schema);
-  return (body) => {
-    const ignored = new Set<string>();
-    const known = withoutUnknown(body, (path, value) => {
-      if (value === null || value === undefined) return;
-      const name = path.map((part, depth) => (typeof part === 'number' ? '[]' : depth === 0 ? part : `.${part}`)).join('');
-      const advice = refused.get(name);
-      if (advice !== undefined && !isEmpty(value)) throw unsupportedParameter(paramOf(path), advice);
-      if (ignored.size < MAX_REPORTED) ignored.add(name);
-    });
-    const parsed = parse(known);
-    if (!parsed.success) throw badChatRequest(known, parsed.error.issues);
-    return { data: parsed.data, ignored: [...ignored] };
-  };
-}
-
-function unsupportedParameter(param: string, advice: string): BadChatRequest {
-  return new BadChatRequest('unsupported_parameter', param, `Unsupported parameter: '${param}' is not supported by this grid. ${advice}`);
+  return lenientParser(schema, new Map([...REFUSED, ...Object.entries(alsoRefused)]));
 }
 
 /** The fields of an upload besides its file and purpose. @throws BadChatRequest */

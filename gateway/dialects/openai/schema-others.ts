@@ -3,22 +3,11 @@ import { z } from 'zod';
 import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 
 import { refuse } from './errors.ts';
-import { lastLook } from './last-look.ts';
 import { bodyParser } from './request-body.ts';
-import {
-  ModelName,
-  optional,
-  RunFields,
-  runOf,
-  SamplingFields,
-  samplingOf,
-  StreamFields,
-  streamOf,
-  Text,
-  Token,
-  TokenLimit,
-} from './schema-parts.ts';
+import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
+import { lastLook } from '#gateway/inference/request/last-look.ts';
+import { ModelName, optional, SamplingFields, samplingOf, Text, Token, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
 import { ServiceTier, tierOf } from './service-tier.ts';
 
 /** The requests of `/v1/completions`, `/v1/embeddings` and `/v1/rerank`. */

@@ -1,8 +1,7 @@
 import { z } from 'zod';
 
 import type { Thinking } from '#contract/inference/generation.ts';
-
-import { optional, Text } from './schema-parts.ts';
+import { optional, Text } from '#gateway/inference/request/schema-parts.ts';
 
 /** The fields with which clients enable or disable reasoning and send earlier reasoning back. */
 

@@ -1,16 +1,13 @@
 import { z } from 'zod';
 
-import { MAX_TOOL_NAME, type ToolCall, type ToolChoice } from '#contract/inference/generation.ts';
+import type { ToolCall, ToolChoice } from '#contract/inference/generation.ts';
+import type { RequestedTool } from '#gateway/inference/request/chat-request.ts';
+import { CallId, Description, JsonSchema, optional, Text, ToolName } from '#gateway/inference/request/schema-parts.ts';
 
 import { CUSTOM_PARAMETERS, customArguments, describeCustomTool, InputGrammar } from './custom-tools.ts';
 import { refuse } from './errors.ts';
-import { CallId, Description, JsonSchema, optional, Text } from './schema-parts.ts';
 
 /** The tools of a chat request, the choice among them, and earlier calls. */
-
-const ToolName = z
-  .string()
-  .regex(new RegExp(`^[\\w.-]{1,${MAX_TOOL_NAME}}$`), `must be 1 to ${MAX_TOOL_NAME} letters, digits, dots, dashes or underscores`);
 
 /** Built-in tools of OpenAI that clients such as Codex offer by default. The model works without them. */
 export const SkippedTool = z.looseObject({
@@ -78,13 +75,7 @@ export function callOf(call: z.infer<typeof Call>): ToolCall {
   return { id: call.id, ...call.function };
 }
 
-export interface OfferedTool {
-  /** Its place in the request, such as `tools[2].function`. */
-  readonly param: string;
-  readonly name: string;
-  readonly description: string | null | undefined;
-  readonly parameters: object;
-  readonly isStrict: boolean;
+export interface OfferedTool extends RequestedTool {
   readonly isCustom: boolean;
 }
 
@@ -94,12 +85,23 @@ function offeredOf(tool: z.infer<typeof Tool>, index: number, ignored: string[])
   if (tool.type === 'function') {
     const { name, description, parameters, strict } = tool.function;
     const param = `tools[${index}].function`;
-    return [{ param, name, description, parameters: parameters ?? NO_PARAMETERS, isStrict: strict === true, isCustom: false }];
+    return [
+      {
+        param,
+        schemaParam: `${param}.parameters`,
+        name,
+        description,
+        parameters: parameters ?? NO_PARAMETERS,
+        isStrict: strict === true,
+        isCustom: false,
+      },
+    ];
   }
   if (tool.type === 'custom') {
     const { name, format } = tool.custom;
     const description = describeCustomTool(tool.custom.description, format?.type === 'grammar' ? format.grammar : undefined);
-    return [{ param: `tools[${index}].custom`, name, description, parameters: CUSTOM_PARAMETERS, isStrict: false, isCustom: true }];
+    const param = `tools[${index}].custom`;
+    return [{ param, schemaParam: `${param}.format`, name, description, parameters: CUSTOM_PARAMETERS, isStrict: false, isCustom: true }];
   }
   ignored.push(`tools[].type=${tool.type}`);
   return [];

@@ -1,38 +1,18 @@
 import { z } from 'zod';
 
-import {
-  type ChatMessage,
-  GenerationRequest,
-  MOST_SCHEMA,
-  NO_TOKEN_LIMIT,
-  type ToolChoice,
-  type ToolUse,
-} from '#contract/inference/generation.ts';
-import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
-import { typeOnly } from '#contract/inference/grammar/json-schema.ts';
+import { type ChatMessage, type GenerationRequest, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import { BadChatRequest } from '#gateway/inference/request/bad-request.ts';
+import { checkedChatRequest, mayCallTools, outputFieldsOf } from '#gateway/inference/request/chat-request.ts';
 
 import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
-import { BadChatRequest, refuse } from './errors.ts';
-import { lastLook } from './last-look.ts';
+import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
-import { paramOf } from './schema-errors.ts';
-import {
-  CallId,
-  ModelName,
-  optional,
-  RunFields,
-  runOf,
-  SamplingFields,
-  samplingOf,
-  StreamFields,
-  streamOf,
-  Text,
-  TokenLimit,
-} from './schema-parts.ts';
+import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
 import { ThinkingFields, thinkingOf, ThoughtFields, thoughtsOf } from './schema-thinking.ts';
-import { Call, callOf, Choice, type OfferedTool, Tool, toolsOf } from './schema-tools.ts';
+import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
 import { BadImage, ImageReader, joinParts } from '#gateway/inference/images.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
+import { CallId, ModelName, optional, SamplingFields, samplingOf, Text, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
 import { tierOf } from './service-tier.ts';
 
 /** `POST /v1/chat/completions`. Fields that these schemas lack are ignored and reported (request-body.ts). */
@@ -163,46 +143,6 @@ function withOneSystem(messages: readonly ChatMessage[]): ChatMessage[] {
   return joined;
 }
 
-function toolUseOf(body: Body, tools: readonly OfferedTool[], choice: ToolChoice): ToolUse | undefined {
-  if (tools.length === 0) return undefined;
-  return {
-    tools: tools.map(({ name, description, parameters }) => ({
-      name,
-      ...(description == null ? {} : { description }),
-      parameters: JSON.stringify(parameters),
-    })),
-    choice,
-    parallel: body.parallel_tool_calls ?? true,
-  };
-}
-
-/** Before anything is made of them: a request may bring schemas of megabytes. @throws BadChatRequest */
-function checkSizes(schema: string | undefined, toolUse: ToolUse | undefined, tools: readonly OfferedTool[]): void {
-  const why = (): string => `expected at most ${MOST_SCHEMA.toLocaleString('en')} characters`;
-  if (schema !== undefined && schema.length > MOST_SCHEMA) refuse('response_format.json_schema.schema', why());
-  const long = toolUse?.tools.findIndex(({ parameters }) => parameters.length > MOST_SCHEMA) ?? -1;
-  if (long >= 0) refuse(`${tools[long]?.param}.parameters`, why());
-}
-
-/** @throws BadChatRequest that names where in a strict schema something cannot be enforced */
-function grammarOf(
-  { format, tools }: { readonly format: Body['response_format']; readonly tools: readonly OfferedTool[] },
-  schema: unknown,
-  toolUse: ToolUse | undefined,
-  onAmbiguous: () => void,
-): string | undefined {
-  const isStrict = format?.type === 'json_schema' && format.json_schema?.strict === true;
-  const toolSchemas = tools.map((tool) => ({ schema: tool.parameters, isStrict: tool.isStrict }));
-  try {
-    return answerGrammar({ schema, isStrict, toolUse, toolSchemas, onAmbiguous });
-  } catch (error) {
-    if (!(error instanceof UnsupportedAnswer)) throw error;
-    const where = error.tool === null ? 'response_format.json_schema.schema' : `${tools[error.tool]?.param}.parameters`;
-    const at = error.at === '' ? where : `${where}.${error.at.slice(0, 200)}`;
-    throw new BadChatRequest('invalid_schema', at, `Unsupported schema at '${at}': ${error.message}.`);
-  }
-}
-
 /** The fields that another field overrides or leaves without effect. */
 function overriddenIn(body: Body): string[] {
   const { max_tokens: older, max_completion_tokens: newer } = body;
@@ -229,15 +169,6 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
   return characters <= FEW_CHARACTERS;
 }
 
-/** What the client calls that place in the request that an agent gets. */
-function nameOf(path: readonly PropertyKey[], calls: boolean, tools: readonly OfferedTool[]): string {
-  const [field, , index, part = ''] = path;
-  if (field === 'toolUse') return `${tools[Number(index)]?.param}.${String(part)}`;
-  if (field === 'sampling') return path[1] === 'logitBias' ? 'logit_bias' : String(path[1]);
-  if (field === 'grammar' && calls) return 'tools';
-  return field === 'grammar' || field === 'jsonSchema' ? 'response_format.json_schema.schema' : paramOf(path);
-}
-
 /**
  * @param body the parsed JSON of the request
  * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that brings none
@@ -249,18 +180,10 @@ export function parseChatRequest(body: unknown, randomSeed: () => number): ChatR
   const streaming = streamOf(data, ignored);
   const thinking = thinkingOf(data, refuse);
   const { tools, choice } = toolsOf(data, ignored);
-  const toolUse = toolUseOf(data, tools, choice);
   const customTools = tools.filter(({ isCustom }) => isCustom).map(({ name }) => name);
-  const schema = schemaOf(data.response_format);
-  let jsonSchema = schema === undefined ? undefined : JSON.stringify(schema);
-  checkSizes(jsonSchema, toolUse, tools);
-  const grammar = grammarOf(
-    { format: data.response_format, tools },
-    schema,
-    toolUse,
-    () => (jsonSchema = JSON.stringify(typeOnly(schema))),
-  );
-  const calls = toolUse !== undefined && toolUse.choice !== 'none';
+  const isStrict = data.response_format?.type === 'json_schema' && data.response_format.json_schema?.strict === true;
+  const format = { param: 'response_format.json_schema.schema', schema: schemaOf(data.response_format), isStrict };
+  const output = { tools, choice, parallel: data.parallel_tool_calls ?? true, format };
   const request: GenerationRequest = {
     messages: withSchema(withOneSystem(messagesOf(data, ignored)), data.response_format),
     sampling: samplingOf(data, {
@@ -271,9 +194,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number): ChatR
     }),
     thinking,
     ...runOf(data),
-    ...(toolUse === undefined ? {} : { toolUse }),
-    ...(grammar === undefined ? {} : { grammar }),
-    ...(jsonSchema === undefined ? {} : { jsonSchema }),
+    ...outputFieldsOf(output),
   };
   return {
     model: data.model,
@@ -282,9 +203,9 @@ export function parseChatRequest(body: unknown, randomSeed: () => number): ChatR
     logprobs: data.logprobs ?? false,
     quorum: data.quorum ?? 1,
     tier: tierOf(data.service_tier),
-    calls,
+    calls: mayCallTools(request),
     ...(customTools.length > 0 && { customTools }),
     ignored,
-    request: isPlain(data) ? request : lastLook(GenerationRequest, request, (path) => nameOf(path, calls, tools)),
+    request: isPlain(data) ? request : checkedChatRequest(request, output),
   };
 }

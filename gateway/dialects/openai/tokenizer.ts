@@ -5,12 +5,12 @@ import { MAX_TOKENIZED, ModelTask } from '#contract/inference/generation.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import { admitAndParse, type Call, type InferenceContext } from '#gateway/inference/intake.ts';
 import { startTask } from '#gateway/inference/task.ts';
+import { lastLook } from '#gateway/inference/request/last-look.ts';
+import { ModelName, optional, Text, Token } from '#gateway/inference/request/schema-parts.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { BadChatRequest, openAiError } from './errors.ts';
-import { lastLook } from './last-look.ts';
 import { bodyParser } from './request-body.ts';
-import { ModelName, optional, Text, Token } from './schema-parts.ts';
 
 /** `POST /v1/tokenize` and `POST /v1/detokenize`. They accept and return the field names of both llama-server and vLLM. */
 

@@ -10,7 +10,7 @@ import { CHAT, submission } from './samples.ts';
 import type { Scene } from './scene.ts';
 
 const CONTENT_TYPES = ['text/plain', 'application/json; charset=latin1', 'multipart/form-data', 'multipart/form-data; boundary=a', ';', ''];
-const HEADERS = ['range', 'last-event-id', 'x-corpgrid-keep', 'origin', 'accept', 'content-encoding', 'traceparent'];
+const HEADERS = ['range', 'last-event-id', 'x-corpgrid-keep', 'origin', 'accept', 'content-encoding', 'traceparent', 'anthropic-version'];
 
 const oddParameter = fc.oneof(oddText, fc.constantFrom('1000001', '2147483648', '9007199254740993', '0x10'));
 

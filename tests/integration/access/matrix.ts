@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 
 import * as the from './resources.ts';
-import { CHAT, COMPLETION, RESPONSE, submission } from './samples.ts';
+import { CHAT, COMPLETION, MESSAGE, RESPONSE, submission } from './samples.ts';
 import { MODEL, type Role, type Scene } from './scene.ts';
 
 /**
@@ -141,7 +141,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/actors/examine': { access: 'admin', query: { path: '/jobs' } },
 
   'OPTIONS /v1/*': { access: 'public', of: () => 'models' },
-  'GET /v1/models': { access: 'anyKey' },
+  'GET /v1/models': { access: 'anyKey', query: { limit: '10' } },
   'GET /v1/models/*': { access: 'anyKey', of: the.servedModel },
   'POST /v1/chat/completions': { access: 'anyKey', body: CHAT },
   'POST /v1/completions': { access: 'anyKey', body: COMPLETION },
@@ -149,6 +149,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /v1/rerank': { access: 'anyKey', body: { model: MODEL, query: 'a', documents: ['a'], top_n: 1 }, status: 400 },
   'POST /v1/tokenize': { access: 'anyKey', body: { model: MODEL, content: 'a', add_special: true }, status: 400 },
   'POST /v1/detokenize': { access: 'anyKey', body: { model: MODEL, tokens: [300] }, status: 400 },
+  'POST /v1/messages': { access: 'anyKey', body: MESSAGE },
+  'POST /v1/messages/count_tokens': { access: 'anyKey', body: MESSAGE, status: 400 },
   'POST /v1/responses': { access: 'anyKey', body: RESPONSE },
   'GET /v1/responses/:id': { access: 'keyOnly', of: the.response, query: { stream: 'false' } },
   'DELETE /v1/responses/:id': { access: 'keyOnly', of: the.response },

@@ -71,3 +71,21 @@ export const RESPONSE = {
   max_output_tokens: 16,
   metadata: { a: 'a' },
 };
+
+export const MESSAGE = {
+  model: MODEL,
+  system: [{ type: 'text', text: 'a', cache_control: { type: 'ephemeral' } }],
+  messages: [
+    { role: 'user', content: [{ type: 'document', title: 'a', source: { type: 'content', content: [{ type: 'text', text: 'a' }] } }] },
+    {
+      role: 'assistant',
+      content: [{ type: 'thinking', thinking: 'a', signature: 'a' }, { type: 'tool_use', id: 'a', name: 'look_up', input: { city: 'a' } }],
+    },
+    { role: 'user', content: [{ type: 'tool_result', tool_use_id: 'a', content: 'a', is_error: true }] },
+  ],
+  tools: [{ name: 'look_up', description: 'a tool', input_schema: FUNCTION.parameters }, { type: 'web_search_20250305', name: 'a' }],
+  tool_choice: { type: 'auto', disable_parallel_tool_use: true },
+  thinking: { type: 'enabled', budget_tokens: 1_024, display: 'omitted' },
+  output_config: { effort: 'low', format: { type: 'json_schema', schema: { type: 'object' } } },
+  max_tokens: 4, temperature: 0.5, top_k: 5, stop_sequences: ['end'], stream: false,
+}; // prettier-ignore

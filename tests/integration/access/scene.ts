@@ -117,7 +117,7 @@ async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
   let stopped: Promise<void> | undefined;
   const stopAgent = (): Promise<void> => (stopped ??= agent.stop());
   stops.push(stopAgent);
-  const features = ['receipts'];
+  const features = ['receipts', 'included-stops'];
   const script = (asked: Asked): void => complete(asked, engine.device);
   const engine = await startScriptedAgent({
     url,

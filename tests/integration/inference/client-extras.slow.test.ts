@@ -8,7 +8,7 @@ import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
 import { inspectModelFile } from '#agent/inference/model-file.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
-import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { GenerationRequest, ModelTask, ToolUse } from '#contract/inference/generation.ts';
 import { realHost } from '#runtime/host.ts';
 import { type TinyLlamaOptions, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { BEGIN_TOKEN, spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
@@ -89,6 +89,35 @@ describe.each(engines)('%s', (_name, program) => {
     const filled = await complete(model, { suffix });
     expect(filled.end.promptTokens).toBe(prompt.length);
     expect(filled.ids).toEqual((await complete(model, { prompt })).ids);
+  });
+
+  it('returns the tokens of a chat prompt with tools, also beyond its context', async () => {
+    const model = await load(program);
+    const toolUse: ToolUse = { tools: [{ name: 'add', parameters: '{"type":"object"}' }], choice: 'auto', parallel: true };
+    const chat = (content: string): GenerationRequest => ({
+      messages: [{ role: 'user', content }],
+      toolUse,
+      nativeTemplate: true,
+      sampling: sampling({ maxTokens: 1 }),
+    });
+    const count = async (content: string): Promise<number> =>
+      (await compute(model, { kind: 'tokenize-prompt', request: chat(content) })).tokens?.length ?? 0;
+    const short = await count('the fox');
+    expect((await complete(model, { ...chat('the fox'), prompt: undefined })).end).toMatchObject({
+      outcome: 'length',
+      promptTokens: short,
+    });
+    expect(await count(`the fox${'!'.repeat(3_000)}`)).toBe(short + 3_000);
+  });
+
+  it('ends the text with the stop string on request', async () => {
+    const model = await load(program, { recite: ' the little fox ran' });
+    let text = '';
+    const request = { prompt: '\n', sampling: sampling({ stop: ['le f'], includeStop: true }) };
+    await new Promise((ended) =>
+      model.generate({ generation: randomUUID(), request }, { tokens: (_from, _ids, more) => void (text += more), ended }),
+    );
+    expect(text).toBe('the little f');
   });
 
   it('converts between text and tokens, beyond its context, and refuses what the model lacks', async () => {

@@ -6,13 +6,13 @@ import { mayUse } from '#gateway/access/permissions.ts';
 import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
 import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
 import { nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
+import { optional, textWithin } from '#gateway/inference/request/schema-parts.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { BatchRow } from '#store/rows.ts';
 
 import { BadChatRequest } from '../errors.ts';
 import { findFile } from '../files.ts';
 import { bodyParser } from '../request-body.ts';
-import { optional, textWithin } from '../schema-parts.ts';
 import { type BatchObject, batchText, parseBatch, WINDOW_SECONDS } from './batch-object.ts';
 import type { Batches } from './batches.ts';
 

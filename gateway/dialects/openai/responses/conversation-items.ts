@@ -1,10 +1,10 @@
 import { z } from 'zod';
 
 import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
+import { CallId, optional, Text, textWithin } from '#gateway/inference/request/schema-parts.ts';
+import { unknownFieldFilter } from '#gateway/inference/request/unknown-fields.ts';
 
-import { CallId, optional, Text, textWithin } from '../schema-parts.ts';
 import { Arguments } from '../schema-tools.ts';
-import { unknownFieldFilter } from '../unknown-fields.ts';
 
 /** The items of a Responses API conversation: messages, function calls, their outputs, and reasoning. */
 

@@ -4,7 +4,7 @@ import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
 import { type CallKinds, CallReader } from '../custom-tools.ts';
 import type { OpenAiErrorBody } from '../errors.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
-import { encodeThoughts } from './encoded-thoughts.ts';
+import { encodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
 import { type Namespaces, unqualified } from './tool-namespaces.ts';
 
 /** The objects and events of OpenAI's Responses API, as its published schema has them. */

@@ -1,9 +1,9 @@
 import { z } from 'zod';
 
 import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
+import { Description, JsonSchema, optional } from '#gateway/inference/request/schema-parts.ts';
 
 import { InputGrammar } from '../custom-tools.ts';
-import { Description, JsonSchema, optional } from '../schema-parts.ts';
 import { Mode, SkippedTool } from '../schema-tools.ts';
 import { Name } from './conversation-items.ts';
 import { qualified } from './tool-namespaces.ts';

@@ -1,24 +1,24 @@
 import { z } from 'zod';
 
-import { BadChatRequest } from '../errors.ts';
-import { MOST_BYTES, tooLarge } from '../last-look.ts';
-import { bodyParser } from '../request-body.ts';
+import { MOST_BYTES, tooLarge } from '#gateway/inference/request/last-look.ts';
 import {
   Description,
   JsonSchema,
   ModelName,
   optional,
-  RunFields,
   SamplingFields,
-  StreamFields,
   Text,
   textWithin,
   TokenLimit,
-} from '../schema-parts.ts';
+} from '#gateway/inference/request/schema-parts.ts';
+import { decodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
+
+import { BadChatRequest } from '../errors.ts';
+import { bodyParser } from '../request-body.ts';
+import { RunFields, StreamFields } from '../schema-run.ts';
 import { Effort } from '../schema-thinking.ts';
 import { type ChatRequest, parseChatRequest } from '../schema.ts';
 import { Content, type ConversationItem, Item } from './conversation-items.ts';
-import { decodeThoughts } from './encoded-thoughts.ts';
 import { type KeptTurn, NOTHING_KEPT, type Referable } from './kept-responses.ts';
 import type { ResponseForm } from './response-objects.ts';
 import { Choice, chatChoiceOf, chatToolsOf, type PlacedTool, Tool } from './response-tools.ts';

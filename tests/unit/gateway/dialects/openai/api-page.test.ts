@@ -20,6 +20,7 @@ const sources = ['dialects/openai', 'inference']
     readdirSync(path.join(GATEWAY, folder), { recursive: true, encoding: 'utf8' }).map((name) => path.join(folder, name)),
   )
   .filter((name) => name.endsWith('.ts'))
+  .concat('dialects/routes.ts')
   .map((name) => readFileSync(path.join(GATEWAY, name), 'utf8'))
   .join('\n');
 

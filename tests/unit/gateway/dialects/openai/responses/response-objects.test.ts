@@ -2,7 +2,7 @@ import OpenAI, { APIError } from 'openai';
 import { expect, it } from 'vitest';
 
 import { openAiError } from '#gateway/dialects/openai/errors.ts';
-import { encodeThoughts } from '#gateway/dialects/openai/responses/encoded-thoughts.ts';
+import { encodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
 import { ResponseWriter } from '#gateway/dialects/openai/responses/response-objects.ts';
 import { type ChoiceFormat, ONLY_CHOICE, resumeOpenAiStream, streamStateOf } from '#gateway/dialects/openai/stream-events.ts';
 import { GridError } from '#runtime/errors.ts';

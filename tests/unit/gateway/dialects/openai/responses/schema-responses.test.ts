@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { encodeThoughts } from '#gateway/dialects/openai/responses/encoded-thoughts.ts';
+import { encodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
 
 it('thoughts of earlier turns belong to what was said or called behind them', () => {

@@ -2,7 +2,7 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 
-import { givenFields } from '#gateway/dialects/openai/given-fields.ts';
+import { givenFields } from '#gateway/inference/request/given-fields.ts';
 
 const Small = z.int().min(0).max(3);
 const Body = z.strictObject({

@@ -1,11 +1,10 @@
 import { z } from 'zod';
 
 import type { SamplingOptions } from '#contract/inference/generation.ts';
-import { MOST_STOPS, NO_TOKEN_LIMIT, REPETITION_WINDOW } from '#contract/inference/generation.ts';
+import { MAX_TOOL_NAME, MOST_STOPS, NO_TOKEN_LIMIT, REPETITION_WINDOW } from '#contract/inference/generation.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
-import { refuse } from './errors.ts';
-import { ServiceTier } from './service-tier.ts';
+import { refuse } from './bad-request.ts';
 
 /** What the requests of several endpoints have in common. */
 
@@ -28,6 +27,9 @@ const contentWithin = (most: number) =>
 export const Text = contentWithin(1_000_000);
 export const ModelName = textWithin(1, 120);
 export const Description = contentWithin(20_000);
+export const ToolName = z
+  .string()
+  .regex(new RegExp(`^[\\w.-]{1,${MAX_TOOL_NAME}}$`), `must be 1 to ${MAX_TOOL_NAME} letters, digits, dots, dashes or underscores`);
 export const JsonSchema = z.record(z.string(), z.unknown());
 /** An id only pairs a call with its result. One that agents would not accept, such as one with a signature in it, is replaced by its hash. */
 export const CallId = Text.overwrite((id) => (id === '' || id.length > 100 ? `call_${sha256Hex(Buffer.from(id)).slice(0, 24)}` : id));
@@ -35,9 +37,6 @@ const Stop = textWithin(0, 200);
 /** -1 means no limit, as in llama.cpp, and so does Ollama's -2. */
 export const TokenLimit = z.int().refine((limit) => limit > 0 || limit === -1 || limit === -2, 'expected at least 1, or -1 for no limit');
 export const Token = z.int().min(0).max(0x7fff_ffff);
-
-/** The author of an answer, and two more. */
-const MOST_QUORUM = 3;
 
 const RepetitionPenalty = optional(z.number().refine((value) => value === 0 || (value >= 0.01 && value <= 100), 'expected 0.01 to 100'));
 
@@ -63,42 +62,6 @@ export const SamplingFields = {
       .refine((record) => Object.keys(record).length <= 1024, 'has more than 1024 entries'),
   ),
 };
-
-export const StreamFields = {
-  stream: optional(z.boolean()),
-  stream_options: optional(z.strictObject({ include_usage: optional(z.boolean()) })),
-};
-
-/** How it is computed. All but the tier is ours alone. */
-export const RunFields = {
-  /** Alone in its batch: the same request gives the same bytes on the same build, also when it has to go on elsewhere. */
-  deterministic: optional(z.boolean()),
-  /** So many devices must agree on the answer, the one that gave it among them. */
-  quorum: optional(z.int().min(1).max(MOST_QUORUM)),
-  service_tier: ServiceTier,
-};
-
-type StreamBody = { readonly [K in keyof typeof StreamFields]?: z.output<(typeof StreamFields)[K]> };
-
-/**
- * @param ignored receives the fields that have no effect
- * @throws BadChatRequest for a stream with a quorum
- */
-export function streamOf(
-  { stream, stream_options: options, quorum }: StreamBody & { readonly quorum?: number | null | undefined },
-  ignored: string[],
-): { stream: boolean; includeUsage: boolean } {
-  if (stream !== true) {
-    if (options != null) ignored.push('stream_options');
-    return { stream: false, includeUsage: false };
-  }
-  if ((quorum ?? 1) > 1) refuse('quorum', 'is not supported with streaming: streamed text cannot be retracted');
-  return { stream, includeUsage: options?.include_usage ?? false };
-}
-
-export function runOf({ deterministic }: { readonly deterministic?: boolean | null | undefined }): { deterministic?: true } {
-  return deterministic === true ? { deterministic } : {};
-}
 
 type SamplingBody = { readonly [K in keyof typeof SamplingFields]?: z.output<(typeof SamplingFields)[K]> };
 

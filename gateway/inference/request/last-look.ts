@@ -3,7 +3,7 @@ import type { z } from 'zod';
 import { GridError } from '#runtime/errors.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
 
-import { BadChatRequest } from './errors.ts';
+import { BadChatRequest } from './bad-request.ts';
 import { paramOf } from './schema-errors.ts';
 
 /**

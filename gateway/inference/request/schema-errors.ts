@@ -1,8 +1,8 @@
 import type { z } from 'zod';
 
-import { BadChatRequest } from './errors.ts';
+import { BadChatRequest } from './bad-request.ts';
 
-/** Makes OpenAI's error out of what a schema found: which field, and in what way it is wrong. */
+/** Turns a schema's issues into an error that names the field and the fault. */
 
 type Issue = z.core.$ZodIssue;
 type Path = readonly PropertyKey[];

@@ -1,7 +1,7 @@
 import { fastify } from 'fastify';
 import { expect, it } from 'vitest';
 
-import { allowOrigins } from '#gateway/dialects/openai/origins.ts';
+import { allowOrigins } from '#gateway/http/origins.ts';
 
 const OURS = 'https://app.example';
 

@@ -1,0 +1,126 @@
+import type { ChatMessage, ToolCall } from '#contract/inference/generation.ts';
+import { decodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
+import { type Image, ImageReader, joinParts } from '#gateway/inference/images.ts';
+import { refuse } from '#gateway/inference/request/bad-request.ts';
+
+import type { AssistantBlock, ContentBlock, PromptBody, TextBlock, UserBlock } from './schema.ts';
+
+/** Translates `system` and `messages` into the contract's chat messages. */
+
+/** Claude Code begins its system prompt with this line, which changes with every request and would defeat the prompt cache. */
+const BILLING_LINE = /^x-anthropic-billing-header:(?: *\w+=[^;\n]*;)*\s*/;
+
+type Part = string | Image;
+
+interface Reading {
+  readonly images: ImageReader;
+  /** Collects the fields that have no effect. */
+  readonly ignored: string[];
+}
+
+/** Consecutive messages of one role are one turn. */
+type Turn =
+  | { readonly role: 'system'; readonly texts: string[] }
+  | { readonly role: 'user'; readonly results: ChatMessage[]; readonly parts: Part[] }
+  | { readonly role: 'assistant'; readonly texts: string[]; readonly thoughts: string[]; readonly calls: ToolCall[] };
+
+/**
+ * A last message of the assistant stays last; the engine continues it.
+ *
+ * @param ignored receives the fields that have no effect
+ * @throws GridError BAD_REQUEST that names the field
+ */
+export function conversationOf({ system, messages }: Pick<PromptBody, 'system' | 'messages'>, ignored: string[]): ChatMessage[] {
+  const reading = { images: new ImageReader(), ignored };
+  const turns: Turn[] = [{ role: 'system', texts: systemTexts(blocksOf(system ?? []), ignored) }];
+  for (const [index, { role, content }] of messages.entries()) {
+    const path = `messages[${index}].content`;
+    const last = turns.at(-1);
+    const turn = last?.role === role ? last : emptyTurn(role);
+    if (turn !== last) turns.push(turn);
+    // The schema has matched the blocks to the role.
+    for (const [at, block] of blocksOf<UserBlock | AssistantBlock>(content).entries()) {
+      if (turn.role === 'system') turn.texts.push((block as TextBlock).text);
+      else if (turn.role === 'user') addUserBlock(turn, block as UserBlock, `${path}[${at}]`, reading);
+      else addAssistantBlock(turn, block as AssistantBlock, ignored);
+    }
+  }
+  const all = turns.flatMap(messagesOf);
+  const last = all.at(-1);
+  if (last?.toolCalls !== undefined) refuse('messages', "the last message has a 'tool_use' block; send its 'tool_result' too");
+  // An empty prefill is none.
+  if (last?.role === 'assistant' && last.content === '') all.pop();
+  if (all.every(({ role }) => role === 'system')) refuse('messages', 'expected a message of the user');
+  return all;
+}
+
+function blocksOf<Block>(content: string | readonly Block[]): readonly (Block | TextBlock)[] {
+  return typeof content === 'string' ? [{ type: 'text', text: content }] : content;
+}
+
+function systemTexts(blocks: readonly TextBlock[], ignored: string[]): string[] {
+  return blocks.map(({ text }) => {
+    if (!BILLING_LINE.test(text)) return text;
+    ignored.push('system[].x-anthropic-billing-header');
+    return text.replace(BILLING_LINE, '');
+  });
+}
+
+function emptyTurn(role: Turn['role']): Turn {
+  if (role === 'system') return { role, texts: [] };
+  return role === 'user' ? { role, results: [], parts: [] } : { role, texts: [], thoughts: [], calls: [] };
+}
+
+function messagesOf(turn: Turn): ChatMessage[] {
+  if (turn.role === 'system') {
+    const content = turn.texts.filter((text) => text !== '').join('\n\n');
+    return content === '' ? [] : [{ role: 'system', content }];
+  }
+  if (turn.role === 'user') {
+    // Templates expect the results directly after the calls.
+    const { results, parts } = turn;
+    return results.length > 0 && parts.length === 0 ? results : [...results, { role: 'user', ...joinParts(parts) }];
+  }
+  const thoughts = turn.thoughts.filter((text) => text !== '').join('\n\n');
+  const { texts, calls } = turn;
+  return [
+    { role: 'assistant', content: texts.join(''), ...(thoughts !== '' && { thoughts }), ...(calls.length > 0 && { toolCalls: calls }) },
+  ];
+}
+
+function addUserBlock(turn: Extract<Turn, { role: 'user' }>, block: UserBlock, path: string, reading: Reading): void {
+  if (block.type !== 'tool_result') return void turn.parts.push(...partsOf(block, path, reading));
+  const parts = blocksOf(block.content ?? []).flatMap((inner, at) => partsOf(inner, `${path}.content[${at}]`, reading));
+  // Chat templates have no field for a failed call.
+  const marked = block.is_error === true ? ['Error:', ...parts] : parts;
+  turn.results.push({ role: 'tool', toolCallId: block.tool_use_id, ...joinParts(marked) });
+}
+
+function addAssistantBlock(turn: Extract<Turn, { role: 'assistant' }>, block: AssistantBlock, ignored: string[]): void {
+  if ('ignoredType' in block) ignored.push(`messages[].content[].type=${block.ignoredType}`);
+  else if (block.type === 'text') turn.texts.push(block.text);
+  else if (block.type === 'thinking') turn.thoughts.push(block.thinking || (decodeThoughts(block.signature ?? '') ?? ''));
+  else turn.calls.push({ id: block.id, name: block.name, arguments: JSON.stringify(block.input) });
+}
+
+function partsOf(block: ContentBlock, path: string, reading: Reading): Part[] {
+  switch (block.type) {
+    case 'text':
+      return [block.text];
+    case 'image': {
+      const { source } = block;
+      const at = `${path}.source`;
+      return [source.type === 'base64' ? reading.images.fromBase64(source.data, at) : reading.images.fromUrl(source.url, at)];
+    }
+    case 'document': {
+      const { title, context, source } = block;
+      const inner = (content: readonly ContentBlock[]): Part[] =>
+        content.flatMap((part, at) => partsOf(part, `${path}.source.content[${at}]`, reading));
+      return [title ?? [], context ?? [], source.type === 'text' ? source.data : inner(blocksOf(source.content))].flat();
+    }
+    case 'search_result':
+      return [`${block.title} (${block.source})`, ...block.content.map(({ text }) => text)];
+    case 'tool_reference':
+      return [`The tool ${block.tool_name} is available.`];
+  }
+}

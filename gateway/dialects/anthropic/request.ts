@@ -1,0 +1,129 @@
+import { z } from 'zod';
+
+import type { GenerationRequest, SamplingOptions, Thinking, ToolChoice } from '#contract/inference/generation.ts';
+import { refuse } from '#gateway/inference/request/bad-request.ts';
+import {
+  checkedChatRequest,
+  mayCallTools,
+  outputFieldsOf,
+  type RequestedOutput,
+  type RequestedTool,
+  withSchemaInstruction,
+} from '#gateway/inference/request/chat-request.ts';
+import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
+import { samplingOf } from '#gateway/inference/request/schema-parts.ts';
+
+import { conversationOf } from './conversation.ts';
+import { ThreadNotFound } from './errors.ts';
+import type { MessageFormat } from './message-writer.ts';
+import { MessageBody, PromptBody } from './schema.ts';
+
+/** Translates a request of the Messages API into the contract's. */
+
+const parseMessageBody = lenientParser(MessageBody);
+const parsePromptBody = lenientParser(PromptBody);
+
+/** Such a request has only the newest messages, so its `thread` cannot be ignored. */
+const Continuation = z.object({ thread: z.object({ type: z.literal('continue') }) });
+
+interface Parsed {
+  readonly model: string;
+  readonly request: GenerationRequest;
+  /** The fields that have no effect. */
+  readonly ignored: readonly string[];
+}
+
+export interface MessageRequest extends Omit<Parsed, 'model'> {
+  readonly stream: boolean;
+  readonly response: Omit<MessageFormat, 'id'>;
+}
+
+/** @throws GridError that names the first field that is invalid or not supported */
+export function parseMessageRequest(body: unknown, randomSeed: () => number): MessageRequest {
+  if (Continuation.safeParse(body).success) throw new ThreadNotFound();
+  const { data, ignored } = parseMessageBody(body);
+  const { model, max_tokens: maxTokens, temperature, top_p: topP, top_k: topK } = data;
+  const stops = data.stop_sequences ?? [];
+  // For `max_tokens: 0` the engine generates one token, which is discarded.
+  const sampling = samplingOf(
+    { temperature, top_p: topP, top_k: topK, stop: stops },
+    { maxTokens: Math.max(1, maxTokens), logprobs: undefined, randomSeed, ignored },
+  );
+  const request = requestOf(data, stops.length === 0 ? sampling : { ...sampling, includeStop: true }, ignored);
+  const display = data.thinking?.display === 'omitted' ? 'omitted' : 'shown';
+  return {
+    request,
+    ignored,
+    stream: data.stream ?? false,
+    response: { model, maxTokens, stops, calls: mayCallTools(request), thinking: request.thinking === 'none' ? 'none' : display },
+  };
+}
+
+/** The body of `count_tokens`. @throws as `parseMessageRequest` */
+export function parseCountRequest(body: unknown): Parsed {
+  if (Continuation.safeParse(body).success) throw new ThreadNotFound();
+  const { data, ignored } = parsePromptBody(body);
+  return { model: data.model, ignored, request: requestOf(data, { maxTokens: 1, temperature: 0, topP: 1, seed: 0, stop: [] }, ignored) };
+}
+
+function requestOf(body: PromptBody, sampling: SamplingOptions, ignored: string[]): GenerationRequest {
+  const conversation = conversationOf(body, ignored);
+  const output = outputOf(body, ignored);
+  const { schema } = output.format;
+  const isPrefill = conversation.at(-1)?.role === 'assistant';
+  // A grammar starts at the first generated token, so it cannot continue a text.
+  if (isPrefill && (schema !== undefined || (output.choice !== 'auto' && output.choice !== 'none')))
+    refuse('messages', 'a last message of the assistant cannot be combined with an output format or a forced tool call; remove it');
+  const messages = schema === undefined ? conversation : withSchemaInstruction(conversation, schema, 'response');
+  return checkedChatRequest({ messages, sampling, thinking: thinkingOf(body, isPrefill, ignored), ...outputFieldsOf(output) }, output);
+}
+
+/** Unlike in the OpenAI API, a model reasons only on request: clients expect the first block to be text. */
+function thinkingOf({ thinking, output_config: config }: PromptBody, isPrefill: boolean, ignored: string[]): Thinking {
+  const isOn = thinking != null && thinking.type !== 'disabled';
+  if (!isOn || isPrefill) {
+    if (isOn) ignored.push('thinking');
+    if (config?.effort != null) ignored.push('output_config.effort');
+    return 'none';
+  }
+  const effort = config?.effort ?? (thinking.type === 'enabled' ? 'on' : 'auto');
+  return effort === 'xhigh' || effort === 'max' ? 'high' : effort;
+}
+
+function outputOf(body: PromptBody, ignored: string[]): RequestedOutput & { readonly format: { readonly schema: object | undefined } } {
+  const tools = toolsOf(body, ignored);
+  const current = body.output_config?.format;
+  if (current != null && body.output_format != null) ignored.push('output_format');
+  const param = current == null ? 'output_format.schema' : 'output_config.format.schema';
+  return {
+    tools,
+    choice: choiceOf(body, tools, ignored),
+    parallel: body.tool_choice?.disable_parallel_tool_use !== true,
+    format: { param, schema: (current ?? body.output_format)?.schema, isStrict: true },
+  };
+}
+
+function toolsOf({ tools: given }: PromptBody, ignored: string[]): RequestedTool[] {
+  const tools: RequestedTool[] = [];
+  for (const [index, tool] of (given ?? []).entries()) {
+    if ('ignoredType' in tool) {
+      ignored.push(`tools[].type=${tool.ignoredType}`);
+      continue;
+    }
+    const { name, description, input_schema: parameters, strict } = tool;
+    const param = `tools[${index}]`;
+    if (tools.some((other) => other.name === name)) refuse(`${param}.name`, 'is the name of another tool too');
+    tools.push({ param, schemaParam: `${param}.input_schema`, name, description, parameters, isStrict: strict === true });
+  }
+  return tools;
+}
+
+function choiceOf({ tool_choice: given }: PromptBody, tools: readonly RequestedTool[], ignored: string[]): ToolChoice {
+  if (given == null) return 'auto';
+  const why = "among the tools that have an 'input_schema'; the grid runs no server tools";
+  if (given.type === 'tool')
+    return tools.some(({ name }) => name === given.name) ? { name: given.name } : refuse('tool_choice', `'${given.name}' is not ${why}`);
+  if (given.type === 'any') return tools.length > 0 ? 'required' : refuse('tool_choice', `there is no choice ${why}`);
+  if (tools.length === 0) ignored.push('tool_choice');
+  return given.type;
+}

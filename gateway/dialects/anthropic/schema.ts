@@ -1,0 +1,139 @@
+import { z } from 'zod';
+
+import { MOST_STOPS } from '#contract/inference/generation.ts';
+import {
+  CallId,
+  Description,
+  JsonSchema,
+  ModelName,
+  optional,
+  SamplingFields,
+  Text,
+  textWithin,
+  ToolName,
+} from '#gateway/inference/request/schema-parts.ts';
+
+/** The request bodies of the Messages API. Fields that these schemas lack are ignored and reported. */
+
+const MAX_BLOCKS = 1_000;
+const MAX_TOOLS = 128;
+
+const textOr = <Block extends z.ZodType>(block: Block) => z.union([Text, z.array(block).max(MAX_BLOCKS)]);
+
+/**
+ * `known`, or an object of any other type, which becomes `{ ignoredType }`. Anthropic adds types of tools and blocks all the time. For a
+ * known type the fallback fails as a whole, so that the error names the field at fault in `known`.
+ */
+function orIgnored<Known extends z.ZodType>(known: Known, types: readonly string[]) {
+  const other = z.looseObject({ type: z.string() }).transform(({ type }, { issues }) => {
+    if (types.includes(type)) issues.push({ code: 'invalid_type', expected: 'object', input: type });
+    return { ignoredType: type };
+  });
+  return z.union([known, other]);
+}
+
+const TextBlock = z.strictObject({ type: z.literal('text'), text: Text });
+export type TextBlock = z.infer<typeof TextBlock>;
+
+const ImageBlock = z.strictObject({
+  type: z.literal('image'),
+  source: z.discriminatedUnion('type', [
+    // The file's content decides its type.
+    z.strictObject({ type: z.literal('base64'), media_type: optional(z.string()), data: z.string() }),
+    z.strictObject({ type: z.literal('url'), url: z.string() }),
+  ]),
+});
+
+const DocumentBlock = z.strictObject({
+  type: z.literal('document'),
+  title: optional(Text),
+  context: optional(Text),
+  source: z.discriminatedUnion('type', [
+    z.strictObject({ type: z.literal('text'), media_type: optional(z.string()), data: Text }),
+    z.strictObject({ type: z.literal('content'), content: textOr(z.discriminatedUnion('type', [TextBlock, ImageBlock])) }),
+  ]),
+});
+
+const ContentBlock = z.discriminatedUnion('type', [
+  TextBlock,
+  ImageBlock,
+  DocumentBlock,
+  z.strictObject({ type: z.literal('search_result'), source: Text, title: Text, content: z.array(TextBlock).max(MAX_BLOCKS) }),
+  z.strictObject({ type: z.literal('tool_reference'), tool_name: ToolName }),
+]);
+export type ContentBlock = z.infer<typeof ContentBlock>;
+
+/** There is no fallback: the model would answer without a part of the question. */
+const UserBlock = z.discriminatedUnion('type', [
+  ...ContentBlock.options,
+  z.strictObject({
+    type: z.literal('tool_result'),
+    tool_use_id: CallId,
+    content: optional(textOr(ContentBlock)),
+    is_error: optional(z.boolean()),
+  }),
+]);
+export type UserBlock = z.infer<typeof UserBlock>;
+
+const AssistantBlock = orIgnored(
+  z.discriminatedUnion('type', [
+    TextBlock,
+    z.strictObject({ type: z.literal('thinking'), thinking: Text, signature: optional(z.string()) }),
+    // Responses have `caller`, and clients send it back.
+    z.strictObject({ type: z.literal('tool_use'), id: CallId, name: ToolName, input: JsonSchema, caller: z.unknown().optional() }),
+  ]),
+  ['text', 'thinking', 'tool_use'],
+);
+export type AssistantBlock = z.infer<typeof AssistantBlock>;
+
+const Message = z.discriminatedUnion('role', [
+  z.strictObject({ role: z.literal('user'), content: textOr(UserBlock) }),
+  z.strictObject({ role: z.literal('assistant'), content: textOr(AssistantBlock) }),
+  z.strictObject({ role: z.literal('system'), content: textOr(TextBlock) }),
+]);
+
+/** Any other tool runs on Anthropic's servers, or has a schema that only Anthropic's models know. */
+const Tool = orIgnored(
+  z.strictObject({
+    type: optional(z.literal('custom')),
+    name: ToolName,
+    description: optional(Description),
+    input_schema: JsonSchema,
+    strict: optional(z.boolean()),
+  }),
+  ['custom'],
+);
+
+const Serial = { disable_parallel_tool_use: optional(z.boolean()) };
+const ToolChoice = z.discriminatedUnion('type', [
+  z.strictObject({ type: z.enum(['auto', 'any', 'none']), ...Serial }),
+  z.strictObject({ type: z.literal('tool'), name: ToolName, ...Serial }),
+]);
+
+const OutputFormat = z.strictObject({ type: z.literal('json_schema'), schema: JsonSchema });
+
+/** The fields that determine the prompt: the body of `count_tokens`. */
+export const PromptBody = z.strictObject({
+  model: ModelName,
+  messages: z.array(Message).min(1).max(10_000),
+  system: optional(textOr(TextBlock)),
+  tools: optional(z.array(Tool).max(MAX_TOOLS)),
+  tool_choice: optional(ToolChoice),
+  thinking: optional(z.strictObject({ type: z.enum(['enabled', 'adaptive', 'between_tools', 'disabled']), display: optional(z.string()) })),
+  output_config: optional(
+    z.strictObject({ effort: optional(z.enum(['low', 'medium', 'high', 'xhigh', 'max'])), format: optional(OutputFormat) }),
+  ),
+  /** The name of `output_config.format` in its beta. */
+  output_format: optional(OutputFormat),
+});
+export type PromptBody = z.infer<typeof PromptBody>;
+
+export const MessageBody = z.strictObject({
+  ...PromptBody.shape,
+  max_tokens: z.int().min(0),
+  stream: optional(z.boolean()),
+  stop_sequences: optional(z.array(textWithin(1, 200)).max(MOST_STOPS)),
+  temperature: SamplingFields.temperature,
+  top_p: SamplingFields.top_p,
+  top_k: SamplingFields.top_k,
+});

@@ -1,0 +1,47 @@
+import { z } from 'zod';
+
+import { optional } from '#gateway/inference/request/schema-parts.ts';
+
+import { refuse } from './errors.ts';
+import { ServiceTier } from './service-tier.ts';
+
+/** The fields that say how a completion is computed and delivered. */
+
+/** The author of an answer, and two more. */
+const MOST_QUORUM = 3;
+
+export const StreamFields = {
+  stream: optional(z.boolean()),
+  stream_options: optional(z.strictObject({ include_usage: optional(z.boolean()) })),
+};
+
+/** How it is computed. All but the tier is ours alone. */
+export const RunFields = {
+  /** Alone in its batch: the same request gives the same bytes on the same build, also when it has to go on elsewhere. */
+  deterministic: optional(z.boolean()),
+  /** So many devices must agree on the answer, the one that gave it among them. */
+  quorum: optional(z.int().min(1).max(MOST_QUORUM)),
+  service_tier: ServiceTier,
+};
+
+type StreamBody = { readonly [K in keyof typeof StreamFields]?: z.output<(typeof StreamFields)[K]> };
+
+/**
+ * @param ignored receives the fields that have no effect
+ * @throws BadChatRequest for a stream with a quorum
+ */
+export function streamOf(
+  { stream, stream_options: options, quorum }: StreamBody & { readonly quorum?: number | null | undefined },
+  ignored: string[],
+): { stream: boolean; includeUsage: boolean } {
+  if (stream !== true) {
+    if (options != null) ignored.push('stream_options');
+    return { stream: false, includeUsage: false };
+  }
+  if ((quorum ?? 1) > 1) refuse('quorum', 'is not supported with streaming: streamed text cannot be retracted');
+  return { stream, includeUsage: options?.include_usage ?? false };
+}
+
+export function runOf({ deterministic }: { readonly deterministic?: boolean | null | undefined }): { deterministic?: true } {
+  return deterministic === true ? { deterministic } : {};
+}

@@ -1,0 +1,90 @@
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+
+import { acceptMislabelledJson } from '#gateway/http/limits.ts';
+import { allowOrigins } from '#gateway/http/origins.ts';
+import { authenticate, bearerOf, causeOf, serverRefusal } from '#gateway/http/requests.ts';
+import type { StreamingContext } from '#gateway/inference/completion.ts';
+import type { StreamResumer } from '#gateway/inference/dialect.ts';
+import { retryHeaders } from '#gateway/inference/http-reply.ts';
+import { requireModel } from '#gateway/inference/intake.ts';
+import { withAliases } from '#gateway/inference/model-names.ts';
+import { streamRoutes } from '#gateway/inference/stream-routes.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { anthropicError } from './anthropic/errors.ts';
+import { modelInfo, modelPage } from './anthropic/models.ts';
+import { anthropicRoutes } from './anthropic/routes.ts';
+import { resumeAnthropicStream } from './anthropic/stream-events.ts';
+import { modelList, modelObject } from './openai/chunks.ts';
+import { openAiError } from './openai/errors.ts';
+import { openaiRoutes } from './openai/routes.ts';
+import { resumeOpenAiStream } from './openai/stream-events.ts';
+
+/** The model API below `/v1`: the routes of each dialect, and those that they share. */
+
+const ASK = { timeoutMs: 5_000 };
+const MESSAGES = /^\/v1\/messages(?:[/?]|$)/;
+const SHARED = /^\/v1\/(?:models|streams)(?:[/?]|$)/;
+
+/** On a route that belongs to neither dialect, the header that Anthropic's clients always send selects the form. */
+function wantsAnthropic({ url, headers, is404 }: FastifyRequest): boolean {
+  return MESSAGES.test(url) || (headers['anthropic-version'] !== undefined && (is404 || SHARED.test(url)));
+}
+
+/** Sends any thrown value in the form of the request's dialect. */
+export function sendDialectError(reply: FastifyReply, error: unknown): FastifyReply {
+  const { request } = reply;
+  const isAnthropic = wantsAnthropic(request);
+  const { status, body } = (isAnthropic ? anthropicError : openAiError)(error, request.id);
+  if (isAnthropic) void reply.header('request-id', request.id);
+  return reply.code(status).headers(retryHeaders(error, status)).send(body);
+}
+
+export const resumeStream: StreamResumer = (state, model) => resumeOpenAiStream(state, model) ?? resumeAnthropicStream(state);
+
+export function dialectRoutes(app: FastifyInstance, context: StreamingContext): void {
+  const { args } = context;
+  void app.register(async (scope) => {
+    allowOrigins(scope, args.allowedOrigins);
+    acceptMislabelledJson(scope);
+    scope.addHook('onRequest', (request, reply, done) => {
+      // On the raw response, because most responses bypass Fastify.
+      if (wantsAnthropic(request)) reply.raw.setHeader('request-id', request.id);
+      done();
+    });
+    scope.addHook('onSend', (_request, reply, _payload, done) => {
+      void reply.header('openai-processing-ms', String(Math.round(reply.elapsedTime)));
+      done();
+    });
+    scope.setErrorHandler(async (error, request, reply) => {
+      const refused = serverRefusal(error);
+      const known = refused && new GridError(refused.status === 413 ? 'TOO_LARGE' : 'BAD_REQUEST', refused.message);
+      await sendDialectError(reply, known ?? (await causeOf(error, args)));
+      if (reply.statusCode === 500) args.services.log.error({ error, requestId: request.id }, 'model API request failed');
+    });
+    modelRoutes(scope, context);
+    streamRoutes(scope, context);
+    openaiRoutes(scope, context);
+    anthropicRoutes(scope, context);
+  });
+}
+
+function modelRoutes(scope: FastifyInstance, context: StreamingContext): void {
+  const { tenants, models } = context.args;
+  scope.get('/v1/models', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const list = withAliases(await models.names(undefined, ASK), by);
+    if (wantsAnthropic(request)) return modelPage(list, request.query);
+    return modelList(list.map(([name, { model, createdAt }]) => modelObject(name, Math.floor(createdAt / 1_000), model.contextSize)));
+  });
+
+  // Not every client encodes the slash of a name.
+  scope.get<{ Params: { '*': string } }>('/v1/models/*', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const { '*': model } = request.params;
+    const found = await requireModel(context, by, model);
+    return wantsAnthropic(request)
+      ? modelInfo(model, found)
+      : modelObject(model, Math.floor(found.createdAt / 1_000), found.model.contextSize);
+  });
+}

@@ -1,0 +1,104 @@
+import { type ChatMessage, GenerationRequest, MOST_SCHEMA, type ToolChoice, type ToolUse } from '#contract/inference/generation.ts';
+import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
+import { typeOnly } from '#contract/inference/grammar/json-schema.ts';
+
+import { BadChatRequest, refuse } from './bad-request.ts';
+import { lastLook } from './last-look.ts';
+import { paramOf } from './schema-errors.ts';
+
+/** Translates the tools and the output format of a chat request, in any dialect, into the contract's fields. */
+
+export interface RequestedTool {
+  /** Its place in the request, such as `tools[2].function`, and that of its schema. */
+  readonly param: string;
+  readonly schemaParam: string;
+  readonly name: string;
+  readonly description: string | null | undefined;
+  readonly parameters: object;
+  readonly isStrict: boolean;
+}
+
+export interface RequestedOutput {
+  readonly tools: readonly RequestedTool[];
+  readonly choice: ToolChoice;
+  readonly parallel: boolean;
+  /** `param` is the schema's place in the request. An undefined schema allows any text. */
+  readonly format: { readonly param: string; readonly schema: unknown; readonly isStrict: boolean };
+}
+
+/** @throws BadChatRequest for a schema that is too long, or strict and not enforceable */
+export function outputFieldsOf(output: RequestedOutput): Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> {
+  const { schema } = output.format;
+  const toolUse = toolUseOf(output);
+  let jsonSchema = schema === undefined ? undefined : JSON.stringify(schema);
+  checkSizes(output, jsonSchema, toolUse);
+  const grammar = grammarOf(output, toolUse, () => (jsonSchema = JSON.stringify(typeOnly(schema))));
+  return {
+    ...(toolUse === undefined ? {} : { toolUse }),
+    ...(grammar === undefined ? {} : { grammar }),
+    ...(jsonSchema === undefined ? {} : { jsonSchema }),
+  };
+}
+
+export function mayCallTools({ toolUse }: Pick<GenerationRequest, 'toolUse'>): boolean {
+  return toolUse !== undefined && toolUse.choice !== 'none';
+}
+
+function toolUseOf({ tools, choice, parallel }: RequestedOutput): ToolUse | undefined {
+  if (tools.length === 0) return undefined;
+  return {
+    tools: tools.map(({ name, description, parameters, isStrict }) => ({
+      name,
+      ...(description == null ? {} : { description }),
+      parameters: JSON.stringify(parameters),
+      ...(isStrict && { strict: true as const }),
+    })),
+    choice,
+    parallel,
+  };
+}
+
+/** Precedes the compilation, because a request may have schemas of megabytes. */
+function checkSizes({ tools, format }: RequestedOutput, schema: string | undefined, toolUse: ToolUse | undefined): void {
+  const why = (): string => `expected at most ${MOST_SCHEMA.toLocaleString('en')} characters`;
+  if (schema !== undefined && schema.length > MOST_SCHEMA) refuse(format.param, why());
+  const long = tools[toolUse?.tools.findIndex(({ parameters }) => parameters.length > MOST_SCHEMA) ?? -1];
+  if (long !== undefined) refuse(long.schemaParam, why());
+}
+
+function grammarOf({ tools, format }: RequestedOutput, toolUse: ToolUse | undefined, onAmbiguous: () => void): string | undefined {
+  const toolSchemas = tools.map(({ parameters, isStrict }) => ({ schema: parameters, isStrict }));
+  try {
+    return answerGrammar({ schema: format.schema, isStrict: format.isStrict, toolUse, toolSchemas, onAmbiguous });
+  } catch (error) {
+    if (!(error instanceof UnsupportedAnswer)) throw error;
+    const where = error.tool === null ? format.param : (tools[error.tool]?.schemaParam ?? 'tools');
+    const at = error.at === '' ? where : `${where}.${error.at.slice(0, 200)}`;
+    throw new BadChatRequest('invalid_schema', at, `Unsupported schema at '${at}': ${error.message}.`);
+  }
+}
+
+/**
+ * Shows the model the schema of its output, whose descriptions no grammar conveys. The text is appended to the first system or user message,
+ * so that the next turn has the same prefix and the template sees no additional role.
+ *
+ * @param about the schema's name and purpose
+ */
+export function withSchemaInstruction(messages: readonly ChatMessage[], schema: object, about: string): ChatMessage[] {
+  const wanted = `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`;
+  const told = messages.findIndex(({ role }) => role === 'system' || role === 'user');
+  if (told < 0) return [{ role: 'system', content: wanted }, ...messages];
+  const withIt = (content: string): string => (content === '' ? wanted : `${content}\n\n${wanted}`);
+  return messages.map((message, at) => (at === told ? { ...message, content: withIt(message.content) } : message));
+}
+
+/** Validates a translated request against the contract, naming the client's own fields. @throws as `lastLook` */
+export function checkedChatRequest(request: GenerationRequest, { tools, format }: RequestedOutput): GenerationRequest {
+  return lastLook(GenerationRequest, request, (path) => {
+    const [field, , index, part = ''] = path;
+    if (field === 'toolUse') return `${tools[Number(index)]?.param}.${String(part)}`;
+    if (field === 'sampling') return path[1] === 'logitBias' ? 'logit_bias' : String(path[1]);
+    if (field === 'grammar' && mayCallTools(request)) return 'tools';
+    return field === 'grammar' || field === 'jsonSchema' ? format.param : paramOf(path);
+  });
+}
