@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import type { Thinking } from '#contract/inference/generation.ts';
+import { MAX_TEMPLATE_ARGUMENTS, type Thinking } from '#contract/inference/generation.ts';
 import { optional, Text } from '#gateway/inference/request/schema-parts.ts';
 
 /** The fields with which clients enable or disable reasoning and send earlier reasoning back. */
@@ -15,9 +15,9 @@ export const ThinkingFields = {
   /** Qwen's, and that of GLM, Kimi and DeepSeek. */
   enable_thinking: optional(z.boolean()),
   thinking: optional(z.strictObject({ type: z.enum(['enabled', 'disabled']) })),
-  /** llama.cpp's and vLLM's. Of what templates may know, these are the ones that the grid can tell all its engines. */
+  /** llama.cpp's and vLLM's: variables for the chat template. These three control reasoning in every engine. */
   chat_template_kwargs: optional(
-    z.strictObject({ enable_thinking: optional(z.boolean()), thinking: optional(z.boolean()), reasoning_effort: optional(Effort) }),
+    z.looseObject({ enable_thinking: optional(z.boolean()), thinking: optional(z.boolean()), reasoning_effort: optional(Effort) }),
   ),
 };
 type ThinkingBody = { readonly [K in keyof typeof ThinkingFields]?: z.output<(typeof ThinkingFields)[K]> };
@@ -59,6 +59,15 @@ export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: stri
     thinking = wish;
   }
   return thinking;
+}
+
+/** The variables that `thinkingOf` does not cover. */
+export function templateArgumentsOf(body: ThinkingBody, refuse: (param: string, why: string) => never): { templateArguments?: string } {
+  const { enable_thinking: _enabled, thinking: _thinking, reasoning_effort: _effort, ...others } = body.chat_template_kwargs ?? {};
+  if (Object.keys(others).length === 0) return {};
+  const templateArguments = JSON.stringify(others);
+  if (templateArguments.length <= MAX_TEMPLATE_ARGUMENTS) return { templateArguments };
+  return refuse('chat_template_kwargs', `expected at most ${MAX_TEMPLATE_ARGUMENTS.toLocaleString('en')} characters`);
 }
 
 /** Templates know three. */

@@ -8,7 +8,7 @@ import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
-import { ThinkingFields, thinkingOf, ThoughtFields, thoughtsOf } from './schema-thinking.ts';
+import { templateArgumentsOf, ThinkingFields, thinkingOf, ThoughtFields, thoughtsOf } from './schema-thinking.ts';
 import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
 import { BadImage, ImageReader, joinParts } from '#gateway/inference/images.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
@@ -193,6 +193,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number): ChatR
       ignored,
     }),
     thinking,
+    ...templateArgumentsOf(data, refuse),
     ...runOf(data),
     ...outputFieldsOf(output),
   };

@@ -393,3 +393,12 @@ const parsedKeys: Record<string, true> = Object.fromEntries(
     'presence_penalty', 'logprobs', 'response_format', 'user', 'metadata', 'store', 'top_k', 'min_p', 'logit_bias', 'top_logprobs', 'tools', 'tool_choice',
     'parallel_tool_calls', 'service_tier', 'modalities', 'verbosity', 'prompt_cache_key', 'prompt_cache_retention', 'safety_identifier'].map((key) => [key, true]),
 ); // prettier-ignore
+
+it('chat_template_kwargs other than the reasoning switches become template arguments', () => {
+  const argumentsOf = (given: object) => parseChatRequest({ ...minimal, chat_template_kwargs: given }, () => 1).request.templateArguments;
+  expect([argumentsOf({ enable_thinking: false }), argumentsOf({ enable_thinking: false, style: ['brief'] })]).toEqual([
+    undefined,
+    '{"style":["brief"]}',
+  ]);
+  expect(refusal({ ...minimal, chat_template_kwargs: { long: 'a'.repeat(100_000) } })).toMatchObject({ param: 'chat_template_kwargs' });
+});
