@@ -7,6 +7,7 @@ import { DEFAULT_SEQUENCES, defaultUseOf } from '#contract/gguf/default-context.
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
+import type { Transfer } from '#agent/bundle/transfer.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
 import { createDrivers, selectDrivers } from '#agent/drivers/registry.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
@@ -45,6 +46,7 @@ import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { Capabilities, ToAgent, FromAgent } from '#contract/agent/agent-link.ts';
+import type { Installation, RestartMessage, UpdateMessage } from '#contract/agent/agent-update.ts';
 import type { Pause, Vitals } from '#contract/agent/vitals.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -60,6 +62,12 @@ import { pinOrigins } from '#runtime/net/pinned.ts';
 import { viaProxy } from '#runtime/net/proxy.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { type OtelTracing, tracingOfProcess } from '#runtime/observe/tracing.ts';
+
+/** How an agent that the join line installed handles updates. */
+export interface AgentUpdates {
+  readonly installation: Installation;
+  receive(order: UpdateMessage | RestartMessage, report: (message: FromAgent) => void, transfer: Omit<Transfer, 'signal'>): void;
+}
 
 export interface AgentOptions {
   readonly stateFolder: string;
@@ -97,6 +105,9 @@ export interface AgentOptions {
   /** Of the processor, for each model; undefined: the usual. */
   readonly threads?: number | undefined;
   readonly version: string;
+  readonly updates?: AgentUpdates | undefined;
+  /** Ask the grid for no work. */
+  readonly checkOnly?: boolean;
   /** Replace the key of this machine before it connects. */
   readonly newKey?: boolean;
   /** Take work also while somebody uses this machine. */
@@ -187,6 +198,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       site: options.site,
       kinds: runner.kinds,
       sandbox: confinement?.sandbox.grade,
+      installation: options.updates?.installation,
+      checkOnly: options.checkOnly,
     });
     sayGpus(capabilities.gpus, found.problems, log);
     const watch = gpus;
@@ -220,6 +233,11 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       onDeadLetter: (letter) => log.debug({ ...letter }, 'dead letter'),
     });
     const addresses = coordinatorsOf(membership);
+    const transfer = (): Omit<Transfer, 'signal'> => ({
+      gridUrl: addresses.current(),
+      after: (ms, run) => host.scheduler.after(ms, run),
+      random: () => host.random(),
+    });
     /** Why the grid could not be reached, since it last was: each is said once, though attempts follow each other all the time. */
     const troubles = new Set<string>();
 
@@ -244,13 +262,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           now: () => host.clock.wall(),
         }),
         workFolder: folder.work,
-        upload: (file, put, signal) =>
-          uploadFile(file, put, {
-            gridUrl: addresses.current(),
-            signal,
-            after: (ms, run) => host.scheduler.after(ms, run),
-            random: () => host.random(),
-          }),
+        upload: (file, put, signal) => uploadFile(file, put, { ...transfer(), signal }),
+        onUpdate: (order, report) => options.updates?.receive(order, report, transfer()),
         log,
         attempt: attemptActor,
         models: modelsActor,

@@ -14,6 +14,7 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
   'Run a grid:': [
     ['up', async () => (await import('./commands/up-command.ts')).upCommand],
     ['agent', async () => (await import('./commands/agent-command.ts')).agentCommand],
+    ['service', async () => (await import('./commands/service-command.ts')).serviceCommand],
     ['doctor', async () => (await import('./commands/doctor-command.ts')).doctorCommand],
     ['engines', async () => (await import('./commands/engine-commands.ts')).engineCommands],
     ['db', async () => (await import('./commands/db-commands.ts')).dbCommands],
@@ -28,6 +29,7 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
   ],
   'Devices:': [
     ['devices cluster pardon drain undrain revoke', async () => (await import('./commands/device-commands.ts')).deviceCommands],
+    ['release update', async () => (await import('./commands/update-commands.ts')).updateCommands],
   ],
   'Models:': [
     ['chat', async () => (await import('./commands/chat-command.ts')).chatCommand],

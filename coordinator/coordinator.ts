@@ -306,6 +306,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       tls,
       oidc: options.oidc,
       uiFolder: options.uiFolder,
+      packagesFolder: path.join(dataFolder, 'packages'),
       allowedOrigins: options.allowedOrigins ?? [],
       keepAnswersMs: options.keepAnswersMs ?? 0,
       version: options.version,

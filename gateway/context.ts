@@ -65,6 +65,8 @@ export interface GatewayArgs {
   /** Undefined: no sign-in through OpenID Connect. */
   readonly oidc?: OidcSettings | undefined;
   readonly uiFolder: string;
+  /** Caches the npm packages that joined machines need. */
+  readonly packagesFolder: string;
   /** Whose pages may use the OpenAI API from a browser. */
   readonly allowedOrigins: readonly string[];
   /** How long answers are kept that clients may refer to; 0: not at all. */

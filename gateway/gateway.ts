@@ -24,6 +24,7 @@ import { addSecurityHeaders, UI_HEADERS } from './http/security-headers.ts';
 import { AdmissionControl } from './inference/admission.ts';
 import { KeptStreams } from './inference/kept-streams.ts';
 import { reviver } from './inference/revived-streams.ts';
+import { joinRoutes } from './join/join-routes.ts';
 import { actorRoutes } from './rest/actor-routes.ts';
 import { adminRoutes } from './rest/admin-routes.ts';
 import { deviceRoutes } from './rest/device-routes.ts';
@@ -96,6 +97,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   healthRoutes(app, args);
   serveObjects(app, args);
   enrolRoute(app, args);
+  joinRoutes(app, args);
   objectRoutes(app, args);
   jobRoutes(app, args);
   deviceRoutes(app, args);

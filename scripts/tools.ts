@@ -15,6 +15,7 @@ export interface Tool {
 
 const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
 const outside = (name: string): string => `tests/integration/outside/${name}.slow.test.ts`;
+const machines = (name: string): string => `tests/integration/machines/${name}.slow.test.ts`;
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
@@ -116,8 +117,16 @@ const TOOLS: readonly Tool[] = [
     name: 'curl',
     command: 'curl',
     args: ['--version'],
-    without: 'a grid with TLS',
-    files: ['tests/integration/security/tls.slow.test.ts'],
+    without: 'a grid with TLS, and the join line',
+    files: ['tests/integration/security/tls.slow.test.ts', ...['join', 'update', 'powershell'].map(machines)],
+  },
+  { name: 'systemd', command: 'systemd-analyze', args: ['--version'], without: 'the check of systemd units', files: [machines('units')] },
+  {
+    name: 'powershell',
+    command: process.env['CORPGRID_POWERSHELL'] ?? 'pwsh',
+    args: ['-Version'],
+    without: 'the join line for PowerShell',
+    files: [machines('powershell')],
   },
   { name: 'tinyproxy', command: 'tinyproxy', args: ['-v'], without: 'a grid behind an HTTP proxy', files: [outside('http-proxy')] },
   {

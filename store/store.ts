@@ -104,6 +104,8 @@ export interface Store
   listEnrolmentTokens(at: number): Promise<readonly EnrolmentTokenRow[]>;
   /** Lets no more machines in with it; those that it let in stay. False when it lets none in anyway. */
   revokeEnrolmentToken(hash: string, at: number): Promise<boolean>;
+  /** Also one that is used up, revoked or expired. */
+  findEnrolmentToken(hash: string): Promise<EnrolmentTokenRow | null>;
   /** Spends one use of the token and enrols the device in one transaction; null when the token does not allow it. */
   enrol(tokenHash: string, device: { id: string; name: string; publicKey: string }, at: number): Promise<DeviceRow | null>;
   findDevice(id: string): Promise<DeviceRow | null>;

@@ -84,6 +84,17 @@ export function createDeviceService({ store, devices, placement, clock }: Device
       ref.drain({ on, graceSeconds });
       return find(id);
     },
+    async update(id, order) {
+      const row = await rowOf(id);
+      if (row.state === 'revoked') throw revoked(id);
+      const ref = await devices.find(id, ASK);
+      if (ref === null) throw new GridError('CONFLICT', `${id} is not connected`, { fix: 'try again once its agent is connected' });
+      if ((await ref.summary(undefined, ASK)).releaseKey === undefined) {
+        throw new GridError('CONFLICT', `${id} does not accept updates`, { fix: 'run a join line with --updates KEY on that machine' });
+      }
+      if (!(await ref.update(order, ASK))) throw new GridError('CONFLICT', `${id} is already being updated`);
+      return find(id);
+    },
     async revoke(id) {
       await rowOf(id);
       await store.setDeviceState(id, null, 'revoked', clock.wall());

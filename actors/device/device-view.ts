@@ -1,4 +1,5 @@
-import type { Gpu } from '#contract/agent/agent-link.ts';
+import type { Capabilities, Gpu } from '#contract/agent/agent-link.ts';
+import type { UpdateProgress } from '#contract/agent/agent-update.ts';
 import { isDiskFull, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 import { fingerprint } from '#runtime/identity/digest.ts';
@@ -11,6 +12,7 @@ export interface SessionView {
   readonly models: DeviceSummary['models'];
   readonly drained: boolean;
   readonly vitals: Vitals;
+  readonly update?: UpdateProgress | undefined;
   /** Bytes of the GPU with this index that are debited to models. */
   readonly modelsOnGpu: (gpu: number) => number;
 }
@@ -44,6 +46,14 @@ function fingerprintOf(row: DeviceRow): string {
   return known;
 }
 
+function installationOf(c: Capabilities | null, session: SessionView): Pick<DeviceSummary, 'release' | 'releaseKey' | 'update'> {
+  // A release that is only being checked may still be rolled back.
+  if (c?.installation === undefined || c.checkOnly === true) return {};
+  const { release, releaseKey, failedUpdate } = c.installation;
+  const update = session.update ?? (failedUpdate && ({ ...failedUpdate, state: 'failed' } as const));
+  return { release, ...(releaseKey !== undefined && { releaseKey }), ...(update && { update }) };
+}
+
 /** What people see of a device. Unknown is null, never 0. */
 export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): DeviceSummary {
   const c = row.capabilities;
@@ -71,5 +81,6 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
     ...(c?.site === undefined ? {} : { site: c.site }),
     ...(c?.sandbox === undefined ? {} : { sandbox: c.sandbox }),
+    ...installationOf(c, session),
   };
 }

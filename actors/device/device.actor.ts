@@ -21,6 +21,7 @@ import { AwaitedCommands } from './awaited-commands.ts';
 import { createCommandBatcher } from './command-batcher.ts';
 import { Condition } from './condition.ts';
 import { DeviceModels } from './device-models.ts';
+import { DeviceUpdate } from './device-update.ts';
 import { deviceSummary } from './device-view.ts';
 import { DeviceProtocol } from './device.protocol.ts';
 import { BUSY_LEASE_MS, IDLE_LEASE_MS, SUSPECT_MS } from './device.state.ts';
@@ -101,7 +102,9 @@ export const deviceActor = defineActor({
     const features = new Set(hello.capabilities.features);
     const hasProcessTree = features.has(PROCESS_TREE);
     const slots = hello.capabilities.kinds.some((kind) => kind !== 'inference') ? hello.capabilities.slots : 0;
-    const draining = new Draining(features, row.state === 'draining');
+    const update = new DeviceUpdate({ command, drainChanged });
+    const mustDrain = (): boolean => row.state === 'draining' || update.drains || hello.capabilities.checkOnly === true;
+    const draining = new Draining(features, mustDrain());
     let load: number | null = null;
     const condition = new Condition(hello.vitals, draining, () => context.clock.now());
     const downlink = createDownlink({ link, after: (ms, run) => context.after(ms, run), isSuspended: () => condition.unheard });
@@ -220,7 +223,17 @@ export const deviceActor = defineActor({
         drained,
         vitals: condition.vitals,
         modelsOnGpu,
+        update: update.progress,
       });
+    }
+
+    function drainChanged(graceSeconds: number): void {
+      const on = mustDrain();
+      if (draining.on && !on) condition.lentAgain();
+      command(draining.turn(on, graceSeconds));
+      tellWhoseItIs();
+      args.placement().hold({ device, sessionEpoch, why: 'draining', on });
+      changed();
     }
 
     function changed(): void {
@@ -298,6 +311,9 @@ export const deviceActor = defineActor({
         }
         case 'drained':
           draining.answered();
+          return changed();
+        case 'updateState':
+          update.reported(message);
           return changed();
         case 'checkpoint': {
           const known = attempts.get(message.fence);
@@ -393,6 +409,7 @@ export const deviceActor = defineActor({
       turnEnded() {
         turnEnds = false;
         batcher.sendRuns();
+        if (draining.isDrained(attempts.size + generations.size)) update.drained();
         if (!isShown) args.feed.device(summary());
         isShown = true;
       },
@@ -470,13 +487,10 @@ export const deviceActor = defineActor({
       recall,
       drain({ on, graceSeconds }) {
         row = { ...row, state: on ? 'draining' : 'present' };
-        if (draining.on && !on) condition.lentAgain();
-        command(draining.turn(on, graceSeconds));
         args.devices.drainOrdered({ device, sessionEpoch, graceSeconds: on ? graceSeconds : null });
-        tellWhoseItIs();
-        args.placement().hold({ device, sessionEpoch, why: 'draining', on });
-        changed();
+        drainChanged(graceSeconds);
       },
+      update: (order) => update.start(order),
       revoke() {
         row = { ...row, state: 'revoked' };
         link.close('the device was revoked');

@@ -10,6 +10,8 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 
+import type { UpdateOrder } from './device-update.ts';
+
 export interface LoadOrder {
   readonly model: string;
   readonly sha256: string;
@@ -81,6 +83,8 @@ export const DeviceProtocol = protocol('device', {
   /** From the new life of a job: leases of this device for which it found no vote on record. */
   recall: tell<readonly Fence[]>(),
   drain: tell<{ on: boolean; graceSeconds: number }>(),
+  /** False: another update is in progress. */
+  update: ask<UpdateOrder, boolean>(),
   revoke: tell(),
   summary: ask<void, DeviceSummary>(),
 });

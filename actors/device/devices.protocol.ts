@@ -1,3 +1,4 @@
+import type { UpdateOrder } from '#actors/device/device-update.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { HeldSession } from '#actors/device/held-session.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
@@ -38,6 +39,8 @@ export interface DeviceService {
   cluster(): Promise<ClusterReport>;
   /** What it runs may take so long to end; then it is given to others. */
   drain(device: string, on: boolean, graceSeconds?: number): Promise<DeviceSummary>;
+  /** Starts the update of a connected device that has opted in. Its progress is in the device's summary. */
+  update(device: string, order: UpdateOrder): Promise<DeviceSummary>;
   revoke(device: string): Promise<DeviceSummary>;
   trust(device: string): Promise<DeviceTrust>;
   /** Ends a quarantine; the device starts again with the app. */

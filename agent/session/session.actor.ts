@@ -72,6 +72,7 @@ export interface SessionArgs {
   /** The grid refused this device for good. */
   readonly onRefused: (reason: string) => void;
   readonly onState: (connected: boolean) => void;
+  readonly onUpdate?: (order: Extract<ToAgent, { type: 'update' | 'restart' }>, report: (message: FromAgent) => void) => void;
 }
 
 /** Reports that may wait for room in the link's window. Those of models are exempt. */
@@ -404,6 +405,9 @@ export const sessionActor = defineActor({
           if (message.on && message.graceSeconds !== undefined) drain.begin(message.graceSeconds * 1_000);
           else drain.end();
           return;
+        case 'update':
+        case 'restart':
+          return args.onUpdate?.(message, sendReport);
         default:
           tellModels(message, models, logs);
       }

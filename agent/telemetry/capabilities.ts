@@ -32,6 +32,8 @@ export function readCapabilities(options: {
   kinds: readonly JobKind[];
   /** The grade of its sandbox; undefined if it runs no jobs. */
   sandbox?: SandboxGrade | undefined;
+  installation?: Capabilities['installation'];
+  checkOnly?: boolean | undefined;
 }): Capabilities {
   const cores = availableParallelism();
   const slots = options.slots ?? cores;
@@ -90,6 +92,8 @@ export function readCapabilities(options: {
     ],
     site: options.site,
     sandbox: options.sandbox,
+    ...(options.installation && { installation: options.installation }),
+    ...(options.checkOnly === true && { checkOnly: true }),
   });
   if (parsed.success) return parsed.data;
   const [issue] = parsed.error.issues;

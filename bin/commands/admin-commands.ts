@@ -3,16 +3,16 @@ import type { Command } from 'commander';
 import { isEnrolmentToken, secretHash, tokenIdOf } from '#actors/tenant/key.ts';
 import type { TokenSummary } from '#actors/tenant/tenant.protocol.ts';
 import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
-import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { keyState, type KeySummary } from '#contract/api/access.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { findKey } from '#sdk/client/find-one.ts';
 
+import type { TokenOptions } from './create-token.ts';
 import { withGrid } from './job-commands.ts';
 import type { RecoverOptions } from './run-recover.ts';
 import { parseSeconds } from './run/units.ts';
-import { clientOf, DATA_FOLDER, parseWhole, type GridOptions } from './settings.ts';
+import { clientOf, DATA_FOLDER, type GridOptions } from './settings.ts';
 import { limitCommand } from './usage-commands.ts';
 
 interface CreateKeyOptions extends GridOptions {
@@ -94,29 +94,16 @@ export function adminCommands(program: Command): void {
     .action(async (options: RecoverOptions) => (await import('./run-recover.ts')).runRecover(options));
 
   const tokens = program.command('tokens').description('manage enrolment tokens for machines');
-  withGrid(tokens.command('create').description('create an enrolment token; it is shown only once'))
+  withGrid(
+    tokens.command('create').description('create an enrolment token, and print the line that joins a machine; it is shown only once'),
+  )
     .option('--name <name>', 'a description of the token', 'a machine')
     .option('--uses <n>', 'how many machines may join with it', '1')
     .option('--hours <n>', 'how long the token is valid', '24')
     .option('--owner <name>', 'owner of the machines; they count as one under trust.maxError and constraints.distinctOwners')
     .option('--trusted', 'trust these machines: their results are accepted and used to check other devices')
-    .action(async (options: GridOptions & { name: string; uses: string; hours: string; owner?: string; trusted?: true }) => {
-      const body = {
-        name: options.name,
-        uses: parseWhole(options.uses, '--uses', 1, 10_000),
-        ttlSeconds: parseWhole(options.hours, '--hours', 1, 720) * 3_600,
-        owner: options.owner,
-        trusted: options.trusted === true,
-      };
-      const client = clientOf(options);
-      const made = (await client.post('/api/tokens', body)) as { token: string; gridKey: string; pin: string | null };
-      if (options.json) return sayJson(made);
-      say(made.token);
-      const url = await urlForOthers(client.url);
-      const pin = typeof made.pin === 'string' ? ` --pin ${made.pin}` : '';
-      say(`on the machine: npm run corpgrid -- agent --url ${url ?? client.url}${pin} --token ${made.token}`);
-      if (url === null) say('other machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
-    });
+    .option('--updates <key>', 'the join line opts the machine in to updates that are signed by this release key')
+    .action(async (options: TokenOptions) => (await import('./create-token.ts')).createToken(options));
   withGrid(tokens.command('list', { isDefault: true }).description('list valid tokens, without their secrets')).action(
     async (options: GridOptions) => {
       const list = (await clientOf(options).get('/api/tokens')) as TokenSummary[];

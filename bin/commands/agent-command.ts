@@ -38,6 +38,7 @@ export function agentCommand(program: Command): void {
     .option('--new-key', 'replace the device key before connecting; earlier receipts stay valid')
     .option('--while-in-use', 'accept work even while the machine is in use (default: its user has priority)')
     .option('--dedicated', 'this machine is a server for the grid: as --while-in-use, and models run at normal instead of low priority')
+    .option('--check', 'enrol if necessary, connect once without accepting work, and exit')
     .option('--tied', 'stop when standard input closes, that is, when the parent process exits')
     .option('--log <level>', 'debug, info, warn, error or silent', 'info')
     // Loaded only when it is wanted: other commands shall not wait for an inference engine.

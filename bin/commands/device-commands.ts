@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 
 import { GRACE_SECONDS } from '#actors/device/draining.ts';
 import { pauseWords } from '#bin/terminal/pause-words.ts';
-import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { onOneLine, say, sayJson, sayTable } from '#bin/terminal/print.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { gpusInSum } from '#contract/api/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
@@ -37,7 +37,8 @@ function sayDevices(devices: readonly DeviceSummary[]): void {
   );
 }
 
-function stateWords({ state, drained, paused, diskFull }: DeviceSummary): string {
+function stateWords({ state, drained, paused, diskFull, update }: DeviceSummary): string {
+  if (update !== undefined && update.state !== 'failed') return 'updating';
   if (drained === true) return 'drained';
   if (state === 'present' && paused === undefined && diskFull === true) return 'disk full';
   return state === 'present' && paused !== undefined ? pauseWords(paused) : state;
@@ -73,6 +74,12 @@ function sayKinds({ kinds, sandbox }: DeviceSummary): void {
   if (kinds !== null) say(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${sandbox}`}`);
 }
 
+function sayRelease({ release, releaseKey, update }: DeviceSummary): void {
+  if (release === undefined) return;
+  say(`runs release ${release.slice(0, 12)}; accepts ${releaseKey === undefined ? 'no updates' : `updates signed by ${releaseKey}`}`);
+  if (update?.state === 'failed') say(`its last update failed: ${onOneLine(update.reason ?? '')}`);
+}
+
 async function trustOf(client: GridClient, id: string): Promise<DeviceTrust> {
   return (await client.get(`/api/devices/${encodeURIComponent(id)}/trust`)) as DeviceTrust;
 }
@@ -106,11 +113,12 @@ export function deviceCommands(program: Command): void {
       sayDevices([device]);
       sayGpus(device);
       sayKinds(device);
+      sayRelease(device);
       return sayTrust(trust);
     }
     const devices = await client.devices();
     if (options.json) return sayJson(devices);
-    if (devices.length === 0) return say('no devices yet; create a token with `corpgrid tokens create` and start an agent with it');
+    if (devices.length === 0) return say('no devices yet; `corpgrid tokens create` prints the line that joins a machine');
     sayDevices(devices);
   });
 

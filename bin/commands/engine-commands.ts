@@ -21,17 +21,22 @@ export function engineCommands(program: Command): void {
     });
   engines
     .command('install')
-    .addArgument(new Argument('<engine>', 'cpu, cuda or vulkan for models; webgpu for GPU kernels').choices(ENGINES))
-    .description('download an engine from the npm registry')
+    .addArgument(new Argument('[engine]', 'cpu, cuda or vulkan for models; webgpu for GPU kernels').choices(ENGINES))
+    .description('download an engine; without a name, the one that runs models on this machine’s GPUs')
     .option('--json', 'print one JSON document')
-    .action(async (name: EngineName, { json }: { json?: boolean }) => {
-      // The GPU binaries are loaded by node-llama-cpp.
-      const needed: EngineName[] = name === 'cuda' || name === 'vulkan' ? ['cpu', name] : [name];
-      for (const engine of needed.filter((each) => !isEngineInstalled(each))) {
-        note(`installing the ${engine} engine ...`);
-        await installEngine(engine);
-      }
+    .action(async (named: EngineName | undefined, { json }: { json?: boolean }) => {
+      if (named !== undefined) await install(named);
+      const name = named ?? (await (await import('./engine-for-gpus.ts')).installForGpus(install));
       if (json) sayJson(reportOf(name));
       else say(`the ${name} engine is installed in ${engineFolder(name)}; restart a running agent to use it`);
     });
+}
+
+async function install(name: EngineName): Promise<void> {
+  // The GPU binaries are loaded by node-llama-cpp.
+  const needed: EngineName[] = name === 'cuda' || name === 'vulkan' ? ['cpu', name] : [name];
+  for (const engine of needed.filter((each) => !isEngineInstalled(each))) {
+    note(`installing the ${engine} engine ...`);
+    await installEngine(engine);
+  }
 }

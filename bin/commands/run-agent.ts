@@ -4,11 +4,13 @@ import { z } from 'zod';
 
 import { startAgent } from '#agent/agent.ts';
 import type { GpuWish } from '#agent/inference/gpu-plan.ts';
+import { CHECK_PASSED } from '#bin/service/check-agent.ts';
 import { EXIT, say } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
+import { MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 import { bringBubblewrap } from './bring-bubblewrap.ts';
@@ -37,6 +39,7 @@ export interface AgentOptions {
   readonly whileInUse?: boolean;
   readonly dedicated?: boolean;
   readonly tied?: boolean;
+  readonly check?: boolean;
   readonly log: string;
 }
 
@@ -77,14 +80,32 @@ const REFUSED: Readonly<Record<string, string>> = {
 
 /** Runs an agent until it is stopped, or until the grid refuses it permanently. */
 export async function runAgent(options: AgentOptions): Promise<void> {
+  try {
+    await runUntilStopped(options);
+  } finally {
+    // An open standard input keeps the process alive, and the parent waits for this process to exit before closing it.
+    if (options.tied === true) process.stdin.destroy();
+  }
+}
+
+async function runUntilStopped(options: AgentOptions): Promise<void> {
   const log = logFor('agent', parseLevel(options.log));
   const given = options.url ?? process.env['CORPGRID_URL'] ?? '';
   const [url, ...more] = given.trim() === '' ? [] : checkGridUrls(given);
   let refused = false;
   const stopping = untilStopped();
   if (options.tied === true) process.stdin.resume().once('end', () => stopping.stop());
+  const stateFolder = path.resolve(options.state);
+  const checkOnly = options.check === true;
+  let wasConnected = false;
+  const updater =
+    MACHINE_FOLDER === null || checkOnly || stateFolder !== STATE_FOLDER
+      ? undefined
+      : await (await import('#bin/machine/updater.ts')).openUpdater(MACHINE_FOLDER, log, stopping.stop);
   const agent = await startAgent({
-    stateFolder: path.resolve(options.state),
+    stateFolder,
+    checkOnly,
+    updates: updater,
     url,
     more,
     pin: options.pin ?? (process.env['CORPGRID_PIN'] || undefined),
@@ -118,16 +139,21 @@ export async function runAgent(options: AgentOptions): Promise<void> {
       refused = true;
       stopping.stop();
     },
-    onState: (connected) => log.info({ connected }, connected ? 'connected' : 'connection lost, trying again'),
+    onState(connected) {
+      log.info({ connected }, connected ? 'connected' : 'connection lost, trying again');
+      wasConnected ||= connected;
+      if (connected && checkOnly) stopping.stop();
+    },
     onFailed: stopping.fail,
   }).catch(async (error: unknown) => {
-    throw await startFailure(error, path.resolve(options.state));
+    throw await startFailure(error, stateFolder);
   });
-  say(`agent ${agent.name} (${agent.device}) runs; Ctrl-C stops it`);
+  updater?.started();
+  if (!checkOnly) say(`agent ${agent.name} (${agent.device}) runs; Ctrl-C stops it`);
   const signal = await stopping.stopped;
   await agent.stop();
-  // An open standard input keeps the process alive, and the parent waits for this process to exit before closing it.
-  if (options.tied === true) process.stdin.destroy();
+  await updater?.stopped(signal === 'done');
+  if (checkOnly && wasConnected) say(`agent ${agent.name} (${agent.device}) ${CHECK_PASSED}`);
   if (signal === 'failed')
     throw new GridError('INTERNAL', 'the agent stopped after repeated failures', {
       fix: 'check its log for the cause, then start it again',

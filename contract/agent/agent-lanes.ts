@@ -23,6 +23,8 @@ const COMMANDS: { readonly [T in ToAgent['type']]: Lane } = {
   reattach: 'control',
   cancelGeneration: 'control',
   drain: 'control',
+  update: 'control',
+  restart: 'control',
 };
 
 const REPORTS: { readonly [T in FromAgent['type']]: Lane } = {
@@ -36,6 +38,7 @@ const REPORTS: { readonly [T in FromAgent['type']]: Lane } = {
   offer: 'data',
   checkpoint: 'data',
   modelState: 'control',
+  updateState: 'control',
   tokens: 'control',
   values: 'control',
   reattached: 'control',

@@ -32,6 +32,7 @@ import {
   SignedRequest,
 } from '../primitives.ts';
 import { MAX_VOTE_BATCH, VoteBatch } from '../receipts/vote-batch.ts';
+import { Installation, RestartMessage, UpdateMessage, UpdateStateMessage } from './agent-update.ts';
 import { AttemptReportMessage, Fault } from './attempt-report.ts';
 import { Disturbance, UNKNOWN_VITALS, Vitals } from './vitals.ts';
 
@@ -102,6 +103,9 @@ export const Capabilities = z.object({
   site: Label.optional(),
   /** How well it shuts in what it runs, as its self-test found; left out: it was not tested. */
   sandbox: SandboxGrade.optional(),
+  installation: Installation.optional(),
+  /** The agent only checks that it can connect, and exits then. It must be given no work. */
+  checkOnly: z.literal(true).optional(),
 });
 export type Capabilities = z.infer<typeof Capabilities>;
 
@@ -305,6 +309,8 @@ export const ToAgent = z.discriminatedUnion('type', [
   GenerateMessage,
   ComputeMessage,
   ReattachMessage,
+  UpdateMessage,
+  RestartMessage,
   z.strictObject({ type: z.literal('cancelGeneration'), generation: GenerationId }),
   /** `graceSeconds` goes to agents with the feature `drain`, which answer `drained`. */
   z.strictObject({ type: z.literal('drain'), on: z.boolean(), graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() }),
@@ -379,6 +385,7 @@ export const FromAgent = z.discriminatedUnion('type', [
     fault: Fault.optional(),
   }),
   AttemptReportMessage,
+  UpdateStateMessage,
   /** Given back unfinished by a machine that drains or is wanted back. Sent only to a coordinator that has given it a grace, or said `through`. */
   z.strictObject({
     type: z.literal('attemptReleased'),

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { UpdateProgress } from '../agent/agent-update.ts';
 import { Pause } from '../agent/vitals.ts';
 import { View } from '../jobs/job-spec.ts';
 import { DeviceState, JobState, ShardState } from '../jobs/job-states.ts';
@@ -167,6 +168,11 @@ export const DeviceSummary = z.strictObject({
   site: z.string().optional(),
   /** How well it shuts in what jobs run there; left out: it runs none, or its agent is too old to say. */
   sandbox: SandboxGrade.optional(),
+  /** The SHA-256 of its agent package; absent unless the join line installed it. */
+  release: Sha256.optional(),
+  /** The key whose signed updates it accepts; absent if it accepts none. */
+  releaseKey: z.string().optional(),
+  update: UpdateProgress.optional(),
   /** What it takes; null: it was never here. */
   kinds: z.array(JobKind).nullable(),
   os: z.string().nullable(),

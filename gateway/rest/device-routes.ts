@@ -1,7 +1,10 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
+import { GRACE_SECONDS } from '#actors/device/draining.ts';
+import { requireObjects } from '#actors/ownership/claim-objects.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
+import { CONNECT_SECONDS, MAX_AGENT_PACKAGE_BYTES } from '#contract/agent/agent-update.ts';
 import { DeviceId, Sha256 } from '#contract/primitives.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -9,9 +12,15 @@ import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts
 
 const ById = z.object({ id: DeviceId });
 const DrainOrder = z.strictObject({ graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() });
+const UpdateOrder = z.strictObject({
+  package: z.strictObject({ sha256: Sha256, size: z.number().int().min(1).max(MAX_AGENT_PACKAGE_BYTES) }),
+  graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).default(GRACE_SECONDS),
+  connectSeconds: z.number().int().min(1).max(CONNECT_SECONDS.max).default(CONNECT_SECONDS.default),
+});
+const PACKAGE_URL_SECONDS = 3_600;
 const OfApp = z.strictObject({ app: Sha256 });
 
-export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, services }: GatewayArgs): void {
+export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, services, host, randomId }: GatewayArgs): void {
   app.get('/api/devices', async (request) => {
     await authenticate(tenants, bearerOf(request));
     return deviceService.list();
@@ -36,6 +45,17 @@ export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, ser
   app.post('/api/devices/:id/undrain', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     return deviceService.drain(parse(ById, request.params).id, false);
+  });
+
+  /** The coordinator only relays the package; the machine checks its signature. */
+  app.post('/api/devices/:id/update', async (request, reply) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    requireAdmin(by);
+    const { id } = parse(ById, request.params);
+    const { package: ref, ...order } = parse(UpdateOrder, request.body);
+    await requireObjects(services, { tenant: by.tenant }, [{ path: 'package', ref }], host.clock.wall());
+    const get = await services.objects.presignGet(ref, PACKAGE_URL_SECONDS);
+    return reply.code(202).send(await deviceService.update(id, { ...order, id: randomId(), package: { ...ref, get } }));
   });
 
   app.get('/api/devices/:id/trust', async (request) => {

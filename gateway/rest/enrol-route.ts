@@ -11,6 +11,7 @@ import { verify } from '#runtime/identity/verify.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { parse } from '../http/requests.ts';
+import { tokenRefusal } from '../join/token-refusal.ts';
 
 const ID_ALPHABET = '0123456789abcdefghijklmnopqrstuvwxyz';
 
@@ -24,13 +25,9 @@ export function enrolRoute(app: FastifyInstance, { services, host, randomBytes }
       throw new GridError('BAD_REQUEST', 'the proof is not a signature of this enrolment by publicKey', { path: 'proof' });
     }
     const id = `dev-${[...randomBytes(10)].map((b) => ID_ALPHABET[b % ID_ALPHABET.length]).join('')}`;
-    const device = await services.store.enrol(secretHash(token, sha256), { id, name, publicKey }, host.clock.wall());
-    if (device === null) {
-      throw new GridError('BAD_TOKEN', 'the enrolment token is unknown, used up, expired or revoked', {
-        path: 'token',
-        fix: 'ask an administrator for a new one: `corpgrid tokens create`',
-      });
-    }
+    const [hash, now] = [secretHash(token, sha256), host.clock.wall()];
+    const device = await services.store.enrol(hash, { id, name, publicKey }, now);
+    if (device === null) throw tokenRefusal(await services.store.findEnrolmentToken(hash), now);
     services.log.info({ device: device.id, name: device.name }, 'device enrolled');
     return { device: device.id, gridKey: services.key.publicKey };
   });

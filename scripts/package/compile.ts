@@ -1,19 +1,11 @@
 import { cpSync, globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { stripTypeScriptTypes } from 'node:module';
 import path from 'node:path';
 
 import { ROOT } from '#runtime/programs/locations.js';
+import { compileSource } from '#runtime/release/compile-source.ts';
 
 /** The modules that the package contains. */
 const MODULES = ['runtime', 'contract', 'store', 'actors', 'gateway', 'coordinator', 'agent', 'sdk', 'bin'];
-
-/** A quoted path of a TypeScript file: an import, or the file of a child process, a worker or a sandbox's read list. */
-const SOURCE_PATH = /(['"])([\w#./-]*\w)\.ts\1/g;
-
-/** Makes the quoted paths of TypeScript files name their compiled files. */
-export function withCompiledPaths(code: string): string {
-  return code.replaceAll(SOURCE_PATH, '$1$2.js$1');
-}
 
 /**
  * Copies the product to `output` as JavaScript, because Node strips no types below `node_modules`. The tree stays the same, so relative
@@ -27,7 +19,7 @@ export function compileModules(output: string): void {
     const target = path.join(output, path.relative(ROOT, source));
     mkdirSync(path.dirname(target), { recursive: true });
     if (!source.endsWith('.ts')) cpSync(source, target);
-    else writeFileSync(target.replace(/\.ts$/, '.js'), withCompiledPaths(stripTypeScriptTypes(readFileSync(source, 'utf8'))));
+    else writeFileSync(target.replace(/\.ts$/, '.js'), compileSource(readFileSync(source, 'utf8')));
   }
   const manifest = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as Record<string, unknown>;
   const imports = Object.fromEntries(MODULES.map((name) => [`#${name}/*`, `./${name}/*`]));

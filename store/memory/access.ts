@@ -16,6 +16,7 @@ type Access = Pick<
   | 'revokeApiKey'
   | 'createEnrolmentToken'
   | 'listEnrolmentTokens'
+  | 'findEnrolmentToken'
   | 'revokeEnrolmentToken'
 >;
 
@@ -95,6 +96,11 @@ export function accessVerbs(connection: Connection, tables: Tables, makeSeed: ()
           .map((token) => ({ ...token }))
           .sort((a, b) => a.createdAt - b.createdAt || (a.hash < b.hash ? -1 : 1)),
       ),
+    findEnrolmentToken: (hash) =>
+      connection.read('findEnrolmentToken', () => {
+        const token = tables.tokens.get(hash);
+        return token === undefined ? null : { ...token };
+      }),
     revokeEnrolmentToken: (hash, at) =>
       connection.transaction('revokeEnrolmentToken', async (tx) => {
         await tx.statement();

@@ -23,9 +23,16 @@ export async function createEnrolmentToken(orm: MikroORM, token: NewEnrolmentTok
 
 export async function listEnrolmentTokens(orm: MikroORM, at: number): Promise<readonly EnrolmentTokenRow[]> {
   const tokens = await orm.em.fork().find(EnrolmentToken, isGood(at), { orderBy: { createdAt: 'asc', hash: 'asc' } });
-  return tokens.map(({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted }) => {
-    return { hash, name, usesLeft, createdAt, expiresAt, principal, trusted };
-  });
+  return tokens.map(rowOf);
+}
+
+export async function findEnrolmentToken(orm: MikroORM, hash: string): Promise<EnrolmentTokenRow | null> {
+  const token = await orm.em.fork().findOne(EnrolmentToken, { hash });
+  return token && rowOf(token);
+}
+
+function rowOf({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted }: EnrolmentTokenRow): EnrolmentTokenRow {
+  return { hash, name, usesLeft, createdAt, expiresAt, principal, trusted };
 }
 
 /** A machine that it let in already may still ask which device it is. */

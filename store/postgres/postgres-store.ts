@@ -11,7 +11,7 @@ import { checkpointVerbs } from './checkpoints.ts';
 import { claim } from './claim.ts';
 import { clusterSecret } from './cluster-secret.ts';
 import { commit } from './commit.ts';
-import { createEnrolmentToken, listEnrolmentTokens, revokeEnrolmentToken } from './enrolment-tokens.ts';
+import { createEnrolmentToken, findEnrolmentToken, listEnrolmentTokens, revokeEnrolmentToken } from './enrolment-tokens.ts';
 import { createJob } from './create-job.ts';
 import { formerKeys, revokeDevice, rotateKey } from './keys.ts';
 import { deviceFinder, listDevices, setDeviceState } from './devices.ts';
@@ -75,6 +75,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
 
     createEnrolmentToken: (token) => createEnrolmentToken(orm, token),
     listEnrolmentTokens: (at) => listEnrolmentTokens(orm, at),
+    findEnrolmentToken: (hash) => findEnrolmentToken(orm, hash),
     revokeEnrolmentToken: (hash, at) => revokeEnrolmentToken(orm, hash, at),
     enrol: (tokenHash, device, at) => enrol(db, tokenHash, device, at),
     findDevice: deviceFinder(db),

@@ -141,6 +141,9 @@ export function storeAccessContract(open: OpenStore): void {
       expect(await store.revokeEnrolmentToken('token', 1_000)).toBe(true);
       for (const hash of ['token', 'old', 'spent', 'none']) expect(await store.revokeEnrolmentToken(hash, 1_000), hash).toBe(false);
       expect(await store.listEnrolmentTokens(1_000)).toEqual([later]);
+      expect(await store.findEnrolmentToken('token')).toEqual({ ...first, usesLeft: 0 });
+      expect(await store.findEnrolmentToken('old')).toMatchObject({ usesLeft: 2, expiresAt: 1_000 });
+      expect(await store.findEnrolmentToken('none')).toBeNull();
       expect(await store.enrol('token', device(2), 1_000)).toBeNull();
       expect(await store.enrol('token', device(1), 1_000), 'it is in already').toMatchObject({ id: 'dev-1' });
     });

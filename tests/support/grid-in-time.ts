@@ -83,6 +83,7 @@ export async function startGridInTime(): Promise<GridInTime> {
     actors: system,
     serveObject: undefined,
     uiFolder: '',
+    packagesFolder: '',
     allowedOrigins: [],
     keepAnswersMs: 0,
     version: 'in time',

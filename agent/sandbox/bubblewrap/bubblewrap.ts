@@ -1,7 +1,7 @@
 import type { ChildProcess } from 'node:child_process';
-import path from 'node:path';
 
 import { MIB } from '#contract/primitives.ts';
+import { librariesOfNode } from '#runtime/os/node-libraries.ts';
 
 import type { Cgroups } from '../cgroup.ts';
 import type { ConfinedProgram, Sandbox } from '../sandbox.ts';
@@ -84,15 +84,4 @@ export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl,
       return openTree({ launch, arch, perl, cgroups }, options);
     },
   };
-}
-
-/** The paths at which the loader found them. */
-function librariesOfNode(): readonly string[] {
-  const report = process.report as NodeJS.ProcessReport & { excludeNetwork: boolean };
-  const { excludeNetwork } = report;
-  // The report would otherwise look up the names of this machine's addresses.
-  report.excludeNetwork = true;
-  const { sharedObjects } = report.getReport() as unknown as { readonly sharedObjects: readonly string[] };
-  report.excludeNetwork = excludeNetwork;
-  return sharedObjects.filter((file) => path.isAbsolute(file)).map((file) => path.resolve(file));
 }

@@ -20,6 +20,8 @@ export const ACCESS = {
   keyOnly: { ...NO_KEY, outsider: 404, admin: 404, colleague: 404 },
   /** The request names the owner's objects. */
   objectOwner: { ...NO_KEY, outsider: 422, admin: 422 },
+  /** No key replaces the enrolment token. */
+  enrolmentToken: { anonymous: 401, revoked: 401, outsider: 401, admin: 401, colleague: 401, owner: 401 },
   /** No key replaces the signature. */
   signedUrl: { anonymous: 403, revoked: 403, outsider: 403, admin: 403, colleague: 403, owner: 403 },
 } as const satisfies Record<string, Partial<Record<Role, number>>>;
@@ -67,6 +69,13 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/enrol': { access: 'public', body: (scene) => the.enrolRequest(scene) },
   'POST /api/rotate': { access: 'public', body: the.rotateRequest },
 
+  'GET /api/join': { access: 'admin' },
+  'GET /join/join.sh': { access: 'public' },
+  'GET /join/join.ps1': { access: 'public' },
+  'GET /join/files/:name': { access: 'enrolmentToken', of: () => 'agent' },
+  'POST /join/packages': { access: 'public', body: the.engineRequest, status: 404 },
+  'GET /join/packages/:sha512': { access: 'public', of: () => 'ab'.repeat(64), status: 404 },
+
   'GET /objects/*': signed,
   'PUT /objects/*': signed,
   'POST /api/objects': { access: 'anyKey', body: ({ job: { spec } }) => spec.module },
@@ -101,6 +110,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/devices/:id': { access: 'anyKey', of: the.worker },
   'GET /api/devices/:id/trust': { access: 'anyKey', of: the.worker },
   'POST /api/devices/:id/drain': { access: 'admin', of: (scene) => the.spareDevice(scene), body: { graceSeconds: 1 }, status: 409 },
+  'POST /api/devices/:id/update': { access: 'admin', of: the.worker, body: ({ modelFile }) => ({ package: modelFile, graceSeconds: 1, connectSeconds: 1 }), status: 409 },
   'POST /api/devices/:id/undrain': { access: 'admin', of: the.worker },
   'POST /api/devices/:id/pardon': { access: 'admin', of: the.worker, body: { app: 'ab'.repeat(32) }, status: 409 },
   'POST /api/devices/:id/revoke': { access: 'admin', of: (scene) => the.spareDevice(scene) },

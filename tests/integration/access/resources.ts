@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 
 import type { EnrolRequest } from '#contract/agent/agent-link.ts';
+import { engineRequestBytes } from '#contract/agent/engine-request.ts';
 import { enrolBytes } from '#contract/agent/enrolment.ts';
 import { toHex } from '#contract/hex.ts';
 import { rotateBytes } from '#contract/receipts/former-keys.ts';
@@ -92,6 +93,13 @@ export async function enrolRequest(scene: Scene, key: KeyPair = generateKeyPair(
 /** Enrolled, and never connected. */
 export async function spareDevice(scene: Scene, key?: KeyPair): Promise<string> {
   return ((await scene.admin.post('/api/enrol', await enrolRequest(scene, key))) as { device: string }).device;
+}
+
+/** Signed by an enrolled device, for a package that no engine has. */
+export async function engineRequest(scene: Scene): Promise<object> {
+  const key = generateKeyPair();
+  const request = { device: await spareDevice(scene, key), packages: ['ab'.repeat(64)] };
+  return { ...request, signature: toHex(key.sign(engineRequestBytes(request))) };
 }
 
 export async function rotateRequest(scene: Scene): Promise<object> {

@@ -1,0 +1,42 @@
+import { note, say, sayJson } from '#bin/terminal/print.ts';
+import { urlForOthers } from '#bin/terminal/url-for-others.ts';
+import { joinLines, type JoinScripts } from '#contract/agent/join-line.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { checkReleaseKey } from './release-key.ts';
+import { CLI, clientOf, type GridOptions, parseWhole } from './settings.ts';
+
+export interface TokenOptions extends GridOptions {
+  readonly name: string;
+  readonly uses: string;
+  readonly hours: string;
+  readonly owner?: string;
+  readonly trusted?: true;
+  readonly updates?: string;
+}
+
+/** Creates an enrolment token, and prints it with the lines that join a machine. */
+export async function createToken(options: TokenOptions): Promise<void> {
+  const { name, owner, updates } = options;
+  const uses = parseWhole(options.uses, '--uses', 1, 10_000);
+  const ttlSeconds = parseWhole(options.hours, '--hours', 1, 720) * 3_600;
+  checkReleaseKey(updates);
+  const client = clientOf(options);
+  const scripts = (await client.get('/api/join').catch((error: unknown) => {
+    // An older coordinator serves no join script.
+    if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
+    throw error;
+  })) as JoinScripts | null;
+  const body = { name, uses, ttlSeconds, owner, trusted: options.trusted === true };
+  const made = (await client.post('/api/tokens', body)) as { token: string; gridKey: string; pin?: string | null };
+  const [{ token, gridKey }, pin] = [made, made.pin ?? undefined];
+  const reachable = await urlForOthers(client.url);
+  const url = reachable ?? client.url;
+  const lines = scripts && joinLines({ scripts, url, gridKey, token, pin, updates });
+  if (options.json === true) return sayJson({ ...made, join: lines?.sh ?? null, joinPowerShell: lines?.powershell ?? null });
+  say(token);
+  if (lines !== null) say(`\nOn Linux or macOS, run:\n${lines.sh}\n\nOn Windows, run in PowerShell:\n${lines.powershell}\n`);
+  say(`Where CorpGrid is installed:\n${CLI} agent --url ${url}${pin === undefined ? '' : ` --pin ${pin}`} --token ${token}`);
+  if (reachable === null) say('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
+  else if (url.startsWith('http:')) note('\nthis grid has no TLS, so others on the network can read the token: start it with --tls auto');
+}

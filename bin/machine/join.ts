@@ -1,0 +1,125 @@
+import { constants, existsSync } from 'node:fs';
+import { cp, mkdir, mkdtemp, readFile, realpath, writeFile } from 'node:fs/promises';
+import { homedir } from 'node:os';
+import path from 'node:path';
+
+import { type Machine, readMachine, releaseFolder, writeMachine } from '#agent/machine/machine-file.ts';
+import { type StagedRelease, unpackRelease } from '#agent/machine/stage-release.ts';
+import { readMembership } from '#agent/session/enrol.ts';
+import { agentCommand } from '#bin/commands/agent-command.ts';
+import { checkReleaseKey } from '#bin/commands/release-key.ts';
+import { installService, refuseForeignService, serviceManager, userFolder, whileStopped } from '#bin/service/install-service.ts';
+import { argumentsExcept, type GivenOptions, parseOptionsOf } from '#bin/service/service-arguments.ts';
+import { checkAgentOptions, ENROLMENT_OPTIONS } from '#bin/service/service-commands.ts';
+import type { ServiceManager } from '#bin/service/service.ts';
+import { note, say } from '#bin/terminal/print.ts';
+import { GridError } from '#runtime/errors.ts';
+import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
+import { verifyPackage } from '#runtime/release/open-package.ts';
+
+import { commandFile, writeCommand, writeStartFile } from './launchers.ts';
+import { machineService, serviceFolder } from './machine-service.ts';
+
+export interface JoinOptions {
+  /** The folder with the join script's downloads. */
+  readonly staging: string;
+  readonly gridKey: string;
+  readonly updates?: string;
+  readonly service: boolean;
+}
+
+/**
+ * The last step of the join script: installs the downloaded package, enrols the machine and starts its service. On a machine that has
+ * joined before, it replaces the agent and its options, and keeps the device. Nothing is changed unless the new agent connects.
+ */
+export async function join(args: readonly string[], options: JoinOptions): Promise<void> {
+  const folder = path.join(userFolder(), 'machine');
+  const given = parseOptionsOf(agentCommand, args);
+  const known = await readMachine(folder);
+  refuseBadOptions(options, given, known, folder);
+  const manager = serviceManager();
+  const hasService = options.service || existsSync(serviceFolder(folder));
+  if (options.service) await requireServiceManager(manager, folder);
+
+  const interrupted = new AbortController();
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => interrupted.abort());
+  const created: string[] = existsSync(folder) ? [] : [folder];
+  let connected: string;
+  let node: string;
+  try {
+    await mkdir(path.dirname(folder), { recursive: true });
+    await mkdir(path.join(folder, 'releases'), { recursive: true, mode: 0o700 });
+    await writeStartFile(folder);
+    node = await installNode(folder, options.staging, created);
+    const release = await installRelease(folder, options, known, created);
+    const enrol = async (): Promise<string> => {
+      const line = await checkAgentOptions(path.join(folder, release.entry), given, interrupted.signal);
+      await requireGridKey(folder, options.gridKey);
+      const saved = argumentsExcept(given, ...ENROLMENT_OPTIONS);
+      const opted = options.updates === undefined ? {} : { releaseKey: options.updates };
+      await writeMachine(folder, { ...release, ...opted, gridKey: options.gridKey, args: saved });
+      return line;
+    };
+    connected = await (hasService ? whileStopped(manager, 'agent', enrol) : enrol());
+  } catch (error) {
+    for (const each of created) await removeTree(each);
+    await removeEmptyFolders(path.dirname(folder), homedir());
+    throw error;
+  }
+
+  const command = await writeCommand(folder, node);
+  say(connected);
+  say(`  installed in ${folder}; \`${command} uninstall\` removes everything`);
+  say(`  ${options.updates === undefined ? 'it accepts no updates' : `it accepts updates that are signed by ${options.updates}`}`);
+  if (options.service) {
+    for (const line of await installService(manager, machineService(folder, node))) say(`  ${line}`);
+    return;
+  }
+  if (hasService) note('the service of this machine stays stopped until the next boot or login');
+  await writeFile(path.join(options.staging, 'foreground'), commandFile(folder));
+}
+
+function refuseBadOptions({ gridKey, updates }: JoinOptions, given: GivenOptions, known: Machine | null, folder: string): void {
+  checkReleaseKey(updates);
+  if (given.has('--state')) {
+    const fix = 'on Linux, set XDG_DATA_HOME to install the whole agent in another place';
+    throw new GridError('BAD_CONFIGURATION', 'a joined machine keeps its state in its own folder', { path: '--state', fix });
+  }
+  if (known !== null && known.gridKey !== gridKey) {
+    throw new GridError('CONFLICT', 'this machine has joined another grid', { fix: `run \`${commandFile(folder)} uninstall\` first` });
+  }
+}
+
+async function requireServiceManager(manager: ServiceManager, folder: string): Promise<void> {
+  await manager.check().catch((cause: GridError) => {
+    const fix = [cause.fix, 'append --no-service to run the agent in the foreground'].filter((each) => each !== undefined).join('; or ');
+    throw new GridError(cause.code, cause.message, { fix, cause });
+  });
+  await refuseForeignService(manager, 'agent', serviceFolder(folder));
+}
+
+/** Copies the downloaded Node, if this process runs under it. Windows cannot move the folder of a running program. */
+async function installNode(folder: string, staging: string, created: string[]): Promise<string> {
+  const downloaded = path.join(await realpath(staging), 'node');
+  if (!process.execPath.startsWith(downloaded + path.sep)) return process.execPath;
+  await mkdir(path.join(folder, 'node'), { recursive: true });
+  const target = await mkdtemp(path.join(folder, 'node', `${process.version}-`));
+  created.push(target);
+  await cp(downloaded, target, { recursive: true, mode: constants.COPYFILE_FICLONE });
+  return path.join(target, path.relative(downloaded, process.execPath));
+}
+
+async function installRelease(folder: string, options: JoinOptions, known: Machine | null, created: string[]): Promise<StagedRelease> {
+  const verified = verifyPackage(await readFile(path.join(options.staging, 'agent.package')), options.gridKey);
+  if (known?.release === verified.release) return { release: known.release, entry: known.entry, signedAt: known.signedAt };
+  created.push(path.join(folder, releaseFolder(verified.release)));
+  return unpackRelease(folder, verified);
+}
+
+/** The agent has checked that the coordinator holds the key that it enrolled with. */
+async function requireGridKey(folder: string, gridKey: string): Promise<void> {
+  const found = (await readMembership(path.join(folder, 'state')))?.gridKey;
+  if (found !== gridKey)
+    throw new GridError('CONFLICT', `the coordinator has the grid key ${found}, not ${gridKey}`, { path: '--grid-key' });
+}

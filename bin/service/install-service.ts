@@ -1,0 +1,106 @@
+import { existsSync } from 'node:fs';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { homedir, userInfo } from 'node:os';
+import path from 'node:path';
+
+import { GridError } from '#runtime/errors.ts';
+import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
+import { userFolders } from '#runtime/programs/locations.js';
+
+import { launchd } from './launchd.ts';
+import { runCommand, type Service, type ServiceContext, type ServiceManager, type ServiceRole } from './service.ts';
+import { systemd } from './systemd.ts';
+import { windowsTask } from './windows-task.ts';
+
+/** The variables that a service takes over from the shell that installs it (docs/reference/configuration.md). */
+const SETTINGS: Readonly<Record<ServiceRole, RegExp>> = {
+  agent: /^(?:CORPGRID_|OTEL_|CUDA_|GGML_|VK_|LD_LIBRARY_PATH$|NODE_EXTRA_CA_CERTS$|(?:HTTPS?|NO)_PROXY$)/i,
+  coordinator: /^(?:CORPGRID_|OTEL_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$|(?:MAMBA|CONDA)_EXE$|NODE_EXTRA_CA_CERTS$|(?:HTTPS?|NO)_PROXY$)/i,
+};
+/** Credentials of the user, and what an agent has saved in its state folder. */
+const NOT_SETTINGS = /^CORPGRID_(?:KEY|TOKEN|URL|PIN)$/;
+
+export function serviceManager(): ServiceManager {
+  const { platform, env } = process;
+  const context: ServiceContext = {
+    uid: process.getuid?.() ?? -1,
+    user: platform === 'win32' ? `${env['USERDOMAIN']}\\${userInfo().username}` : userName(),
+    home: homedir(),
+    environment: env,
+    root: '/',
+    run: runCommand,
+  };
+  return (platform === 'win32' ? windowsTask : platform === 'darwin' ? launchd : systemd)(context);
+}
+
+/** loginctl also takes the id of a user who has no name. */
+function userName(): string {
+  try {
+    return userInfo().username;
+  } catch {
+    return String(process.getuid?.());
+  }
+}
+
+/** The user's folder for CorpGrid, such as ~/.local/share/corpgrid. */
+export function userFolder(): string {
+  return path.dirname(userFolders(process.platform, process.env, homedir()).data);
+}
+
+/** A file for Node's `--env-file`, whose quotes have no escapes. @throws GridError BAD_CONFIGURATION */
+export function environmentFile(role: ServiceRole, environment: NodeJS.ProcessEnv): string {
+  const settings = Object.entries(environment).filter(([name]) => SETTINGS[role].test(name) && !NOT_SETTINGS.test(name));
+  const lines = settings.map(([name, value = '']) => {
+    const quote = ["'", '`'].find((mark) => !value.includes(mark));
+    if (quote !== undefined) return `${name}=${quote}${value}${quote}\n`;
+    throw new GridError('BAD_CONFIGURATION', "the value contains both ' and `", { path: name, fix: 'percent-encode one, or unset it' });
+  });
+  return lines.sort().join('');
+}
+
+/** @param args the arguments of Node */
+export function nodeService(role: ServiceRole, folder: string, args: readonly string[], node = process.execPath): Service {
+  // Secrets stay out of the service's definition, which other users can read.
+  const command = [node, `--env-file=${path.join(folder, 'service.env')}`, ...args] as const;
+  const searchPath = process.env['PATH'] ?? '';
+  if ([...command, searchPath].some((part) => /\p{Cc}/u.test(part))) {
+    throw new GridError('BAD_CONFIGURATION', 'a path of the service, or PATH, contains a control character');
+  }
+  return { role, command, folder, searchPath };
+}
+
+/** Returns notes for the user. */
+export async function installService(manager: ServiceManager, service: Service): Promise<string[]> {
+  const settings = environmentFile(service.role, process.env);
+  const file = path.join(service.folder, 'service.env');
+  await mkdir(service.folder, { recursive: true, mode: 0o700 });
+  await writeFile(file, settings, { mode: 0o600 });
+  return [...(await manager.install(service)), `environment: ${file}`];
+}
+
+/** Returns false if there was no such service. */
+export async function uninstallService(manager: ServiceManager, role: ServiceRole, folder: string): Promise<boolean> {
+  const removed = await manager.uninstall(role);
+  await rm(folder, { recursive: true, force: true });
+  await removeEmptyFolders(path.dirname(folder), homedir());
+  return removed;
+}
+
+/** A user has one service per role. @throws GridError CONFLICT if it belongs to another installation than the one with this folder */
+export async function refuseForeignService(manager: ServiceManager, role: ServiceRole, folder: string): Promise<void> {
+  const { installed, definition } = await manager.status(role);
+  if (!installed || existsSync(folder)) return;
+  throw new GridError('CONFLICT', `${definition} belongs to another installation of CorpGrid`, {
+    fix: `run \`corpgrid service uninstall ${role}\` with that installation`,
+  });
+}
+
+/** Runs `work` while the service is stopped. If it fails, a service that was running is started again. */
+export async function whileStopped<T>(manager: ServiceManager, role: ServiceRole, work: () => Promise<T>): Promise<T> {
+  const { installed, running } = await manager.status(role);
+  if (installed) await manager.stop(role);
+  return work().catch(async (error: unknown) => {
+    if (running) await manager.start(role);
+    throw error;
+  });
+}

@@ -1,0 +1,101 @@
+import { Argument, type Command } from 'commander';
+
+import { EXIT, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { CONNECT_SECONDS } from '#contract/agent/agent-update.ts';
+
+import { checkAgent } from './check-agent.ts';
+import { installService, nodeService, refuseForeignService, serviceManager, uninstallService, whileStopped } from './install-service.ts';
+import { argumentsExcept, type GivenOptions, parseOptionsOf, textOption } from './service-arguments.ts';
+import type { ServiceRole } from './service.ts';
+
+/** How one installation of CorpGrid runs a role as a service. */
+export interface ServiceSetup {
+  /** Defines the command whose options `service install` takes. */
+  readonly command: (program: Command) => void;
+  /** For the service's environment file and log. */
+  readonly folder: string;
+  /** The CLI, for checking that an agent connects. */
+  readonly entry: string;
+  /** The arguments of Node for the command with these options. */
+  readonly nodeArguments: (options: readonly string[]) => string[];
+  /** Stores the options, if the arguments of Node do not contain them. */
+  readonly save?: (options: readonly string[]) => Promise<void>;
+}
+
+/** The agent saves these at its first start. The token must not be stored. */
+export const ENROLMENT_OPTIONS = ['--url', '--pin', '--token', '--name'];
+
+interface Flags {
+  readonly json?: boolean;
+  readonly print?: boolean;
+}
+
+/** Enrols the machine, and checks the options, before they go into a service. */
+export function checkAgentOptions(entry: string, given: GivenOptions, signal?: AbortSignal): Promise<string> {
+  const [args, token] = [argumentsExcept(given, '--token'), textOption(given, '--token')];
+  return checkAgent({ entry, args, token, timeoutMs: CONNECT_SECONDS.default * 1_000, ...(signal && { signal }) });
+}
+
+async function install(role: ServiceRole, setup: ServiceSetup, args: readonly string[], flags: Flags): Promise<void> {
+  const manager = serviceManager();
+  const given = parseOptionsOf(setup.command, args);
+  const options = argumentsExcept(given, ...(role === 'agent' ? ENROLMENT_OPTIONS : []));
+  const service = nodeService(role, setup.folder, setup.nodeArguments(options));
+  const definition = manager.render(service);
+  if (flags.print === true) return flags.json === true ? sayJson({ role, text: definition }) : void process.stdout.write(definition);
+  await manager.check();
+  await refuseForeignService(manager, role, setup.folder);
+  if (role === 'agent') await whileStopped(manager, role, () => checkAgentOptions(setup.entry, given));
+  await setup.save?.(options);
+  const notes = await installService(manager, service);
+  if (role === 'coordinator') notes.push('the first start writes the admin key to the log');
+  const status = await manager.status(role);
+  if (flags.json === true) return sayJson({ role, ...status, notes });
+  say([`installed and started ${status.definition}`, ...notes].join('\n  '));
+}
+
+/** Adds `corpgrid service` for the roles that an installation can run. */
+export function addServiceCommands(program: Command, setups: Partial<Record<ServiceRole, ServiceSetup>>): void {
+  const roles = Object.keys(setups) as ServiceRole[];
+  const roleArgument = (name: string): Argument => new Argument(name, roles.join(' or ')).choices(roles);
+  const setupOf = (role: ServiceRole): ServiceSetup => setups[role] as ServiceSetup;
+  const service = program.command('service').description('run an agent or a coordinator as a service of the operating system');
+  service
+    .command('install')
+    .addArgument(roleArgument('<role>'))
+    .argument('[options...]', 'options of `corpgrid agent` or `corpgrid up`')
+    .description('install or replace a service, and start it: a systemd unit, a LaunchAgent or a Windows logon task')
+    .option('--print', 'print the service’s definition, and install nothing')
+    .option('--json', 'print one JSON document')
+    .allowUnknownOption()
+    .action((role: ServiceRole, args: string[], flags: Flags) => install(role, setupOf(role), args, flags));
+  service
+    .command('uninstall')
+    .addArgument(roleArgument('<role>'))
+    .description('stop a service and remove it; its data or state folder stays')
+    .option('--json', 'print one JSON document')
+    .action(async (role: ServiceRole, { json }: Flags) => {
+      const removed = await uninstallService(serviceManager(), role, setupOf(role).folder);
+      if (json === true) sayJson({ role, removed });
+      else say(removed ? `removed the ${role} service` : `no ${role} service is installed`);
+    });
+  service
+    .command('status')
+    .addArgument(roleArgument('[role]'))
+    .description('show whether the services are installed and running; exits with 1 if the named one is not running')
+    .option('--json', 'print one JSON document')
+    .action(async (named: ServiceRole | undefined, { json }: Flags) => {
+      const manager = serviceManager();
+      const all = await Promise.all(
+        (named === undefined ? roles : [named]).map(async (role) => ({ role, ...(await manager.status(role)) })),
+      );
+      if (named !== undefined && all[0]?.running !== true) process.exitCode = EXIT.failed;
+      if (json === true) return sayJson(named === undefined ? all : all[0]);
+      sayTable(
+        ['SERVICE', 'STATE', 'DEFINITION'],
+        all.map(({ role, installed, running, definition }) =>
+          installed ? [role, running ? 'running' : 'stopped', definition] : [role, 'not installed', null],
+        ),
+      );
+    });
+}

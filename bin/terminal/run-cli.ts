@@ -1,0 +1,26 @@
+import { CommanderError } from 'commander';
+
+import { useProxy } from '#runtime/net/proxy.ts';
+
+import { EXIT, exitCodeOf, printError } from './print.ts';
+
+/** Runs a command line, prints its failure and sets the exit code. */
+export async function runCli(run: () => Promise<unknown>): Promise<void> {
+  // A reader such as `head` may close the pipe early. The command continues, and its exit code still counts.
+  for (const stream of [process.stdout, process.stderr]) {
+    stream.on('error', (error: NodeJS.ErrnoException) => {
+      if (error.code !== 'EPIPE') throw error;
+    });
+  }
+  useProxy(process.env, (warning) => void process.stderr.write(`corpgrid: ${warning}\n`));
+  try {
+    await run();
+  } catch (error) {
+    if (error instanceof CommanderError) {
+      process.exitCode = error.exitCode === 0 ? EXIT.done : EXIT.usage;
+      return;
+    }
+    printError(error);
+    process.exitCode = exitCodeOf(error);
+  }
+}

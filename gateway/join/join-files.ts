@@ -1,0 +1,71 @@
+import { readFile, realpath } from 'node:fs/promises';
+import path from 'node:path';
+
+import { describeFile } from '#runtime/files/file-set-disk.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { ROOT } from '#runtime/programs/locations.js';
+import { type LockedPackage, lockedPackages } from '#runtime/release/locked-packages.ts';
+import { NODE_MAJOR } from '#runtime/release/pack-agent.ts';
+import { readCompiled } from '#runtime/release/package-files.ts';
+
+import { ownNodeFiles } from './own-node.ts';
+
+/** The join scripts, and the files whose hashes they contain. They depend on the coordinator's Node, but not on the agent's code. */
+export interface JoinFiles {
+  readonly sh: string;
+  readonly powershell: string;
+  /** By SHA-256: the path of a file, or its content. */
+  readonly local: ReadonlyMap<string, string | Buffer>;
+  /** Node for other platforms. */
+  readonly nodePackages: readonly LockedPackage[];
+}
+
+/** The first Node 24 that applies HTTP_PROXY. An older one on the machine's PATH is not used. */
+const NODE_MINOR = 14;
+/** Without quotes, which Windows PowerShell would not pass on. */
+const NODE_TEST = `const [major, minor] = process.versions.node.split(/[.]/); process.exit(major * 1000 + +minor < ${NODE_MAJOR * 1000 + NODE_MINOR} ? 1 : 0)`;
+
+/** What `uname -sm` prints. */
+const UNAME: Readonly<Record<string, string>> = {
+  'linux-x64': 'Linux x86_64',
+  'linux-arm64': 'Linux aarch64',
+  'darwin-x64': 'Darwin x86_64',
+  'darwin-arm64': 'Darwin arm64',
+};
+
+/** Hashes the coordinator's Node, which takes a moment; call it once. */
+export async function describeJoinFiles(): Promise<JoinFiles> {
+  const local = new Map<string, string | Buffer>();
+  async function offer(file: string): Promise<string> {
+    const described = await describeFile(await realpath(file), file);
+    local.set(described.sha256, file);
+    return described.sha256;
+  }
+  const opener = await readCompiled(path.join(ROOT, 'runtime/release/open-package.ts'));
+  local.set(sha256Hex(opener), opener);
+  const nodePackages = await lockedPackages(path.join(ROOT, 'runtime/programs/node/package-lock.json'));
+  const nodeFor = (name: string): string | undefined => nodePackages.find((each) => each.name === `node-${name}`)?.sha512;
+
+  const steps = new Map<string, string[]>();
+  for (const platform of Object.keys(UNAME)) {
+    const sha512 = nodeFor(platform);
+    if (sha512 !== undefined) steps.set(platform, [`npm_node ${sha512}`]);
+  }
+  const own: string[] = [];
+  for (const [name, file] of ownNodeFiles() ?? []) own.push(`verified ${await offer(file)} 'node/${name}'`);
+  if (own.length > 0) steps.set(`${process.platform}-${process.arch}`, own);
+
+  const values: Record<string, string> = {
+    openerHash: sha256Hex(opener),
+    nodeTest: NODE_TEST,
+    nodeVersion: `${NODE_MAJOR}.${NODE_MINOR}`,
+    nodeCases: [...steps].map(([platform, lines]) => [`'${UNAME[platform]}')`, ...lines, ';;'].join('\n      ')).join('\n    '),
+    windowsNodeHash: nodeFor('win-x64') ?? '',
+  };
+  async function render(name: string): Promise<string> {
+    // A clone on Windows may have converted the line ends.
+    const template = (await readFile(path.join(import.meta.dirname, name), 'utf8')).replaceAll('\r\n', '\n');
+    return template.replaceAll(/(?:# )?\{\{(\w+)\}\}/g, (_, key: string) => values[key] ?? '');
+  }
+  return { sh: await render('join.sh'), powershell: await render('join.ps1'), local, nodePackages };
+}

@@ -1,0 +1,112 @@
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
+
+import type { FastifyInstance, FastifyReply } from 'fastify';
+import { z } from 'zod';
+
+import { secretHash } from '#actors/tenant/key.ts';
+import { type EngineReply, EngineRequest, engineRequestBytes, Sha512 } from '#contract/agent/engine-request.ts';
+import type { JoinScripts } from '#contract/agent/join-line.ts';
+import { GridError } from '#runtime/errors.ts';
+import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
+import { verify } from '#runtime/identity/verify.ts';
+import { enginePackages, type LockedPackage } from '#runtime/release/locked-packages.ts';
+import { packAgent } from '#runtime/release/pack-agent.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
+import { describeJoinFiles } from './join-files.ts';
+import { PackageCache } from './package-cache.ts';
+import { isTokenValid, tokenRefusal } from './token-refusal.ts';
+
+const ByName = z.object({ name: z.string() });
+const ByHash = z.object({ sha512: Sha512 });
+
+/** How long a request for an engine waits for its download; shorter than the timeouts of common proxies. */
+const PREPARE_WAIT_MS = 20_000;
+
+/** Calls `make` at the first use, and again only after a failure. */
+function lazy<T>(make: () => Promise<T>): () => Promise<T> {
+  let made: Promise<T> | undefined;
+  return () =>
+    (made ??= make().catch((error: unknown) => {
+      made = undefined;
+      throw error;
+    }));
+}
+
+/** A Buffer is the content, and a string the path of a file. */
+async function sendBytes(reply: FastifyReply, source: Buffer | string | null): Promise<FastifyReply> {
+  if (source === null) {
+    throw new GridError('NOT_FOUND', 'this coordinator does not have that file', {
+      fix: 'ask for a new join line: `corpgrid tokens create`',
+    });
+  }
+  const size = typeof source === 'string' ? (await stat(source)).size : source.length;
+  return reply
+    .type('application/octet-stream')
+    .header('content-length', size)
+    .send(typeof source === 'string' ? createReadStream(source) : source);
+}
+
+/** Serves what a machine needs to join without git or a package registry (docs/machines.md). Nothing is prepared before it is requested. */
+export function joinRoutes(app: FastifyInstance, { tenants, services, host, version, packagesFolder }: GatewayArgs): void {
+  const { store, key, log } = services;
+  const files = lazy(describeJoinFiles);
+  const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0 }));
+  const engines = lazy(enginePackages);
+  const cache = new PackageCache(packagesFolder);
+  app.addHook('preClose', () => cache.close());
+
+  async function fetchPackages(packages: readonly LockedPackage[]): Promise<void> {
+    await cache.fetch(packages).catch((error: Error) => {
+      log.warn({ error: error.cause ?? error }, 'packages for a machine could not be downloaded');
+      throw error;
+    });
+  }
+
+  app.get('/api/join', async (request): Promise<JoinScripts> => {
+    requireAdmin(await authenticate(tenants, bearerOf(request)));
+    const { sh, powershell } = await files();
+    return { sh: sha256Hex(Buffer.from(sh)), powershell: sha256Hex(Buffer.from(powershell)) };
+  });
+
+  app.get('/join/join.sh', async (_request, reply) => reply.type('text/plain').send((await files()).sh));
+  app.get('/join/join.ps1', async (_request, reply) => reply.type('text/plain').send((await files()).powershell));
+
+  /** Takes an enrolment token in place of an API key, and spends none of its uses. */
+  app.get('/join/files/:name', async (request, reply) => {
+    const token = await store.findEnrolmentToken(secretHash(bearerOf(request) ?? '', sha256));
+    if (!isTokenValid(token, host.clock.wall())) throw tokenRefusal(token, host.clock.wall());
+    const { name } = parse(ByName, request.params);
+    if (name === 'agent') return sendBytes(reply, await agentPackage());
+    const { local, nodePackages } = await files();
+    const node = nodePackages.find(({ sha512 }) => sha512 === name);
+    if (node === undefined) return sendBytes(reply, local.get(name) ?? null);
+    await fetchPackages([node]);
+    return sendBytes(reply, cache.find(node.sha512));
+  });
+
+  /** Takes a device's signature in place of an API key. Only packages of this coordinator's own lockfiles are downloaded. */
+  app.post('/join/packages', async (request): Promise<EngineReply> => {
+    const { signature, ...wanted } = parse(EngineRequest, request.body);
+    const device = await store.findDevice(wanted.device);
+    if (device === null || device.state === 'revoked' || !verify(signature, engineRequestBytes(wanted), device.publicKey)) {
+      throw new GridError('FORBIDDEN', 'the request is not signed by an enrolled device', { path: 'signature' });
+    }
+    const known = await engines();
+    const missing = [...new Set(wanted.packages)].filter((sha512) => cache.find(sha512) === null);
+    const packages = missing.flatMap((sha512) => known.get(sha512) ?? []);
+    if (packages.length < missing.length) {
+      throw new GridError('NOT_FOUND', `the agent needs another version of the engine than that of this coordinator (${version})`, {
+        fix: 'upgrade the coordinators first, and then the agents to the same version',
+      });
+    }
+    const waited = Promise.withResolvers<boolean>();
+    const timer = host.scheduler.after(PREPARE_WAIT_MS, () => waited.resolve(false));
+    return { ready: await Promise.race([fetchPackages(packages).then(() => true), waited.promise]).finally(() => timer.cancel()) };
+  });
+
+  /** These are public npm packages, and only cached ones are served. */
+  app.get('/join/packages/:sha512', async (request, reply) => sendBytes(reply, cache.find(parse(ByHash, request.params).sha512)));
+}

@@ -1,0 +1,54 @@
+import { globSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { z } from 'zod';
+
+import { ROOT } from '#runtime/programs/locations.js';
+
+/** A package of an npm lockfile. Its hash lets a machine take it from a coordinator without trusting that coordinator. */
+export interface LockedPackage {
+  /** Its folder, such as `node_modules/a/node_modules/b`. */
+  readonly folder: string;
+  readonly name: string;
+  readonly version: string;
+  /** Of its tarball, in hex. */
+  readonly sha512: string;
+}
+
+export interface Platform {
+  readonly os: string;
+  readonly cpu: string;
+}
+
+const Names = z.union([z.string().transform((name) => [name]), z.array(z.string())]).optional();
+const Entry = z.object({
+  name: z.string().optional(),
+  version: z.string().optional(),
+  integrity: z.string().optional(),
+  os: Names,
+  cpu: Names,
+});
+const Lockfile = z.object({ packages: z.record(z.string(), Entry) });
+
+function allows(names: readonly string[] | undefined, name: string): boolean {
+  return names === undefined || (!names.includes(`!${name}`) && (names.includes(name) || names.every((each) => each.startsWith('!'))));
+}
+
+/** The packages of a lockfile: all of them, or those that npm would install on one platform. */
+export async function lockedPackages(file: string, platform?: Platform): Promise<LockedPackage[]> {
+  const { packages } = Lockfile.parse(JSON.parse(await readFile(file, 'utf8')));
+  return Object.entries(packages).flatMap(([folder, { name, version = '', integrity = '', os, cpu }]) => {
+    if (folder === '' || (platform !== undefined && !(allows(os, platform.os) && allows(cpu, platform.cpu)))) return [];
+    if (!integrity.startsWith('sha512-')) throw new Error(`${file} has no SHA-512 for ${folder}`);
+    const sha512 = Buffer.from(integrity.slice('sha512-'.length), 'base64').toString('hex');
+    return [{ folder, name: name ?? folder.split('node_modules/').at(-1) ?? '', version, sha512 }];
+  });
+}
+
+/** The packages of all engines and platforms in this installation's lockfiles, by SHA-512. */
+export async function enginePackages(): Promise<Map<string, LockedPackage>> {
+  const lockfiles = globSync('agent/engines/*/package-lock.json', { cwd: ROOT });
+  const packages = await Promise.all(lockfiles.map((file) => lockedPackages(path.join(ROOT, file))));
+  return new Map(packages.flat().map((locked) => [locked.sha512, locked]));
+}

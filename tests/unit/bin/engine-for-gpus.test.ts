@@ -1,0 +1,21 @@
+import { expect, it } from 'vitest';
+
+import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
+import { installForGpus } from '#bin/commands/engine-for-gpus.ts';
+
+const gpu = (backend: FoundGpu['backend'], integrated = false) => ({ name: 'GPU', backend, integrated, pci: null }) as FoundGpu;
+
+async function run(gpus: FoundGpu[], loads: string[]): Promise<[string, string[]]> {
+  const installed = new Set<string>();
+  const tryEngine = async (engine: string) => (loads.includes(engine) ? { names: ['GPU'] } : { reason: 'no driver' });
+  return [await installForGpus(async (name) => void installed.add(name), { gpus, tryEngine }), [...installed]];
+}
+
+it('`engines install` downloads only the engines that the detected GPUs need', async () => {
+  expect(await run([], [])).toEqual(['cpu', ['cpu']]);
+  expect(await run([gpu('vulkan', true)], ['vulkan'])).toEqual(['cpu', ['cpu']]);
+  expect(await run([gpu('cuda')], ['cuda', 'vulkan'])).toEqual(['cuda', ['cpu', 'cuda']]);
+  expect(await run([gpu('cuda')], ['vulkan'])).toEqual(['vulkan', ['cpu', 'cuda', 'vulkan']]);
+  expect(await run([gpu('metal')], ['metal'])).toEqual(['cpu', ['cpu']]);
+  await expect(run([gpu('vulkan')], [])).rejects.toThrow('no engine runs');
+});
