@@ -18,6 +18,7 @@ import { grammar } from './grammar.ts';
 import { inference } from './inference.ts';
 import { leases } from './leases.ts';
 import { link } from './link.ts';
+import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
 import { placement } from './placement.ts';
 import { prefix } from './prefix.ts';
@@ -45,6 +46,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   inference,
   leases,
   link,
+  machine,
   'memory-ledger': memoryLedger,
   placement,
   prefix,

@@ -43,7 +43,7 @@ export function systemd(context: ServiceContext): ServiceManager {
     return (await run('loginctl', ['--no-ask-password', 'enable-linger', user])).ok ? 'enabled' : 'refused';
   }
 
-  function render({ role, command: [program, ...args], folder: workingFolder, searchPath }: Service): string {
+  function render({ role, command, folder: workingFolder, searchPath }: Service): string {
     return [
       '[Unit]',
       `Description=CorpGrid ${role}`,
@@ -51,8 +51,8 @@ export function systemd(context: ServiceContext): ServiceManager {
       'StartLimitIntervalSec=0',
       '',
       '[Service]',
-      // Variables are expanded in the arguments, but not in the program's path.
-      `ExecStart=${[quote(program), ...args.map((arg) => quote(arg).replaceAll('$', () => '$$'))].join(' ')}`,
+      // Through env, because systemd refuses a program whose path contains a quote. It would expand variables in the arguments.
+      `ExecStart=/usr/bin/env ${command.map((part) => quote(part).replaceAll('$', () => '$$')).join(' ')}`,
       `WorkingDirectory=${workingFolder.replaceAll('%', '%%')}`,
       `Environment=${quote(`PATH=${searchPath}`)}`,
       'Restart=on-failure',

@@ -9,8 +9,13 @@ export function engineFlags(): string[] {
   return hasEngineAsDependency() ? [] : ['--import', new URL('./find-engine.main.ts', import.meta.url).href];
 }
 
-/** What such a process needs in its environment. It has no home directory from which to derive the cache. */
-export const ENGINE_ENVIRONMENT: Readonly<Record<string, string>> = IS_CLONE ? {} : { CORPGRID_CACHE_DIR: CACHE_FOLDER };
+/**
+ * What such a process needs in its environment. It does not get the user's home directory, but node-llama-cpp fails without one for a user
+ * who has no account, and GPU drivers write their caches there.
+ */
+export const ENGINE_ENVIRONMENT: Readonly<Record<string, string>> = IS_CLONE
+  ? {}
+  : { CORPGRID_CACHE_DIR: CACHE_FOLDER, HOME: CACHE_FOLDER };
 
 /** Calls `start` once node-llama-cpp is installed. Messages wait until then, and a failed installation is reported as the exit. */
 export function whenInstalled(events: EngineEvents, start: () => EngineProcess): EngineProcess {

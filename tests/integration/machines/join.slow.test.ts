@@ -13,8 +13,7 @@ import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { submitPicture, untilOver } from '#tests/support/fault-job.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-
-import { createMachine, createToken, type TestMachine, untilJoined } from './machine.ts';
+import { createMachine, createToken, type TestMachine, untilJoined } from '#tests/support/test-machine.ts';
 
 /** Records its calls, and runs the unit's command in the background. */
 const SYSTEMCTL = `

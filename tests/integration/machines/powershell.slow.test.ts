@@ -6,8 +6,7 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { ownNodeFiles } from '#gateway/join/own-node.ts';
 import { startTestGrid } from '#tests/faults/grid-under-test.ts';
-
-import { createMachine, createToken, untilJoined } from './machine.ts';
+import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
 
 const POWERSHELL = execFileSync('sh', ['-c', 'command -v "${CORPGRID_POWERSHELL:-pwsh}"'], { encoding: 'utf8' }).trim();
 

@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { systemd } from '#bin/service/systemd.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -15,8 +16,18 @@ it.each([
   expect(code).toBe(0);
   expect(stdout).toContain(expected);
   expect(stdout).not.toContain('cgt_secret');
-  const file = path.join(await temporaryFolder('unit'), `corpgrid-${role}.service`);
-  writeFileSync(file, stdout);
+  await expectValid(stdout);
+});
+
+it('systemd-analyze accepts a user unit below a home folder with special characters', async () => {
+  const home = "/home/Ann O'Neil 100%";
+  const manager = systemd({ uid: 1000, user: 'ann', home, environment: {}, root: '/', run: () => Promise.reject(new Error('not called')) });
+  await expectValid(manager.render({ role: 'agent', command: [`${home}/node`, 'agent'], folder: home, searchPath: `${home}/bin` }));
+});
+
+async function expectValid(unit: string): Promise<void> {
+  const file = path.join(await temporaryFolder('unit'), 'corpgrid-test.service');
+  writeFileSync(file, unit);
   const verified = spawnSync('systemd-analyze', ['verify', '--recursive-errors=no', file], { encoding: 'utf8' });
   expect(verified).toMatchObject({ status: 0, stderr: '' });
-});
+}

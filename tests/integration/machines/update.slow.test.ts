@@ -14,8 +14,7 @@ import { submitPicture, untilOver } from '#tests/support/fault-job.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
-
-import { createMachine, createToken, type Running, type TestMachine, untilJoined } from './machine.ts';
+import { createMachine, createToken, type Running, type TestMachine, untilJoined } from '#tests/support/test-machine.ts';
 
 const CONTEXT = 2_048;
 const REQUEST = {
@@ -57,7 +56,7 @@ describe('an update of joined machines', () => {
     const publicKey = (await grid.corpgrid('release', 'key', '--key-dir', keyFolder)).stdout.trim();
     releaseKey = loadOrCreateKey(keyFolder, 'release');
     const { join: line } = await createToken(grid, '--uses', '3', '--updates', publicKey);
-    for (const name of ['a', 'b', 'c']) joined.push(await join(name, line));
+    joined.push(...(await Promise.all(['a', 'b', 'c'].map((name) => join(name, line)))));
   });
   afterAll(async () => {
     for (const machine of machines) await machine.end();
@@ -93,13 +92,16 @@ describe('an update of joined machines', () => {
       for await (const { choices } of await openai.chat.completions.create(REQUEST)) text += choices[0]?.delta.content ?? '';
       return text;
     }
-    const installs = await Promise.all(joined.slice(1).map(({ machine }) => machine.run('.local/bin/corpgrid engines install cpu')));
-    expect(installs).toMatchObject([{ code: 0 }, { code: 0 }]);
-    // The first machine installs its engine when it loads the model.
-    for (const { device } of joined) await grid.client.post('/api/models/tiny/load', { device: device.id });
-    await waitUntil('all replicas are ready', async () =>
-      (await grid.client.devices()).every(({ models }) => models[0]?.state === 'ready'),
-    );
+    // One machine installs its engine on request, and the others when they load the model.
+    const installed = joined[0]?.machine.run('.local/bin/corpgrid engines install');
+    for (const { device } of joined.slice(1)) await grid.client.post('/api/models/tiny/load', { device: device.id });
+    expect(await installed).toMatchObject({ code: 0, output: expect.stringContaining('engine is installed') });
+    await grid.client.post('/api/models/tiny/load', { device: joined[0]?.device.id });
+    await waitUntil('all replicas are ready', async () => {
+      const states = (await grid.client.devices()).map(({ models }) => models[0]?.state);
+      if (states.includes('failed')) throw new Error(`the model failed:\n${joined.map(({ agent }) => agent.output()).join('\n')}`);
+      return states.every((state) => state === 'ready');
+    });
     const undisturbed = await complete();
     const file = path.join(grid.folder, 'agent.release');
     const { release } = JSON.parse((await grid.corpgrid('release', 'create', file, '--key-dir', keyFolder, '--json')).stdout) as {
@@ -159,7 +161,7 @@ describe('an update of joined machines', () => {
     bytes.writeUInt8(bytes.readUInt8(bytes.length - 20) ^ 1, bytes.length - 20);
     expect(await refusalOf(device, bytes)).toMatch(/changed after it was signed/);
     expect(await refusalOf(device, (await releaseOf('', { key: gridKey })).bytes)).toMatch(/not signed by the key/);
-    expect(await refusalOf(device, (await releaseOf('', { createdAt: 1 })).bytes)).toMatch(/signed before the release/);
+    expect(await refusalOf(device, (await releaseOf('', { createdAt: -1 })).bytes)).toMatch(/signed before the release/);
     const foreign = await grid.corpgrid('update', (await releaseOf('', { key: generateKeyPair() })).file);
     expect(foreign).toMatchObject({ code: 1, stdout: expect.stringContaining('3 skipped') });
   });

@@ -1,0 +1,89 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { pinnedFetch } from '#runtime/net/pinned.ts';
+import { ROOT } from '#runtime/programs/locations.js';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { childrenOf } from '#tests/support/process-list.ts';
+import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
+
+import { type Benchmark, rounded } from './benchmark.ts';
+
+/** Linux reports CPU time in hundredths of a second. */
+const TICKS_PER_SECOND = 100;
+const SETTLE_MS = 15_000;
+
+const treeOf = (pid: number): number[] => [pid, ...childrenOf(pid).flatMap(treeOf)];
+const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
+
+/** Resident memory in MB, shared pages included, and CPU seconds with those of ended children. */
+function usageOf(root: number): { megabytes: number; cpuSeconds: number } {
+  const pids = treeOf(root);
+  const read = (pid: number, file: string): string => readFileSync(`/proc/${pid}/${file}`, 'utf8');
+  const kib = pids.map((pid) => Number(/^VmRSS:\s+(\d+)/m.exec(read(pid, 'status'))?.[1]));
+  const ticks = pids.flatMap((pid) => (read(pid, 'stat').split(') ').at(-1) ?? '').split(' ').slice(11, 15).map(Number));
+  return { megabytes: (sum(kib) * 1024) / 1e6, cpuSeconds: sum(ticks) / TICKS_PER_SECOND };
+}
+
+async function packageBytes(grid: Grid, token: string): Promise<number> {
+  const response = await pinnedFetch(`${grid.url}/join/files/agent`, { headers: { authorization: `Bearer ${token}` } });
+  return (await response.arrayBuffer()).byteLength;
+}
+
+export const machine: Benchmark = {
+  about: 'the join line over TLS on loopback, and the memory and CPU time of idle agents beside an idle Node process (Linux)',
+  async run({ quick }) {
+    const grid = await startGrid({ environment: { CORPGRID_TLS: 'auto' } });
+    const joined = createMachine();
+    const ends: (() => Promise<unknown>)[] = [() => joined.end(), () => grid.end()];
+    function startNode(args: readonly string[], env: NodeJS.ProcessEnv = {}): number {
+      const child = spawn(process.execPath, args, { stdio: 'ignore', env: { ...process.env, ...env } });
+      const exited = once(child, 'exit');
+      ends.unshift(() => (child.kill() ? exited : Promise.resolve()));
+      return child.pid ?? 0;
+    }
+    try {
+      const { join, token } = await createToken(grid, '--uses', '2');
+      const startedAt = performance.now();
+      const agent = joined.start(`${join} --no-service --name joined`);
+      await untilJoined(grid, 'joined', agent);
+      const joinSeconds = (performance.now() - startedAt) / 1_000;
+      const packageMb = (await packageBytes(grid, token)) / 1e6;
+
+      const args = ['agent', '--url', grid.url, '--state', path.join(grid.folder, 'launched')];
+      const launched = startNode([path.join(ROOT, 'bin', 'corpgrid'), ...args], { CORPGRID_TOKEN: token, CORPGRID_PIN: grid.pin });
+      const bare = startNode(['--eval', 'setInterval(() => {}, 60_000)']);
+      await sleep(SETTLE_MS);
+      const seconds = quick ? 20 : 120;
+      const [joinedBefore, launchedBefore] = [usageOf(agent.pid), usageOf(launched)];
+      await sleep(seconds * 1_000);
+      const [ofJoined, ofLaunched, ofBare] = [usageOf(agent.pid), usageOf(launched), usageOf(bare)];
+      return {
+        figures: {
+          joinSeconds: rounded(joinSeconds),
+          packageMb: rounded(packageMb),
+          idleMb: rounded(ofJoined.megabytes),
+          idleCpuPercent: rounded(((ofJoined.cpuSeconds - joinedBefore.cpuSeconds) / seconds) * 100),
+          launchedIdleMb: rounded(ofLaunched.megabytes),
+          launchedIdleCpuPercent: rounded(((ofLaunched.cpuSeconds - launchedBefore.cpuSeconds) / seconds) * 100),
+          bareNodeMb: rounded(ofBare.megabytes),
+        },
+        ratios: { idleToBareNode: rounded(ofJoined.megabytes / ofBare.megabytes) },
+        targets: {
+          joinSeconds: { atMost: 20 },
+          packageMb: { atMost: 15 },
+          idleMb: { atMost: 120 },
+          idleCpuPercent: { atMost: 0.5 },
+          launchedIdleMb: { atMost: 120 },
+          launchedIdleCpuPercent: { atMost: 0.5 },
+        },
+        absent: {},
+      };
+    } finally {
+      for (const end of ends) await end();
+    }
+  },
+};
