@@ -8,11 +8,18 @@ import { type StagedRelease, unpackRelease } from '#agent/machine/stage-release.
 import { readMembership } from '#agent/session/enrol.ts';
 import { agentCommand } from '#bin/commands/agent-command.ts';
 import { checkReleaseKey } from '#bin/commands/release-key.ts';
-import { installService, refuseForeignService, serviceManager, userFolder, whileStopped } from '#bin/service/install-service.ts';
+import {
+  installService,
+  refuseForeignService,
+  serviceManager,
+  uninstallService,
+  userFolder,
+  whileStopped,
+} from '#bin/service/install-service.ts';
 import { argumentsExcept, type GivenOptions, parseOptionsOf } from '#bin/service/service-arguments.ts';
 import { checkAgentOptions, ENROLMENT_OPTIONS } from '#bin/service/service-commands.ts';
 import type { ServiceManager } from '#bin/service/service.ts';
-import { note, say } from '#bin/terminal/print.ts';
+import { say } from '#bin/terminal/print.ts';
 import { GridError } from '#runtime/errors.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
@@ -76,7 +83,7 @@ export async function join(args: readonly string[], options: JoinOptions): Promi
     for (const line of await installService(manager, machineService(folder, node))) say(`  ${line}`);
     return;
   }
-  if (hasService) note('the service of this machine stays stopped until the next boot or login');
+  if (hasService) await uninstallService(manager, 'agent', serviceFolder(folder));
   await writeFile(path.join(options.staging, 'foreground'), commandFile(folder));
 }
 

@@ -14,11 +14,13 @@ import { windowsTask } from './windows-task.ts';
 
 /** The variables that a service takes over from the shell that installs it (docs/reference/configuration.md). */
 const SETTINGS: Readonly<Record<ServiceRole, RegExp>> = {
-  agent: /^(?:CORPGRID_|OTEL_|CUDA_|GGML_|VK_|LD_LIBRARY_PATH$|NODE_EXTRA_CA_CERTS$|(?:HTTPS?|NO)_PROXY$)/i,
-  coordinator: /^(?:CORPGRID_|OTEL_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$|(?:MAMBA|CONDA)_EXE$|NODE_EXTRA_CA_CERTS$|(?:HTTPS?|NO)_PROXY$)/i,
+  agent: /^(?:CORPGRID_|OTEL_|CUDA_|GGML_|VK_|LD_LIBRARY_PATH$|(?:HTTPS?|NO)_PROXY$)/i,
+  coordinator: /^(?:CORPGRID_|OTEL_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$|(?:MAMBA|CONDA)_EXE$|(?:HTTPS?|NO)_PROXY$)/i,
 };
 /** Credentials of the user, and what an agent has saved in its state folder. */
 const NOT_SETTINGS = /^CORPGRID_(?:KEY|TOKEN|URL|PIN)$/;
+/** Node reads these before its `--env-file`, or would not replace them. */
+const EARLY_SETTINGS = /^(?:PATH|NODE_EXTRA_CA_CERTS|NODE_COMPILE_CACHE)$/;
 
 export function serviceManager(): ServiceManager {
   const { platform, env } = process;
@@ -62,11 +64,11 @@ export function environmentFile(role: ServiceRole, environment: NodeJS.ProcessEn
 export function nodeService(role: ServiceRole, folder: string, args: readonly string[], node = process.execPath): Service {
   // Secrets stay out of the service's definition, which other users can read.
   const command = [node, `--env-file=${path.join(folder, 'service.env')}`, ...args] as const;
-  const searchPath = process.env['PATH'] ?? '';
-  if ([...command, searchPath].some((part) => /\p{Cc}/u.test(part))) {
-    throw new GridError('BAD_CONFIGURATION', 'a path of the service, or PATH, contains a control character');
+  const early = Object.entries(process.env).flatMap(([name, value = '']) => (EARLY_SETTINGS.test(name) ? [[name, value] as const] : []));
+  if ([...command, ...early.flat()].some((part) => /\p{Cc}/u.test(part))) {
+    throw new GridError('BAD_CONFIGURATION', 'a path of the service contains a control character');
   }
-  return { role, command, folder, searchPath };
+  return { role, command, folder, environment: Object.fromEntries(early) };
 }
 
 /** Returns notes for the user. */

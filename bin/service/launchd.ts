@@ -16,6 +16,7 @@ const text = (value: string): string => `<string>${escapeXml(value)}</string>`;
 
 /** launchd.plist(5). Without `ProcessType`, launchd throttles the program's CPU and I/O even while the machine is idle. */
 function render(service: Service): string {
+  const variables = Object.entries(service.environment).map(([name, value]) => `<key>${name}</key>${text(value)}`);
   return `<?xml version="1.0" encoding="UTF-8"?>
 <!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">
 <plist version="1.0">
@@ -26,7 +27,7 @@ function render(service: Service): string {
 ${service.command.map((part) => `    ${text(part)}`).join('\n')}
   </array>
   <key>WorkingDirectory</key>${text(service.folder)}
-  <key>EnvironmentVariables</key><dict><key>PATH</key>${text(service.searchPath)}</dict>
+  <key>EnvironmentVariables</key><dict>${variables.join('')}</dict>
   <key>StandardOutPath</key>${text(logOf(service))}
   <key>StandardErrorPath</key>${text(logOf(service))}
   <key>RunAtLoad</key><true/>

@@ -11,8 +11,8 @@ export interface Service {
   readonly command: readonly [program: string, ...args: string[]];
   /** Its working directory. Managers without a log of their own write the program's output to `service.log` there. */
   readonly folder: string;
-  /** The value of PATH. Windows uses the user's own. */
-  readonly searchPath: string;
+  /** Variables that are no secrets. A Windows task gets the user's own variables instead. */
+  readonly environment: Readonly<Record<string, string>>;
 }
 
 export interface ServiceStatus {

@@ -43,7 +43,7 @@ export function systemd(context: ServiceContext): ServiceManager {
     return (await run('loginctl', ['--no-ask-password', 'enable-linger', user])).ok ? 'enabled' : 'refused';
   }
 
-  function render({ role, command, folder: workingFolder, searchPath }: Service): string {
+  function render({ role, command, folder: workingFolder, environment: variables }: Service): string {
     return [
       '[Unit]',
       `Description=CorpGrid ${role}`,
@@ -54,7 +54,7 @@ export function systemd(context: ServiceContext): ServiceManager {
       // Through env, because systemd refuses a program whose path contains a quote. It would expand variables in the arguments.
       `ExecStart=/usr/bin/env ${command.map((part) => quote(part).replaceAll('$', () => '$$')).join(' ')}`,
       `WorkingDirectory=${workingFolder.replaceAll('%', '%%')}`,
-      `Environment=${quote(`PATH=${searchPath}`)}`,
+      ...Object.entries(variables).map(([name, value]) => `Environment=${quote(`${name}=${value}`)}`),
       'Restart=on-failure',
       'RestartSec=10',
       // The main process stops its children in order.

@@ -8,7 +8,7 @@ import { type LockedPackage, lockedPackages } from '#runtime/release/locked-pack
 import { NODE_MAJOR } from '#runtime/release/pack-agent.ts';
 import { readCompiled } from '#runtime/release/package-files.ts';
 
-import { ownNodeFiles } from './own-node.ts';
+import { ownNodeFiles, withoutOpenSslFolder } from './own-node.ts';
 
 /** The join scripts, and the files whose hashes they contain. They depend on the coordinator's Node, but not on the agent's code. */
 export interface JoinFiles {
@@ -36,13 +36,11 @@ const UNAME: Readonly<Record<string, string>> = {
 /** Hashes the coordinator's Node, which takes a moment; call it once. */
 export async function describeJoinFiles(): Promise<JoinFiles> {
   const local = new Map<string, string | Buffer>();
-  async function offer(file: string): Promise<string> {
-    const described = await describeFile(await realpath(file), file);
-    local.set(described.sha256, file);
-    return described.sha256;
+  async function offer(source: string | Buffer): Promise<string> {
+    const hash = typeof source === 'string' ? (await describeFile(await realpath(source), source)).sha256 : sha256Hex(source);
+    local.set(hash, source);
+    return hash;
   }
-  const opener = await readCompiled(path.join(ROOT, 'runtime/release/open-package.ts'));
-  local.set(sha256Hex(opener), opener);
   const nodePackages = await lockedPackages(path.join(ROOT, 'runtime/programs/node/package-lock.json'));
   const nodeFor = (name: string): string | undefined => nodePackages.find((each) => each.name === `node-${name}`)?.sha512;
 
@@ -52,11 +50,14 @@ export async function describeJoinFiles(): Promise<JoinFiles> {
     if (sha512 !== undefined) steps.set(platform, [`npm_node ${sha512}`]);
   }
   const own: string[] = [];
-  for (const [name, file] of ownNodeFiles() ?? []) own.push(`verified ${await offer(file)} 'node/${name}'`);
+  for (const [name, file] of ownNodeFiles() ?? []) {
+    const source = name.startsWith('lib/libcrypto.so') ? withoutOpenSslFolder(await readFile(file)) : file;
+    own.push(`verified ${await offer(source)} 'node/${name}'`);
+  }
   if (own.length > 0) steps.set(`${process.platform}-${process.arch}`, own);
 
   const values: Record<string, string> = {
-    openerHash: sha256Hex(opener),
+    openerHash: await offer(await readCompiled(path.join(ROOT, 'runtime/release/open-package.ts'))),
     nodeTest: NODE_TEST,
     nodeVersion: `${NODE_MAJOR}.${NODE_MINOR}`,
     nodeCases: [...steps].map(([platform, lines]) => [`'${UNAME[platform]}')`, ...lines, ';;'].join('\n      ')).join('\n    '),

@@ -31,3 +31,16 @@ export function ownNodeFiles(
   const own = linked.filter(isOwn).sort();
   return new Map([['bin/node', executable], ...own.map((file) => [path.relative(prefix, file), file] as const)]);
 }
+
+/** A path that cannot exist on Linux. */
+const NOWHERE = '/proc/0';
+
+/**
+ * conda writes the folder of its installation into OpenSSL, which reads its configuration from there. On another machine that path may be
+ * unreadable, which keeps Node from starting, or another user may create it. This replaces it with one of the same length that cannot exist.
+ */
+export function withoutOpenSslFolder(library: Buffer): Buffer {
+  const text = library.toString('latin1');
+  const prefix = /OPENSSLDIR: "(\/[^"]{6,})\/ssl"/.exec(text)?.[1];
+  return prefix === undefined ? library : Buffer.from(text.replaceAll(prefix, NOWHERE.padEnd(prefix.length, '/')), 'latin1');
+}

@@ -22,7 +22,9 @@ it.each([
 it('systemd-analyze accepts a user unit below a home folder with special characters', async () => {
   const home = "/home/Ann O'Neil 100%";
   const manager = systemd({ uid: 1000, user: 'ann', home, environment: {}, root: '/', run: () => Promise.reject(new Error('not called')) });
-  await expectValid(manager.render({ role: 'agent', command: [`${home}/node`, 'agent'], folder: home, searchPath: `${home}/bin` }));
+  await expectValid(
+    manager.render({ role: 'agent', command: [`${home}/node`, 'agent'], folder: home, environment: { PATH: `${home}/bin` } }),
+  );
 });
 
 async function expectValid(unit: string): Promise<void> {

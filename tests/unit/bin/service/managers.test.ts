@@ -18,7 +18,7 @@ const AGENT: Service = {
   role: 'agent',
   command: ['/home/a b/node', '/home/a b/start.mjs', 'agent', '--site=R&D <"100%"> $HOME\\'],
   folder: '/home/a b/service',
-  searchPath: '/usr/bin:/bin',
+  environment: { PATH: '/usr/bin:/bin' },
 };
 const ON_WINDOWS: Service = { ...AGENT, command: ['C:\\a b\\node.exe', 'agent', '--models=C:\\R&D\\'], folder: 'C:\\a b\\service' };
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { ownNodeFiles } from '#gateway/join/own-node.ts';
+import { ownNodeFiles, withoutOpenSslFolder } from '#gateway/join/own-node.ts';
 
 const GLIBC = ['/lib/x86_64-linux-gnu/libc.so.6', '/lib64/ld-linux-x86-64.so.2', '/lib/x86_64-linux-gnu/libstdc++.so.6'];
 const namesOf = (executable: string, libraries: string[]): string[] | undefined =>
@@ -10,6 +10,11 @@ describe('the coordinator’s own Node', () => {
   it('is served with the libraries of its folder, and without loaded add-ons', () => {
     expect(namesOf('/usr/bin/node', [...GLIBC, '/app/bufferutil.node'])).toEqual(['bin/node']);
     expect(namesOf('/opt/conda/bin/node', [...GLIBC, '/opt/conda/lib/libuv.so.1'])).toEqual(['bin/node', 'lib/libuv.so.1']);
+  });
+
+  it('does not read OpenSSL’s configuration from the coordinator’s folder on another machine', () => {
+    const library = (prefix: string): Buffer => Buffer.from(`\xff\0OPENSSLDIR: "${prefix}/ssl"\0${prefix}/lib/ossl-modules\0`, 'latin1');
+    expect(withoutOpenSslFolder(library('/tmp/conda'))).toEqual(library('/proc/0///'));
   });
 
   it('is not served if it needs libraries of its distribution, or musl', () => {
