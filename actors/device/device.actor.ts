@@ -32,6 +32,7 @@ import { OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
 import { SeenEpochs } from './seen-epochs.ts';
 import {
   canAudit, commandInItsWords, endForItsTenant, GENERATION_2, inItsWords, lacksTokenizer, receiptInItsWords, refusalOf, taskInItsWords, tenantInItsWords,
+  RECALL, STOP_EPOCHS,
 } from './spoken-version.ts'; // prettier-ignore
 import { takeBack } from './stray-leases.ts';
 import { createVoteRelay } from './vote-relay.ts';
@@ -55,12 +56,6 @@ export interface DeviceArgs {
 
 /** The job that a slot was leased for may be restarting; after this time the slot is released to other jobs. */
 const COMMAND_WITHIN_MS = 10_000;
-
-/** What agents say that judge a stop by the epoch of its sender. Others go by the epoch of the lease. */
-const STOP_EPOCHS = 'stop-epochs';
-
-/** What agents say that keep acknowledged votes, and send them again when they are asked. */
-const RECALL = 'recall';
 
 /** One device session; its states are described in device.state.ts. The actor stops when the session ends. */
 export const deviceActor = defineActor({

@@ -64,6 +64,12 @@ function hasLongToolName({ toolUse, messages = [] }: GenerationRequest): boolean
   return toolUse?.tools.some(isLong) === true || messages.some(({ toolCalls }) => toolCalls?.some(isLong));
 }
 
+/** The feature of agents that judge a stop by the epoch of its sender. Others go by the epoch of the lease. */
+export const STOP_EPOCHS = 'stop-epochs';
+
+/** The feature of agents that keep acknowledged votes, and send them again on request. */
+export const RECALL = 'recall';
+
 const FIRST_VERSION = new Set(['messages', 'sampling', 'maxTokens', 'temperature', 'topP', 'seed', 'stop']);
 
 /**

@@ -3,8 +3,7 @@ import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { ROOT } from '#runtime/programs/locations.js';
-
-import { withCompiledPaths } from './compile.ts';
+import { withCompiledPaths } from '#runtime/release/compile-source.ts';
 
 /** Writes the type declarations of the SDK's entry points and of what they import. `npm run check` checks the types. */
 export function emitDeclarations(output: string): void {

@@ -147,7 +147,8 @@ describe('the join line', () => {
     await expectRefusal(line.replace(grid.gridKey, generateKeyPair().publicKey), /not signed by the key/);
     await expectRefusal(line.replace(token, 'cgt_unknown'), /token is unknown/);
     const sql = await connectSql((await runningUrl(path.join(grid.folder, 'data'))) ?? '', 30_000);
-    await sql.query(`update enrolment_tokens set expires_at = 0 where name = 'expiring'`).finally(() => sql.close());
+    await sql.query(`update enrolment_tokens set expires_at = 0 where name = 'expiring'`);
+    await sql.close();
     await expectRefusal(line, /token expired at 1970/);
   });
 
