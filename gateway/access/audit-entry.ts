@@ -38,6 +38,7 @@ export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {
   const created = [response['id'], response['device'], response['name'], body['sha256']].find((value) => typeof value === 'string');
   const target = parameter ?? created;
   const settings = RECORDED_FIELDS.flatMap((field) => (isSetting(body[field]) ? [[field, cleaned(body[field])] as const] : []));
+  const release = fieldsOf(body['package'])['sha256'];
   return {
     tenant: tenantOf(answered, response),
     keyId: by?.keyId ?? null,
@@ -50,6 +51,7 @@ export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {
     requestId,
     details: {
       ...Object.fromEntries(settings),
+      ...(typeof release === 'string' && { release: clean(release) }),
       ...(typeof response['id'] === 'string' && response['id'] !== target && { created: clean(response['id']) }),
       ...(identity?.subject !== undefined && { subject: clean(identity.subject) }),
     },

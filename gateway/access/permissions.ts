@@ -19,6 +19,11 @@ const KEYLESS = new Set([
   'OPTIONS /v1/*',
   'POST /api/enrol',
   'POST /api/rotate',
+  'GET /join/join.sh',
+  'GET /join/join.ps1',
+  'GET /join/files/:name',
+  'POST /join/packages',
+  'GET /join/packages/:sha512',
   'GET /api/sign-in',
   'POST /api/sign-in',
   'POST /api/sign-in/oidc/start',
@@ -62,7 +67,14 @@ const ALLOWED: Readonly<Partial<Record<Role, ReadonlySet<string>>>> = {
 };
 
 /** Actions that change no stored state, although they are no GET. A signed PUT completes the recorded `POST /api/objects`, or an attempt. */
-const NOT_AUDITED = new Set([...MODEL_CALLS, ...SOCKET_READS, 'OPTIONS /v1/*', 'PUT /objects/*', 'POST /api/sign-in/oidc/start']);
+const NOT_AUDITED = new Set([
+  ...MODEL_CALLS,
+  ...SOCKET_READS,
+  'OPTIONS /v1/*',
+  'PUT /objects/*',
+  'POST /api/sign-in/oidc/start',
+  'POST /join/packages',
+]);
 
 export function takesKey(action: string): boolean {
   return !KEYLESS.has(action);

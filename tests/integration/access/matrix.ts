@@ -38,7 +38,7 @@ export const OPEN_TO = {
 
 /** The rows that leave no entry in the audit log. */
 export const UNAUDITED =
-  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/oidc)|^(jobs|devices|watch|unwatch|shard|why)$/;
+  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/oidc|join\/)|^(jobs|devices|watch|unwatch|shard|why)$/;
 
 export interface Row {
   readonly access: keyof typeof ACCESS;

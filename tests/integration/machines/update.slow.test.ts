@@ -150,6 +150,8 @@ describe('an update of joined machines', () => {
     const outcomes = [{ outcome: 'failed', reason: expect.stringMatching(reason) }, { outcome: 'not started' }, { outcome: 'not started' }];
     expect([code, JSON.parse(stdout)]).toMatchObject([1, { devices: outcomes }]);
     expect(await releases()).toEqual(before);
+    const { release } = JSON.parse(stdout) as { release: string };
+    expect(await grid.client.get('/api/events')).toContainEqual(expect.objectContaining({ details: expect.objectContaining({ release }) }));
     const job = await submitPicture(grid.client, { side: 16, tile: 16, samples: 1, quorum: 3 });
     expect((await untilOver(grid.client, job)).state).toBe('done');
   });
