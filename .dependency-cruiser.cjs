@@ -97,7 +97,10 @@ const rules = [
     name: 'agent-runtime-parts',
     comment: 'The agent uses no database, cluster, presence or object store code.',
     from: { path: '^agent/' },
-    to: { path: '^runtime/', pathNot: ['^runtime/(actor|files|link|identity|net|observe|os|programs)/', '^runtime/(host|errors)\\.ts$'] },
+    to: {
+      path: '^runtime/',
+      pathNot: ['^runtime/(actor|files|link|identity|net|observe|os|programs|release)/', '^runtime/(host|errors|map-bounded)\\.ts$'],
+    },
   },
   {
     name: 'ui-is-browser-safe',
