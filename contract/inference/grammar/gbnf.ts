@@ -5,6 +5,11 @@ import type { ValueShape } from './value-shape.ts';
 export const NAMES_IN_STEP = 10;
 export const CHARACTERS_IN_STEP = 500;
 
+/** llama.cpp refuses a repetition if its count, times the rules that are created within the repeated part, reaches this. */
+const REPETITION_LIMIT = 2_000;
+/** A lower count stays within that limit for the small groups that are repeated here. */
+const FEW_REPEATS = 200;
+
 /** The rest of the grammar would never be used. */
 export class TooLong extends Error {}
 
@@ -59,6 +64,17 @@ export class Gbnf {
     const name = this.#written.get(key) ?? write();
     this.#written.set(key, name);
     return name;
+  }
+
+  /** `item`, a name, class or group, from `least` to `most` times. Each bound is at most 2,000, or `most` is Infinity. */
+  repeated(item: string, least: number, most: number): string {
+    const bounds = `{${least},${most === Infinity ? '' : most}}`;
+    const count = most === Infinity ? least : most;
+    if (count < FEW_REPEATS) return item + bounds;
+    // Within a rule of its own, a part counts as one rule.
+    const one = item.startsWith('(') ? this.rule('item', item) : item;
+    if (count < REPETITION_LIMIT) return this.rule('repeated', one + bounds);
+    return `(${one} ${this.repeated(one, Math.max(0, least - 1), most - 1)})${least === 0 ? '?' : ''}`;
   }
 
   /** A name that no other rule has, to be defined later: what lets a rule contain itself. */

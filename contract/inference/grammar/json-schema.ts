@@ -303,14 +303,14 @@ export class SchemaWriter {
     if (Number(most) < members.size || (most !== Infinity && extra !== false && members.size > 0)) this.#cannot(place, 'maxProperties');
     const isClosed = extra === false || (extra === undefined && members.size > 0);
     const { member: other, value: otherValue } = (isClosed ? undefined : this.#other(schema, members, place)) ?? {};
-    const many = members.size > 0 || most === Infinity ? '*' : `{0,${Math.max(0, Math.min(MOST_REPEATS, Number(most)) - 1)}}`;
+    const many = members.size > 0 || most === Infinity ? Infinity : Math.max(0, Math.min(MOST_REPEATS, Number(most)) - 1);
     const rules = Array.from(members, ([name, value]) => {
       const rule = this.#value(value, under(place, `properties.${name}`));
       const member = this.#gbnf.rule('member', `${literal(`${JSON.stringify(name)}:`)} " "? ${rule}`);
       return { name, isRequired: required.has(name), rule, member };
     });
     // From the last member to the first: what may follow when something stands before (`later`), and when nothing does (`first`).
-    let later = other === undefined ? '""' : this.#gbnf.rule('others', `("," " "? ${other})${many}`);
+    let later = other === undefined ? '""' : this.#gbnf.rule('others', this.#gbnf.repeated(`("," " "? ${other})`, 0, many));
     let first = other === undefined || most === 0 ? '""' : this.#gbnf.rule('first', `(${other} ${later})?`);
     for (const { member, isRequired } of rules.toReversed()) {
       const next = this.#gbnf.rule('rest', `"," " "? ${member} ${later}${isRequired ? '' : ` | ${later}`}`);
@@ -367,8 +367,7 @@ export class SchemaWriter {
       this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other, least, most });
     if (isOver) return array(first.join(' "," " "? ') || '""');
     const item = rest === undefined ? this.#anything() : this.#value(rest, under(place, 'items'));
-    const more = (already: number): string =>
-      `("," " "? ${item}){${Math.max(0, least - already)},${most === Infinity ? '' : most - already}}`;
+    const more = (already: number): string => this.#gbnf.repeated(`("," " "? ${item})`, Math.max(0, least - already), most - already);
     if (first.length > 0) return array(`${first.join(' "," " "? ')} ${more(first.length)}`, item);
     return array(least === 0 ? `(${item} ${more(1)})?` : `${item} ${more(1)}`, item);
   }
@@ -391,7 +390,7 @@ export class SchemaWriter {
 
   #text(least: number, most: number): string {
     const char = this.#gbnf.once('char', () => this.#gbnf.rule('char', CHAR));
-    return String.raw`"\"" ${char}{${least},${most === Infinity ? '' : most}} "\""`;
+    return String.raw`"\"" ${this.#gbnf.repeated(char, least, most)} "\""`;
   }
 
   #anything(): string {
