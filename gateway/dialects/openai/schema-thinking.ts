@@ -14,7 +14,7 @@ export const ThinkingFields = {
   reasoning: optional(z.strictObject({ effort: optional(Effort), enabled: optional(z.boolean()) })),
   /** Qwen's, and that of GLM, Kimi and DeepSeek. */
   enable_thinking: optional(z.boolean()),
-  thinking: optional(z.strictObject({ type: z.enum(['enabled', 'disabled']) })),
+  thinking: optional(z.strictObject({ type: z.enum(['enabled', 'adaptive', 'disabled']) })),
   /** llama.cpp's and vLLM's: variables for the chat template. These three control reasoning in every engine. */
   chat_template_kwargs: optional(
     z.looseObject({ enable_thinking: optional(z.boolean()), thinking: optional(z.boolean()), reasoning_effort: optional(Effort) }),
@@ -26,13 +26,13 @@ type ThinkingBody = { readonly [K in keyof typeof ThinkingFields]?: z.output<(ty
 export const ThoughtFields = {
   reasoning_content: optional(Text),
   reasoning: optional(Text),
-  /** That of claude-code-router, whose own the signature is. */
-  thinking: optional(z.strictObject({ content: Text, signature: optional(Text) })),
+  /** Ollama's string, or claude-code-router's object. */
+  thinking: optional(z.union([Text, z.strictObject({ content: Text, signature: optional(Text) })])),
 };
 type ThoughtBody = { readonly [K in keyof typeof ThoughtFields]?: z.output<(typeof ThoughtFields)[K]> };
 
 export function thoughtsOf({ reasoning_content: content, reasoning, thinking }: ThoughtBody): { thoughts?: string } {
-  const thoughts = content ?? reasoning ?? thinking?.content ?? '';
+  const thoughts = content ?? reasoning ?? (typeof thinking === 'string' ? thinking : thinking?.content) ?? '';
   return thoughts === '' ? {} : { thoughts };
 }
 
@@ -46,7 +46,7 @@ export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: stri
     ['chat_template_kwargs.reasoning_effort', ofEffort(template?.reasoning_effort)],
     ['reasoning.enabled', ofSwitch(reasoning?.enabled)],
     ['enable_thinking', ofSwitch(enabled)],
-    ['thinking.type', given == null ? undefined : ofSwitch(given.type === 'enabled')],
+    ['thinking.type', given == null || given.type === 'adaptive' ? undefined : ofSwitch(given.type === 'enabled')],
     ['chat_template_kwargs.enable_thinking', ofSwitch(template?.enable_thinking)],
     ['chat_template_kwargs.thinking', ofSwitch(template?.thinking)],
   ];

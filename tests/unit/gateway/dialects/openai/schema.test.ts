@@ -180,6 +180,8 @@ describe('a chat request', () => {
   it('may say in several ways how much to think', () => {
     const thinking = (said: object): unknown => parse({ ...minimal, ...said }).request.thinking;
     expect(thinking({ reasoning_effort: 'none' })).toBe('none');
+    expect(thinking({ thinking: { type: 'adaptive' } })).toBe('auto');
+    expect(thinking({ thinking: { type: 'adaptive' }, reasoning_effort: 'low' })).toBe('low');
     expect(thinking({ reasoning_effort: 'minimal' })).toBe('low');
     // Refused until now, though OpenAI's client knows them.
     for (const most of ['xhigh', 'max']) expect(thinking({ reasoning_effort: most })).toBe('high');
@@ -195,7 +197,11 @@ describe('a chat request', () => {
   });
 
   it('was refused for the thoughts that clients hand back', () => {
-    for (const given of [{ reasoning_content: 'one, two' }, { thinking: { content: 'one, two', signature: '1' } }]) {
+    for (const given of [
+      { reasoning_content: 'one, two' },
+      { thinking: 'one, two' },
+      { thinking: { content: 'one, two', signature: '1' } },
+    ]) {
       const messages = [{ role: 'assistant', content: 'three', ...given }, minimal.messages[0]];
       expect(parse({ ...minimal, messages }).request.messages?.[0]).toEqual({ role: 'assistant', content: 'three', thoughts: 'one, two' });
     }
