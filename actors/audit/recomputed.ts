@@ -19,7 +19,7 @@ export interface Recomputed {
 
 /** What an auditor is asked for. */
 export function auditTaskOf(seen: SeenAnswer, { likelihoods, engine }: AnswerStatement): ModelTask {
-  const { kvCache } = traitsOf(engine);
+  const { kvCache, hasNewAttention } = traitsOf(engine);
   const { resume: _resume, priority: _priority, deterministic: _deterministic, ...request } = seen.request;
   return {
     kind: 'audit',
@@ -29,6 +29,7 @@ export function auditTaskOf(seen: SeenAnswer, { likelihoods, engine }: AnswerSta
     likelihoods,
     textFrom: seen.textFrom,
     ...(kvCache !== 'f16' && { kvCache }),
+    ...(hasNewAttention && { hasNewAttention }),
   };
 }
 

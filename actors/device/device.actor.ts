@@ -462,7 +462,7 @@ export const deviceActor = defineActor({
       },
       compute({ generation, model, task, tenant, owner }) {
         if (lacksTokenizer(task, features)) return refuseAsTooOld(generation, owner);
-        if (task.kind === 'audit' && !canAudit(task.request, features, task.kvCache))
+        if (task.kind === 'audit' && !canAudit(task.request, features, task))
           return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
         const whose = tenantInItsWords(tenant, features);
         generations.begin(owner, { type: 'compute', generation, model, task: taskInItsWords(task, features), ...whose }, command);

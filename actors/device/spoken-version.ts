@@ -1,4 +1,3 @@
-import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import type { FromAgent, RunCommand } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
@@ -146,9 +145,11 @@ function drawsAlike({ sampling, grammar, toolUse }: GenerationRequest, features:
   return !isBiased || features.has(ADDED_BIASES);
 }
 
-/** Whether an agent can judge an answer to this request. */
-export function canAudit(request: GenerationRequest, features: ReadonlySet<string>, kvCache?: KvCacheType): boolean {
-  if (kvCache !== undefined && !features.has(LOAD_PLANS)) return false;
+type AuthorTraits = Pick<Extract<ModelTask, { kind: 'audit' }>, 'kvCache' | 'hasNewAttention'>;
+
+/** Whether an agent can judge a completion of this request. */
+export function canAudit(request: GenerationRequest, features: ReadonlySet<string>, author: AuthorTraits = {}): boolean {
+  if ((author.kvCache ?? author.hasNewAttention) !== undefined && !features.has(LOAD_PLANS)) return false;
   return features.has(RECEIPTS) && drawsAlike(request, features) && inItsWords(request, features) !== null;
 }
 

@@ -295,6 +295,8 @@ export const ModelTask = z.discriminatedUnion('kind', [
     textFrom: Count.optional(),
     /** The author's KV cache type, if not `f16`. A replica of another type refuses. Only for agents with the feature `load-plans`. */
     kvCache: KvCache.optional(),
+    /** The author's `EngineTraits.hasNewAttention`. A replica with that trait refuses a task without it. Only for agents with the feature `load-plans`. */
+    hasNewAttention: z.literal(true).optional(),
   }),
 ]);
 export type ModelTask = z.infer<typeof ModelTask>;

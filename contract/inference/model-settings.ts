@@ -51,14 +51,24 @@ export interface EngineTraits {
   readonly kvCache: KvCacheType;
   /** Whether a GPU and the CPU share the model. */
   readonly isOffloaded: boolean;
+  /** Whether it may use flash attention for a model that agents without `load-plans` compute without it, such as MLA and Gemma 2. */
+  readonly hasNewAttention: boolean;
 }
 
 /** The words for `traits` in the engine name of a signed statement. A replica with the defaults has none. */
-export function traitWords({ kvCache, isOffloaded }: EngineTraits): string[] {
-  return [...(kvCache === 'f16' ? [] : [`kv-${kvCache}`]), ...(isOffloaded ? ['offloaded'] : [])];
+export function traitWords({ kvCache, isOffloaded, hasNewAttention }: EngineTraits): string[] {
+  return [
+    ...(kvCache === 'f16' ? [] : [`kv-${kvCache}`]),
+    ...(isOffloaded ? ['offloaded'] : []),
+    ...(hasNewAttention ? ['flash-attention'] : []),
+  ];
 }
 
 export function traitsOf(engineName: string): EngineTraits {
   const words = engineName.split(' ');
-  return { kvCache: KV_CACHE_TYPES.find((type) => words.includes(`kv-${type}`)) ?? 'f16', isOffloaded: words.includes('offloaded') };
+  return {
+    kvCache: KV_CACHE_TYPES.find((type) => words.includes(`kv-${type}`)) ?? 'f16',
+    isOffloaded: words.includes('offloaded'),
+    hasNewAttention: words.includes('flash-attention'),
+  };
 }

@@ -56,6 +56,9 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
   const { kvCache = 'f16' } = loaded.options;
   // Cache types differ by more than an altered token does, so a comparison across them would prove nothing.
   if (kvCache !== (given.kvCache ?? 'f16')) throw new Failure('UNSUPPORTED', `this replica has another KV cache type, ${kvCache}`);
+  // The two ways to compute attention round differently, and an honest author must not get a strike for that.
+  if (!loaded.model.flashAttentionSupported && given.hasNewAttention !== true)
+    throw new Failure('UNSUPPORTED', 'this replica uses flash attention for the model, and the author did not');
   const task = withKnownTokens(given, loaded);
   // What would have come behind an answer that was cut short is nobody's claim.
   const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;

@@ -163,7 +163,7 @@ async function load(llama: Llama, given: LoadOptions, { evaluating, grown, onLoa
       origin: {
         engine: [
           `llama.cpp ${llama.llamaCppRelease.release} ${process.platform}-${process.arch}`,
-          ...traitWords({ kvCache, isOffloaded: offload !== undefined }),
+          ...traitWords({ kvCache, isOffloaded: offload !== undefined, hasNewAttention: !model.flashAttentionSupported }),
           llama.gpu === false ? 'cpu' : llama.gpu,
         ].join(' '),
         template: textDigestOf(model.fileInfo.metadata.tokenizer?.chat_template ?? '', sha256),

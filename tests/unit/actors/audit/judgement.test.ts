@@ -81,9 +81,12 @@ describe('an audit by another engine', () => {
   });
 
   it('includes a replica on the same GPU engine that is partly in main memory', () => {
-    const traits = { kvCache: 'q8_0', isOffloaded: true } as const;
+    const traits = { kvCache: 'q8_0', isOffloaded: true, hasNewAttention: true } as const;
     const signed = ['llama.cpp b1 linux-x64', ...traitWords(traits), 'cuda'].join(' ');
-    expect([traitsOf(signed), traitsOf('llama.cpp b1 linux-x64 cuda')]).toEqual([traits, { kvCache: 'f16', isOffloaded: false }]);
+    expect([traitsOf(signed), traitsOf('llama.cpp b1 linux-x64 cuda')]).toEqual([
+      traits,
+      { kvCache: 'f16', isOffloaded: false, hasNewAttention: false },
+    ]);
     expect(engineOf(signed, [CARD])).toBe('cuda');
     expect(toleranceBetween('cuda', 'cuda', true)).toBe(UNLIKE);
   });

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { canAudit, inItsWords, lacksTokenizer, receiptInItsWords, taskInItsWords } from '#actors/device/spoken-version.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 
 const sampling = { maxTokens: 1, temperature: 0, topP: 1, seed: 1, stop: [] };
 const audit: ModelTask = { kind: 'audit', request: { prompt: 'a', sampling }, tokens: [1], outcome: 'length', likelihoods: [-1, -2] };
@@ -118,4 +119,9 @@ describe('additions for clients', () => {
     ]);
     expect(canAudit(request(5), auditor)).toBe(true);
   });
+});
+
+it('an agent that computes a model without flash attention does not audit one that uses it', () => {
+  const auditors = [features('receipts', 'generation-2'), features('receipts', 'generation-2', LOAD_PLANS)];
+  expect(auditors.map((auditor) => canAudit({ prompt: 'a', sampling }, auditor, { hasNewAttention: true }))).toEqual([false, true]);
 });
