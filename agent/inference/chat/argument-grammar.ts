@@ -10,7 +10,9 @@ import { textThen } from './text-until.ts';
 
 /** Rewrites the JSON grammar of a tool's schema for the families that do not write their arguments as JSON. */
 
-const ANY_KEY = '[A-Za-z0-9_.$@/#-]{1,100}';
+/** A key that the schema does not name: letters of the common scripts, and no character that a family uses as punctuation. */
+const KEY_CHARACTERS = String.raw`A-Za-z0-9\u00C0-\u167F\u1E00-\u1FFF\u3040-\uD7FF_.$@/#-`;
+const ANY_KEY = `[${KEY_CHARACTERS}] [ ${KEY_CHARACTERS}]{0,99}`;
 const PYTHON_WORDS: Readonly<Record<string, string>> = { true: 'True', false: 'False', null: 'None' };
 const PYTHON_STRING = String.raw`"'" ([^'\\] | "\\" ['"\\nrt])* "'"`;
 const ALL_TYPES: ReadonlySet<JsonType> = new Set(['string', 'number', 'boolean', 'null', 'object', 'array']);
@@ -112,7 +114,7 @@ export class ArgumentGrammar {
     if (!this.#isStrict || (automaton === undefined && least === 0 && most === Infinity)) return textThen(gbnf, close);
     if (automaton !== undefined) return `${textRule(gbnf, automaton, '<')} ${end}`;
     if (most === Infinity) return String.raw`[^<\n] [^<]{${least - 1}} ${textThen(gbnf, close)}`;
-    return `[^<]{${least},${most}} ${end}`;
+    return `${gbnf.repeated('[^<]', least, most)} ${end}`;
   }
 
   #pythonValue(rule: string): string {
@@ -133,7 +135,7 @@ export class ArgumentGrammar {
     const branches = leavesOf(this.#gbnf, rule).map(({ rule: json, shape }) => {
       if (shape.type === 'string') return `${literal(quote)} ${this.#rawString(shape, '', quote)}`;
       if (shape.type === 'literal') return literalTree((shape.values ?? []).map((text) => withBareKeys(JSON.parse(text), quote))).body;
-      if (shape.type === 'array') return arrayGrammar(shape, value);
+      if (shape.type === 'array') return arrayGrammar(this.#gbnf, shape, value);
       if (shape.type !== 'object') return json;
       const members = shape.members.toSorted((a, b) => (a.name.toLowerCase() < b.name.toLowerCase() ? -1 : 1));
       return `"{" ${this.#members({ ...shape, members }, '"," " "?', (key, inner) => `${key} ":" " "? ${value(inner)}`)} "}"`;
@@ -146,11 +148,11 @@ function isLimited({ automaton, least = 0, most = Infinity }: Scalar): boolean {
   return automaton !== undefined || least > 0 || most < Infinity;
 }
 
-function arrayGrammar({ members, other, least = 0, most = Infinity }: Container, value: (rule: string) => string): string {
+function arrayGrammar(gbnf: Gbnf, { members, other, least = 0, most = Infinity }: Container, value: (rule: string) => string): string {
   const first = members.map(({ rule }) => value(rule)).join(' "," " "? ');
   if (other === undefined) return `"[" ${first} "]"`;
   const given = Math.max(1, members.length);
-  const more = `("," " "? ${value(other)}){${Math.max(0, least - given)},${most === Infinity ? '' : most - given}}`;
+  const more = gbnf.repeated(`("," " "? ${value(other)})`, Math.max(0, least - given), most - given);
   return `"[" (${first || value(other)} ${more})${first === '' && least === 0 ? '?' : ''} "]"`;
 }
 

@@ -16,6 +16,8 @@ export interface CallFormat {
   readonly call: string | readonly string[];
   /** Written between two calls. Undefined: a reply has at most one call. */
   readonly separator?: string;
+  /** A trigger that also ends the reasoning, for families that leave out its closing mark before a call. */
+  readonly endsReasoning?: string;
   /** Default: a JSON object. */
   readonly arguments?: ArgumentSyntax;
 }
@@ -77,7 +79,9 @@ export const CALL_FORMATS: readonly CallFormat[] = [
   {
     name: 'Qwen3-Coder',
     detect: ['<tool_call>', '<function=', '<parameter='],
-    call: '<tool_call>\n<function=$name>\n$arguments</function>\n</tool_call>',
+    // The model sometimes leaves out the first tag.
+    call: ['<tool_call>\n<function=', '<function='].map((start) => `${start}$name>\n$arguments</function>\n</tool_call>`),
+    endsReasoning: '<tool_call>',
     arguments: tags('<parameter=$key>\n$value\n</parameter>\n'),
     separator: '\n',
   },
@@ -230,10 +234,11 @@ export const CALL_FORMATS: readonly CallFormat[] = [
   {
     name: 'Llama 3',
     detect: ['<|start_header_id|>', '"parameters": '],
-    // A call has no mark of its own, so the trigger includes the name: other JSON stays text.
-    call: ['{', '<|python_tag|>{', '{"type": "function", ', '<|python_tag|>{"type": "function", '].map(
-      (start) => `${start}"name": "$name", "parameters":^ $arguments}`,
-    ),
+    // Without the tag a call has no mark of its own, so that trigger includes the name: other JSON stays text.
+    call: ['', '"type": "function", '].flatMap((type) => [
+      `{${type}"name": "$name", "parameters":^ $arguments}`,
+      `<|python_tag|>{^${type}"name": "$name", "parameters": $arguments}`,
+    ]),
   },
   HERMES,
 ];

@@ -1,4 +1,4 @@
-import type { GenerationRequest, Thinking } from '#contract/inference/generation.ts';
+import type { ChatMessage, GenerationRequest, Thinking, ToolSpec } from '#contract/inference/generation.ts';
 
 import { type Place, thinkingParameters } from '../thoughts.ts';
 import { HERMES } from './call-formats.ts';
@@ -6,6 +6,7 @@ import { createShields, type PromptText, type Shield, type Vocabulary } from './
 import { compileTemplate, type Render, TemplateTooSlow } from './jinja.ts';
 import { type Output, outputOf } from './output-grammar.ts';
 import { framingOf } from './reasoning-formats.ts';
+import { withFlatSchema } from './template-fallbacks.ts';
 import { templateVariables } from './template-messages.ts';
 import { type TemplateTraits, traitsOf } from './template-traits.ts';
 
@@ -21,6 +22,17 @@ export interface ChatPrompt {
 const KEPT_OUTPUTS = 16;
 /** Stands at the end of an assistant's message that is continued, where the prompt is cut. */
 const CUT = 'cgxcutxz';
+const PROBE: ChatMessage = { role: 'user', content: 'probeUser' };
+
+function prefillOf(messages: readonly ChatMessage[]): ChatMessage | undefined {
+  const last = messages.at(-1);
+  return last?.role === 'assistant' && (last.toolCalls ?? []).length === 0 ? last : undefined;
+}
+
+/** Whether the completion continues a text of the assistant. A space at its start is then a part of that text. */
+export function continuesText({ messages = [] }: ChatRequest): boolean {
+  return (prefillOf(messages)?.content ?? '') !== '';
+}
 
 /** A model's own chat template and reply syntax, for any engine that takes tokens and a grammar. */
 export class ModelChat {
@@ -39,8 +51,8 @@ export class ModelChat {
   static of(source: string, vocabulary: Vocabulary): ModelChat | null {
     try {
       const chat = new ModelChat(source, vocabulary);
-      const { texts } = chat.prompt({ messages: [{ role: 'user', content: 'probeUser' }] });
-      return texts.some(({ text }) => text.includes('probeUser')) ? chat : null;
+      const { texts } = chat.prompt({ messages: [PROBE] });
+      return texts.some(({ text }) => text.includes(PROBE.content)) ? chat : null;
     } catch {
       return null;
     }
@@ -70,27 +82,28 @@ export class ModelChat {
   prompt(request: ChatRequest): ChatPrompt {
     const { messages = [], toolUse, thinking = 'auto' } = request;
     const last = messages.at(-1);
-    const continues = last?.role === 'assistant' && (last.toolCalls ?? []).length === 0;
-    const conversation = {
-      messages: continues ? [...messages.slice(0, -1), { ...last, content: last.content + CUT }] : messages,
-      tools: toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools,
-    };
+    const prefill = prefillOf(messages);
+    const continues = prefill !== undefined;
+    const turns = continues ? [...messages.slice(0, -1), { ...prefill, content: prefill.content + CUT }] : messages;
+    const tools = toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools;
     const shield = this.#newShield();
     const options = this.#variables(thinking, shield.protect(JSON.parse(request.templateArguments ?? '{}') as Record<string, unknown>));
-    const write = (alternates: boolean): string =>
-      this.#render({ ...options, ...templateVariables(conversation, this.traits, shield, alternates), add_generation_prompt: !continues });
-    let text: string;
-    try {
-      text = write(false);
-    } catch (error) {
-      if (error instanceof TemplateTooSlow) throw error;
-      text = write(true);
+    const write = (said: readonly ChatMessage[], listed: readonly ToolSpec[], alternates = false): string =>
+      this.#render({
+        ...options,
+        ...templateVariables({ messages: said, tools: listed }, this.traits, shield, alternates),
+        add_generation_prompt: !continues,
+      });
+    let text = tryRender(() => write(turns, tools)) ?? tryRender(() => write(turns, tools, true));
+    if (text === undefined) {
+      const listed = tools.map((tool) => (tryRender(() => write([PROBE], [tool])) === undefined ? withFlatSchema(tool) : tool));
+      text = tryRender(() => write(turns, listed)) ?? write(turns, listed, true);
     }
     if (continues) return { texts: shield.restore(text.slice(0, text.includes(CUT) ? text.lastIndexOf(CUT) : undefined)), place: 'closed' };
     // After text, a call and its result, Gemma 4's template ends the turn and starts no new one.
     const { turnEnd, turnStart } = this.traits;
     if (last?.role === 'tool' && this.turnEnd !== undefined && text.endsWith(turnEnd)) text += turnStart;
-    const { more, place } = this.#leadIn(text, thinking, conversation.tools.length > 0);
+    const { more, place } = this.#leadIn(text, thinking, tools.length > 0);
     return { texts: shield.restore(text + more), place };
   }
 
@@ -138,6 +151,16 @@ export class ModelChat {
     if (direct !== undefined && !hasTools) return { more: direct, place: 'closed' };
     const start = place === 'open' ? '' : open;
     return { more: resume === undefined ? `${start}${start && '\n'}\n${close}\n\n` : start + close + resume, place: 'closed' };
+  }
+}
+
+/** Undefined if the template raises an error about its input. */
+function tryRender(render: () => string): string | undefined {
+  try {
+    return render();
+  } catch (error) {
+    if (error instanceof TemplateTooSlow) throw error;
+    return undefined;
   }
 }
 

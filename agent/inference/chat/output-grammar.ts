@@ -101,8 +101,9 @@ function withTools(gbnf: Gbnf, request: OutputRequest, { tools: given, choice, p
   const triggers = new Map(formats.flatMap((each) => triggersOf(gbnf, each, tools, parallel && typeof choice === 'string')));
   if (isFree) {
     const text = textUntil(gbnf, triggers, true);
-    // A trigger within the reasoning starts no call, and the reply may end there.
-    const thought = reasoning === undefined ? text : textUntil(gbnf, new Map([[reasoning.close, text]]), true);
+    // No other trigger starts a call within the reasoning, and the reply may end there.
+    const early = Array.from(triggers).filter(([trigger]) => trigger === format.endsReasoning);
+    const thought = reasoning === undefined ? text : textUntil(gbnf, new Map([[reasoning.close, text], ...early]), true);
     const optional = reasoning === undefined ? text : `${text} | ${SPACE} ${literal(reasoning.open)} ${thought}`;
     gbnf.define('root', place === 'open' ? thought : optional);
   } else {
@@ -111,7 +112,7 @@ function withTools(gbnf: Gbnf, request: OutputRequest, { tools: given, choice, p
     gbnf.define('root', replyRule(gbnf, gbnf.rule('answer', either(answers)), request));
   }
   const types = new Map(tools.map(({ name, rule }) => [name, parameterTypes(gbnf, rule)]));
-  return { grammar: gbnf.toString(), syntax: new OutputSyntax(reasoning, formats, types) };
+  return { grammar: gbnf.toString(), syntax: new OutputSyntax(reasoning, formats, types, isFree ? format.endsReasoning : undefined) };
 }
 
 /** Maps each trigger to the rule for the rest of the reply. */
@@ -125,7 +126,8 @@ function triggersOf(gbnf: Gbnf, format: CallFormat, tools: readonly Tool[], isPa
   const later = (): string =>
     gbnf.rule('call', either(callPatterns(format).flatMap((pattern) => callers.map(({ write }) => write(pattern)))));
   const more = isParallel && separator !== undefined ? `(${patternGrammar(separator)} ${later()})*` : '';
-  const end = gbnf.rule('end', `${more} ${patternGrammar(close)}`);
+  // Some families end their last call with a line break. If that could only be a separator, it would force another call.
+  const end = gbnf.rule('end', `${more} ${patternGrammar(close)} ${SPACE}`);
   const firsts = openingsOf(format).flatMap(({ trigger, rest }) =>
     callers.map(({ name, write }) => ({ trigger: withName(trigger, name), rest: write(rest) })),
   );

@@ -16,6 +16,8 @@ const MAX_LEADING_SPACE = 64;
 /** What a reply may contain, compiled once for all replies with the same tools. */
 export class OutputSyntax {
   readonly reasoning: ReasoningFormat | undefined;
+  /** The trigger that starts a call even within the reasoning. */
+  readonly endsReasoning: string | undefined;
   readonly #tools: ReadonlyMap<string, TypesOf>;
   readonly #triggers = new Map<string, CallFormat>();
   readonly #heads = new Map<CallFormat, { readonly first: RegExp; readonly later: RegExp }>();
@@ -23,7 +25,13 @@ export class OutputSyntax {
   readonly #prefixes = new Set<string>();
   readonly #longest: number;
 
-  constructor(reasoning: ReasoningFormat | undefined, formats: readonly CallFormat[], tools: ReadonlyMap<string, TypesOf>) {
+  constructor(
+    reasoning: ReasoningFormat | undefined,
+    formats: readonly CallFormat[],
+    tools: ReadonlyMap<string, TypesOf>,
+    endsReasoning?: string,
+  ) {
+    this.endsReasoning = endsReasoning;
     this.reasoning = reasoning;
     this.#tools = tools;
     const names = [...tools.keys()];
@@ -163,12 +171,16 @@ export class OutputReader implements Translator {
 
   #readReasoning(isFinal: boolean): boolean {
     const close = this.#syntax.reasoning?.close ?? THOUGHT_CLOSE;
-    const at = this.#held.indexOf(close);
-    const partial = isFinal ? 0 : Math.max(overlap(this.#held, close), overlap(this.#held, THOUGHT_CLOSE));
+    const ends = [close, this.#syntax.endsReasoning ?? close];
+    const [at = -1] = ends
+      .map((mark) => this.#held.indexOf(mark))
+      .filter((index) => index >= 0)
+      .toSorted((a, b) => a - b);
+    const partial = isFinal ? 0 : Math.max(...[...ends, THOUGHT_CLOSE].map((mark) => overlap(this.#held, mark)));
     // Reasoning that mentions the common closing mark must not end there for the client.
     this.#output += this.#take(at >= 0 ? at : this.#held.length - partial).replaceAll(THOUGHT_CLOSE, '</ think>');
     if (at < 0) return false;
-    this.#take(close.length);
+    if (this.#held.startsWith(close)) this.#take(close.length);
     this.#output += THOUGHT_CLOSE;
     this.#state = { in: 'text' };
     return true;

@@ -5,6 +5,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { HERMES } from './call-formats.ts';
 import { argumentsOf, writeCalls } from './call-patterns.ts';
 import type { Shield } from './control-names.ts';
+import { withAlternatingRoles } from './template-fallbacks.ts';
 import { assistantMessage, contentOf, type TemplateTraits } from './template-traits.ts';
 
 /** Converts a conversation to the variables of a chat template. What the template cannot render is written into the messages' text. */
@@ -14,11 +15,12 @@ export interface Conversation {
   readonly tools: readonly ToolSpec[];
 }
 
-/** @param alternates join consecutive messages of the user, as the templates that raise for them require */
+/** @param alternates make the roles alternate, for a template that raises an error otherwise */
 export function templateVariables({ messages, tools }: Conversation, traits: TemplateTraits, shield: Shield, alternates: boolean): object {
   const isListed = traits.calls !== undefined && traits.showsTools;
   const told = tools.length === 0 || isListed ? messages : withInstructions(messages, tools, traits);
-  const turns = withSystemRole(withOneCallPerTurn(told, traits), traits);
+  const given = withSystemRole(withOneCallPerTurn(told, traits), traits);
+  const turns = alternates ? withAlternatingRoles(given) : given;
   const names = new Map<string, string>();
   const separate = turns.map((message): Record<string, unknown> => {
     for (const { id, name } of message.toolCalls ?? []) names.set(id, name);
@@ -29,7 +31,7 @@ export function templateVariables({ messages, tools }: Conversation, traits: Tem
     shield.protect({ type: 'function', function: { name, description, parameters: JSON.parse(parameters) as unknown } }),
   );
   return {
-    messages: alternates || !traits.showsResults || traits.calls === undefined ? joinedUsers(converted) : converted,
+    messages: !traits.showsResults || traits.calls === undefined ? joinedUsers(converted) : converted,
     ...(listed.length === 0 ? {} : { tools: listed }),
   };
 }

@@ -2,6 +2,7 @@ import type { Token } from 'node-llama-cpp';
 
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 
+import { continuesText } from '../chat/model-chat.ts';
 import { OutputReader } from '../chat/output-reader.ts';
 import { plainText, type ShownText, thoughtfulText } from '../shown-text.ts';
 import type { Place } from '../thoughts.ts';
@@ -33,12 +34,14 @@ export function grammarFor({ loaded: { template }, request, place }: AnswerTextO
 }
 
 export function createAnswerText({ loaded: { model, template, bytesOf }, request, place }: AnswerTextOptions): AnswerText {
+  const native = nativeFor(template, request);
+  // Any word stands for the prefill. Without `nativeTemplate` the text must stay that of older agents.
+  const preceding = native !== null && continuesText(request) ? model.tokenize('a') : [];
   const decoder = createTextDecoder((ids, after) => {
     const text = model.detokenize(ids as Token[], false, after as Token[]);
     if (request.grammar === undefined || !text.includes(REPLACEMENT)) return text;
     return readOverlong(Buffer.concat(ids.map((id) => bytesOf(id as Token)))) ?? text;
-  });
-  const native = nativeFor(template, request);
+  }, preceding);
   const { stopTokens, stopTexts } = native ?? template;
   const options = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, turnEnds: stopTexts };
   const thoughts = request.thinking === undefined ? null : template.thoughts;

@@ -18,9 +18,15 @@ export interface TextDecoder {
   end(): string;
 }
 
-/** @param detokenize the text of some tokens that follow on others, special tokens left out */
-export function createTextDecoder(detokenize: (tokens: readonly number[], after: readonly number[]) => string): TextDecoder {
-  let before: number[] = [];
+/**
+ * @param detokenize the text of some tokens that follow on others, special tokens left out
+ * @param preceding the tokens of a text that is continued. Without any, a SentencePiece vocabulary drops the first token's leading space.
+ */
+export function createTextDecoder(
+  detokenize: (tokens: readonly number[], after: readonly number[]) => string,
+  preceding: readonly number[] = [],
+): TextDecoder {
+  let before = preceding.slice(-TAIL);
   let pending: number[] = [];
   let handedOut = 0;
 

@@ -1,6 +1,6 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 
-import type { ModelChat } from '../chat/model-chat.ts';
+import { continuesText, type ModelChat } from '../chat/model-chat.ts';
 import { OutputReader } from '../chat/output-reader.ts';
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { shortReason } from '../host-protocol.ts';
@@ -25,6 +25,8 @@ export interface PreparedCompletion {
   /** The control tokens that the server must keep in the text. */
   readonly marks: readonly string[];
   readonly shownText: ShownText;
+  /** A space at the start of the completion belongs to its text. */
+  readonly keepsSpace: boolean;
 }
 
 /** The agent renders the template itself, so that a completion has the same prompt here as in the built-in engine. */
@@ -40,7 +42,7 @@ export async function prepareCompletion(
     const { tokens, place } = await llamaPrompt(http, request, signal, form);
     const stops = { stop, includeStop, turnEnds: [] };
     const shownText = request.thinking === undefined ? plainText(stops) : thoughtfulText(stops, form?.translate(place), place);
-    return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText };
+    return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText, keepsSpace: false };
   }
   const { chat, bos } = native;
   const { texts, place } = refusing('PROMPT', "The model's chat template refuses the messages", () => chat.prompt(request));
@@ -55,6 +57,7 @@ export async function prepareCompletion(
     prompt: parts.flat(),
     grammar,
     marks: chat.marks,
+    keepsSpace: continuesText(request),
     shownText: thoughtfulText({ stop, includeStop, turnEnds }, new OutputReader(syntax, place), place),
   };
 }

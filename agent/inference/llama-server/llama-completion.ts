@@ -92,14 +92,14 @@ export async function completeByLlama(
 ): Promise<CompletionEnd> {
   const { request, options, batcher, take, signal } = completion;
   refuseUnsupported(request);
-  const { prompt, grammar, marks, shownText } = await prepareCompletion(http, request, manner, signal);
+  const { prompt, grammar, marks, shownText, keepsSpace } = await prepareCompletion(http, request, manner, signal);
   const before = request.resume?.tokens ?? [];
   let completionTokens = before.length;
   if (prompt.length + before.length >= options.contextSize) {
     const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, the answer included.`;
     throw new ServedError('CONTEXT_LENGTH', reason);
   }
-  let isBegun = false;
+  let isBegun = keepsSpace;
   const show = (text: string): ReturnType<typeof shownText.push> => {
     // Our own engine leaves that space out, and an answer that moves has to have the same text there and here.
     const written = manner.isSpaced && !isBegun && text.startsWith(' ') ? text.slice(1) : text;

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { compileTemplate, TemplateTooSlow } from '#agent/inference/chat/jinja.ts';
-import { type ChatRequest, ModelChat } from '#agent/inference/chat/model-chat.ts';
+import { type ChatRequest, continuesText, ModelChat } from '#agent/inference/chat/model-chat.ts';
 import type { ChatMessage } from '#contract/inference/generation.ts';
 import { SAMPLE_TOOLS } from '#tests/support/family-samples.ts';
 import { chatTemplates } from '#tests/support/llama-source.ts';
@@ -98,4 +98,33 @@ it("templates have Python's semantics", () => {
 it('a template that takes too long is stopped', () => {
   const render = compileTemplate('{% for a in all %}{% for b in all %}{{ a }}{% endfor %}{% endfor %}', 1_000);
   expect(() => render({ all: Array.from({ length: 100 }, () => 1) })).toThrow(TemplateTooSlow);
+});
+
+it.each([
+  ['openai-gpt-oss-120b', { a: { oneOf: [{ type: 'string' }, { type: 'object' }], default: { k: 1 } } }],
+  ['NousResearch-Hermes-3-Llama-3.1-8B-tool_use', { a: { type: ['array', 'null'], items: { type: ['string', 'number'] } } }],
+  ['ByteDance-Seed-OSS', undefined],
+])('%s lists a tool whose schema its template cannot render', (template, properties) => {
+  const parameters = JSON.stringify({ type: 'object', properties });
+  const { text } = promptOf(template, {
+    messages: [user('hi')],
+    toolUse: { ...toolUse, tools: [...SAMPLE_TOOLS, { name: 'odd', parameters }] },
+  });
+  expect(text.split('JSON Schema of the parameters: ')).toHaveLength(2);
+  expect(text).toContain(parameters);
+});
+
+const answer = (content: string): ChatMessage => ({ role: 'assistant', content });
+
+it.each<[string, ChatMessage[], string]>([
+  ["a user's text after a result", [...exchange(['a']), user('Also this.')], 'result of a\n\nAlso this.[/TOOL_RESULTS]'],
+  ['a greeting of the assistant', [answer('Hello.'), user('Hi.')], '[INST][/INST]Hello.</s>[INST]Hi.[/INST]'],
+  ['two answers in a row', [user('Hi.'), answer('A.'), answer('B.'), user('C?')], 'A.\n\nB.</s>[INST]C?[/INST]'],
+])("Mistral's template takes %s", (_title, messages, expected) => {
+  expect(promptOf('mistralai-Ministral-3-14B-Reasoning-2512', { messages }).text).toContain(expected);
+});
+
+it('only a last message of the assistant with text is a text to continue', () => {
+  const endings = [[answer('It is')], [answer('')], [], exchange(['a'], 'Wait.').slice(1, 2)];
+  expect(endings.map((ending) => continuesText({ messages: [user('Hi.'), ...ending] }))).toEqual([true, false, false, false]);
 });

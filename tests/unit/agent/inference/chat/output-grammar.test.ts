@@ -128,3 +128,23 @@ it("the manual's table names every format", () => {
     CALL_FORMATS.map(({ name, separator }) => `${name} ${separator === undefined ? 'no' : 'yes'}`).toSorted(),
   );
 });
+
+const TAGGED =
+  '<function=get>\n<parameter=text>\n\n</parameter>\n<parameter=code>\nAB-1\n</parameter>\n<parameter=items>\n[{"n": 3}]\n</parameter>\n</function>\n</tool_call>';
+
+it.each([
+  ["Nemotron's line break after the last call forces no other call", 'closed', `<tool_call>\n${TAGGED}\n`, COMMON],
+  ['a call of Qwen3-Coder may lack its first tag', 'closed', `Now.\n${TAGGED}`, `Now.\n${COMMON}`],
+  ['a call of Qwen 3.5 ends its reasoning', 'open', `Hm.\n<tool_call>\n${TAGGED}`, `<think>Hm.\n</think>${COMMON}`],
+] as const)('%s', (_title, place, text, expected) => {
+  const { grammar, read } = outputFor(format('Qwen3-Coder'), 'auto', { reasoning: reasoning('<think>'), place });
+  expect([matches(grammar, text), matches(grammar, text.replace('AB-1', 'wrong')), read(text)]).toEqual([true, false, expected]);
+});
+
+it('a free key of Gemma 4 may have spaces and any common script', () => {
+  const toolUse = { tools: [{ name: 'set', parameters: '{"type":"object"}' }], choice: 'auto' as const, parallel: true };
+  const { grammar, read } = outputFor(format('Gemma 4'), 'auto', { toolUse });
+  const text = '<|tool_call>call:set{première page:1,名前:2}<tool_call|>';
+  expect(matches(grammar, text)).toBe(true);
+  expect(read(text)).toContain('{"première page":1,"名前":2}');
+});

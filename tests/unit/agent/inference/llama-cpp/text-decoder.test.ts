@@ -61,3 +61,8 @@ describe('the text decoder', () => {
     expect(longest).toBeLessThanOrEqual(32);
   });
 });
+
+it('keeps the first space of a text that continues a prefill', () => {
+  const spaced = (ids: readonly number[], after: readonly number[]): string => ' word'.repeat(ids.length).slice(after.length === 0 ? 1 : 0);
+  expect([createTextDecoder(spaced).push(1), createTextDecoder(spaced, [2]).push(1)]).toEqual(['word', ' word']);
+});

@@ -1,0 +1,57 @@
+import type { ChatMessage, ToolSpec } from '#contract/inference/generation.ts';
+import { isSchema } from '#contract/inference/grammar/combined-schema.ts';
+
+/** Simpler forms of valid tools and conversations, for a template that raises an error about the original. */
+
+/** Keeps one type per parameter, and moves the whole schema to the description. The grammar still follows the original. */
+export function withFlatSchema(tool: ToolSpec): ToolSpec {
+  const schema: unknown = JSON.parse(tool.parameters);
+  const { properties, required } = isSchema(schema) ? schema : {};
+  const flat = Object.entries(isSchema(properties) ? properties : {}).map(([key, value]) => [
+    key,
+    { type: mainType(value), description: '' },
+  ]);
+  return {
+    ...tool,
+    description: `${tool.description ?? ''} JSON Schema of the parameters: ${tool.parameters}`.trimStart(),
+    parameters: JSON.stringify({
+      type: 'object',
+      properties: Object.fromEntries(flat) as unknown,
+      required: Array.isArray(required) ? required : [],
+    }),
+  };
+}
+
+function mainType(schema: unknown): string {
+  if (!isSchema(schema)) return 'string';
+  const branches = [schema, schema['anyOf'], schema['oneOf']].flat().filter(isSchema);
+  const type = branches.flatMap((branch) => branch['type']).find((each) => typeof each === 'string' && each !== 'null');
+  return typeof type === 'string' ? type : '$ref' in schema ? 'object' : 'string';
+}
+
+/**
+ * Makes the roles alternate, as the templates of Mistral and Gemma require: the user begins, every result follows its call, and only the
+ * assistant follows a result. A user's text after a result, which coding agents send all the time, is appended to that result.
+ */
+export function withAlternatingRoles(messages: readonly ChatMessage[]): ChatMessage[] {
+  const turns: ChatMessage[] = [];
+  let callIds = new Set<string | undefined>();
+  for (const given of messages) {
+    const isOrphan = given.role === 'tool' && !callIds.has(given.toolCallId);
+    const message: ChatMessage = isOrphan ? { role: 'user', content: `<tool_response>\n${given.content}\n</tool_response>` } : given;
+    const { role, content, toolCalls = [] } = message;
+    if (role === 'assistant') callIds = new Set(toolCalls.map(({ id }) => id));
+    const last = turns.at(-1);
+    if (last !== undefined && isSameTurn(last, message)) {
+      const gap = last.content === '' || content === '' ? '' : role === 'user' && content.startsWith('<tool_response>') ? '\n' : '\n\n';
+      turns[turns.length - 1] = { ...last, ...(role === 'assistant' && message), content: last.content + gap + content };
+    } else turns.push(message);
+  }
+  const first = turns[0]?.role === 'system' ? 1 : 0;
+  return turns[first]?.role === 'user' ? turns : turns.toSpliced(first, 0, { role: 'user', content: '' });
+}
+
+function isSameTurn(last: ChatMessage, { role }: ChatMessage): boolean {
+  if (role === 'assistant') return last.role === 'assistant' && (last.toolCalls ?? []).length === 0;
+  return role === 'user' && (last.role === 'user' || last.role === 'tool');
+}
