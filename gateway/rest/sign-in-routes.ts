@@ -71,7 +71,7 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
     identify(request, { identity: { name, subject } });
     const grant = grantFor(settings?.rules ?? [], values);
     if (grant !== undefined) return startSession(request, reply, { ...grant, name });
-    throw new GridError('FORBIDDEN', `${name} has no role in this grid`, {
+    throw new GridError('FORBIDDEN', `the user ${name} has no role in this grid`, {
       fix: 'ask an administrator to add you to a group that CORPGRID_OIDC_ROLES names',
     });
   });

@@ -8,6 +8,7 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
+import { localKeyEvent } from '#coordinator/operator.ts';
 import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
 import { migrate } from '#runtime/database/orm.ts';
 import { shareKey } from '#runtime/identity/keys.ts';
@@ -56,6 +57,8 @@ async function exported(withObjects = true) {
     size: 9,
     createdAt: 1,
   });
+  const key = { id: 'k', tenant: 't', name: 'ann', role: 'admin', createdAt: 1, revokedAt: null } as const;
+  await teller.store.recordAuditEvents([localKeyEvent('corpgrid up', key)]);
   const objects = memoryObjects();
   const large = objects.keep(Buffer.alloc(2_000_000, 'large '));
   await teller.store.recordObjects([large, objects.keep(Buffer.from('small')), { sha256: 'f'.repeat(64), size: 9 }], 5);
