@@ -92,7 +92,7 @@ async function useGrid(installation: string, corpgrid: string): Promise<Record<s
   expect(await user.run([corpgrid, 'run', '--array', '1-2', '--no-workdir', '--', 'echo', 'shard {index}'], { env })).toBe(
     'shard 1\nshard 2\n',
   );
-  await user.run([corpgrid, 'submit', at('source/examples/word-count/job.yaml'), '--quorum', '1'], { env });
+  await user.run([corpgrid, 'submit', at('source/examples/word-count/job.yaml'), '--root', at('source/docs'), '--quorum', '1'], { env });
 
   await user.run([corpgrid, 'models', 'pull', at('tiny.gguf')], { env });
   const chat = await pinnedFetch(`${url}/v1/chat/completions`, {
