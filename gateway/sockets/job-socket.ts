@@ -36,7 +36,14 @@ function noKey(): GridError {
   return new GridError('UNAUTHENTICATED', 'the connection has no API key', { fix: 'connect with io(url, { auth: { key: "cg_…" } })' });
 }
 
-/** Job submission and the live feed over socket.io. The events are defined in contract/api/live.ts. */
+/** Splits the arguments of an event. A client that asks for no acknowledgement receives a failure as a `problem` event. */
+function requestOf(socket: Socket, sent: readonly unknown[]): { payload: unknown; reply: (answer: Answer<unknown>) => void } {
+  const acknowledge = sent.at(-1);
+  if (typeof acknowledge === 'function') return { payload: sent.slice(0, -1)[0], reply: (answer) => void acknowledge(answer) };
+  return { payload: sent[0], reply: (answer) => void (answer.ok || socket.emit('problem', answer.error)) };
+}
+
+/** Job submission and the live feed over socket.io. docs/socketio.md lists the events. */
 export function openJobSocket(
   server: HttpServer,
   args: GatewayArgs,
@@ -66,14 +73,22 @@ export function openJobSocket(
     void socket.join(scope === null ? 'tenants' : `tenant:${scope}`);
     void socket.join('devices');
 
+    const events = new Set<unknown>();
+    socket.onAny((event: unknown, ...sent: unknown[]) => {
+      if (events.has(event)) return;
+      const error = new GridError('NOT_FOUND', `there is no event ${JSON.stringify(String(event).slice(0, 100))}`, {
+        fix: `use one of these: ${[...events].join(', ')}`,
+      });
+      requestOf(socket, sent).reply({ ok: false, error: problemOf(error) });
+    });
+
     /** Every request is authenticated and authorised again, audited if it changes state, and acknowledged whether it succeeds or not. */
     function on(event: string, handle: (payload: unknown) => unknown): void {
       const action = `socket ${event}`;
       const writes = changesState(action);
+      events.add(event);
       socket.on(event, (...sent: unknown[]) => {
-        const answer = sent.at(-1);
-        const payload = sent.length > 1 ? sent[0] : undefined;
-        const reply = typeof answer === 'function' ? (value: Answer<unknown>) => void answer(value) : () => {};
+        const { payload, reply } = requestOf(socket, sent);
         const record = (status: number, response?: unknown): void => {
           const { address } = socket.handshake;
           if (writes) audit.record({ action, requestId: args.randomId(), address, by: principal, body: payload, status, response });

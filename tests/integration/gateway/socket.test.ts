@@ -177,6 +177,20 @@ describe('the socket.io door', () => {
     expect(error.data?.fix).toContain('auth: { key');
   });
 
+  it('refuses an unknown event, and names the known ones', async () => {
+    const socket = await enter(ours.key);
+    const fix = expect.stringContaining('submit, watch') as string;
+    expect(await ask(socket, 'job:submit', {})).toMatchObject(refusal('NOT_FOUND', { message: 'there is no event "job:submit"', fix }));
+  });
+
+  it('reports a failure as a `problem` event if the client asks for no acknowledgement', async () => {
+    const socket = await enter(ours.key);
+    const problemOf = (event: string, payload: unknown): Promise<ProblemJson> =>
+      new Promise((resolve) => socket.once('problem', resolve).emit(event, payload));
+    expect(await problemOf('sumbit', {})).toMatchObject({ code: 'NOT_FOUND' });
+    expect(await problemOf('watch', { job: 'seven' })).toMatchObject({ code: 'BAD_REQUEST', path: 'job' });
+  });
+
   describe('of a stranger', () => {
     const MANY = 1024 * 1024;
     const address = (transport: string, more = ''): string => `${grid.url}/socket.io/?EIO=4&transport=${transport}${more}`;
