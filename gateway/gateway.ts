@@ -25,6 +25,7 @@ import { AdmissionControl } from './inference/admission.ts';
 import { KeptStreams } from './inference/kept-streams.ts';
 import { reviver } from './inference/revived-streams.ts';
 import { joinRoutes } from './join/join-routes.ts';
+import { openApiRoute } from './openapi/openapi-route.ts';
 import { actorRoutes } from './rest/actor-routes.ts';
 import { adminRoutes } from './rest/admin-routes.ts';
 import { deviceRoutes } from './rest/device-routes.ts';
@@ -95,6 +96,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   });
 
   healthRoutes(app, args);
+  openApiRoute(app, args);
   serveObjects(app, args);
   enrolRoute(app, args);
   joinRoutes(app, args);

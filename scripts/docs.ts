@@ -6,6 +6,7 @@ import { configurationPage } from './docs/configuration.ts';
 import { databasePage } from './docs/database.ts';
 import { errorsPage } from './docs/errors.ts';
 import { metricsPage } from './docs/metrics.ts';
+import { routesPage } from './docs/routes.ts';
 
 /** `npm run docs` writes the reference pages that are generated from the code. With `--check` it writes nothing, and exits 1 if one is out of date. */
 
@@ -19,6 +20,7 @@ const PAGES: Readonly<Record<string, () => readonly string[] | Promise<readonly 
   'docs/reference/configuration.md': configurationPage,
   'docs/reference/database.md': databasePage,
   'docs/reference/metrics.md': metricsPage,
+  'docs/reference/routes.md': routesPage,
 };
 
 const isCheck = process.argv.includes('--check');

@@ -8,22 +8,7 @@ import { MachineClass } from '../jobs/machine-class.ts';
 import { JobKind, SandboxGrade } from '../jobs/requirements.ts';
 import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
 
-/**
- * What people see: the shapes of the HTTP API's answers and of the socket.io feed.
- *
- * socket.io, namespace `/`, `auth: { key }`. Every request is acknowledged with `Answer<T>`.
- *   client → server   `jobs` (JobsBefore?)         JobSummary[]          newest first, JOBS_AT_ONCE at most
- *                     `devices` ()                 DeviceSummary[]
- *                     `submit` (Submission)        JobSummary
- *                     `watch` ({ job })            JobSnapshot           joins the job's room
- *                     `unwatch` ({ job })          true
- *                     `shard` ({ job, index })     ShardDetail
- *                     `why` ({ job, index? })      WhyPending            why it waits, with counts per reason
- *   server → client   `job` (JobDelta)             to watchers of that job; another `life` or a gap in `seq` means: watch again
- *                     `jobs:changed` (JobSummary)  any job of the tenant
- *                     `jobs:gone` (JobId[])        they were deleted, whose ever they were
- *                     `device` (DeviceSummary)     any device
- */
+/** The responses of the HTTP API and the payloads of the socket.io events (docs/socketio.md). */
 
 export const ShardCounts = z.record(ShardState, z.number().int().nonnegative());
 export type ShardCounts = z.infer<typeof ShardCounts>;
@@ -222,12 +207,13 @@ export const DeviceTrust = z.strictObject({
 });
 export type DeviceTrust = z.infer<typeof DeviceTrust>;
 
-export interface ProblemJson {
-  code: string;
-  message: string;
-  path?: string;
-  fix?: string;
-  requestId?: string;
-}
+export const ProblemJson = z.object({
+  code: z.string(),
+  message: z.string(),
+  path: z.string().exactOptional(),
+  fix: z.string().exactOptional(),
+  requestId: z.string().exactOptional(),
+});
+export type ProblemJson = z.infer<typeof ProblemJson>;
 
 export type Answer<T> = { ok: true; value: T } | { ok: false; error: ProblemJson };

@@ -85,7 +85,7 @@ export function changesState(action: string): boolean {
 }
 
 /** Returns the error to answer with, or undefined if the role may perform the action. */
-export function denial({ role }: Principal, action: string): GridError | undefined {
+export function denial({ role }: Pick<Principal, 'role'>, action: string): GridError | undefined {
   if (role === 'admin' || role === 'submitter' || ALLOWED[role]?.has(action) === true) return undefined;
   const may = role === 'inference' ? 'can only call models' : 'can only read its tenant’s jobs, and the state of the grid';
   return new GridError('FORBIDDEN', `a key with the role ${role} ${may}; it may not use ${action}`, {

@@ -10,9 +10,9 @@ import { KEEP_ALIVE_MS, MOST_UNREAD_BYTES, SSE_KEEP_ALIVE } from './event-stream
 import { writeHead } from './http-reply.ts';
 import type { KeptStream } from './kept-streams.ts';
 
-const Params = z.object({ id: z.string().min(1).max(100) });
+export const Params = z.object({ id: z.string().min(1).max(100) });
 const POSITION = /^\d{1,9}(\.\d{1,9}){0,128}$/;
-const Query = z.strictObject({ from: z.string().regex(POSITION, 'the number of an event').optional() });
+export const Query = z.strictObject({ from: z.string().regex(POSITION, 'the number of an event').optional() });
 /** Of one stream at a time: clients that come back after a lost connection leave some behind. */
 export const MAX_STREAM_READERS = 8;
 const LAST_EVENT = /^(?<id>[\w-]{1,100}):(?<position>[\d.]+)$/;

@@ -19,8 +19,8 @@ import { describeJoinFiles } from './join-files.ts';
 import { PackageCache } from './package-cache.ts';
 import { isTokenValid, tokenRefusal } from './token-refusal.ts';
 
-const ByName = z.object({ name: z.string() });
-const ByHash = z.object({ sha512: Sha512 });
+export const ByName = z.object({ name: z.string() });
+export const ByHash = z.object({ sha512: Sha512 });
 
 /** How long a request for an engine waits for its download; shorter than the timeouts of common proxies. */
 const PREPARE_WAIT_MS = 20_000;

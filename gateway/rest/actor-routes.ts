@@ -8,7 +8,7 @@ import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts
 
 const ASK = { timeoutMs: 2_000 };
 
-const Which = z.object({ path: z.string().min(1).max(1_000) });
+export const Which = z.object({ path: z.string().min(1).max(1_000) });
 
 /** The actors of the coordinator that answers, for administrators: what they show belongs to all tenants. */
 export function actorRoutes(app: FastifyInstance, { tenants, actors }: GatewayArgs): void {

@@ -9,7 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
 
-const NewKey = z.strictObject({
+export const NewKey = z.strictObject({
   name: Label,
   tenant: TenantName.default('default'),
   role: Role.default('submitter'),
@@ -21,7 +21,7 @@ const NewKey = z.strictObject({
     .optional(),
   models: z.array(ModelPattern).min(1).max(100).optional(),
 });
-const NewToken = z.strictObject({
+export const NewToken = z.strictObject({
   name: Label.default('a machine'),
   uses: z.number().int().min(1).max(10_000).default(1),
   ttlSeconds: z
@@ -33,7 +33,7 @@ const NewToken = z.strictObject({
   owner: Label.optional(),
   trusted: z.boolean().default(false),
 });
-const ById = z.object({ id: z.string().min(1).max(100) });
+export const ById = z.object({ id: z.string().min(1).max(100) });
 
 const ASK = { timeoutMs: 5_000 };
 

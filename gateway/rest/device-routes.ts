@@ -10,15 +10,15 @@ import { DeviceId, Sha256 } from '#contract/primitives.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
 
-const ById = z.object({ id: DeviceId });
-const DrainOrder = z.strictObject({ graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() });
-const UpdateOrder = z.strictObject({
+export const ById = z.object({ id: DeviceId });
+export const DrainOrder = z.strictObject({ graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() });
+export const UpdateOrder = z.strictObject({
   package: z.strictObject({ sha256: Sha256, size: z.number().int().min(1).max(MAX_AGENT_PACKAGE_BYTES) }),
   graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).default(GRACE_SECONDS),
   connectSeconds: z.number().int().min(1).max(CONNECT_SECONDS.max).default(CONNECT_SECONDS.default),
 });
 const PACKAGE_URL_SECONDS = 3_600;
-const OfApp = z.strictObject({ app: Sha256 });
+export const OfApp = z.strictObject({ app: Sha256 });
 
 export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, services, host, randomId }: GatewayArgs): void {
   app.get('/api/devices', async (request) => {

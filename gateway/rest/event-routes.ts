@@ -8,7 +8,7 @@ import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
 
 const Whole = z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER);
-const Query = z.strictObject({
+export const Query = z.strictObject({
   tenant: z.string().max(120).optional(),
   key: z.string().max(120).optional(),
   target: z.string().max(200).optional(),

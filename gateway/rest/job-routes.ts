@@ -12,19 +12,19 @@ import { GridError } from '#runtime/errors.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
 
-const ById = z.object({ id: JobId });
-const ByShard = z.object({ id: JobId, index: z.coerce.number().int().min(0).max(MAX_SHARDS) });
+export const ById = z.object({ id: JobId });
+export const ByShard = z.object({ id: JobId, index: z.coerce.number().int().min(0).max(MAX_SHARDS) });
 /** Its own id for the new job makes asking twice harmless. */
-const Again = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional() });
-const Listing = z.object({ limit: z.coerce.number().int().min(1).max(1_000).default(100) });
+export const Again = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional() });
+export const Listing = z.object({ limit: z.coerce.number().int().min(1).max(1_000).default(100) });
 
-const History = z.object({
+export const History = z.object({
   shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),
   limit: z.coerce.number().int().min(1).max(10_000).default(100),
   trouble: z.stringbool().default(false),
 });
 
-const ShardPage = z.object({
+export const ShardPage = z.object({
   from: z.coerce
     .number()
     .int()
@@ -34,7 +34,7 @@ const ShardPage = z.object({
   limit: z.coerce.number().int().min(1).max(MAX_SHARD_REPORTS).default(MAX_SHARD_REPORTS),
 });
 
-const Logs = z.object({
+export const Logs = z.object({
   shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),
   stream: LogStream.optional(),
   order: z.enum(['shard', 'arrival']).default('shard'),

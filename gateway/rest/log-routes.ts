@@ -7,7 +7,7 @@ import { type KeyList, keyListBytes, type SignedKeyList } from '#contract/receip
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse } from '../http/requests.ts';
 
-const From = z.object({ from: z.coerce.number().int().min(1) });
+export const From = z.object({ from: z.coerce.number().int().min(1) });
 
 /** The log of manifests: its signed head, and proofs that it only grew. It names no tenant and no job. */
 export function logRoutes(app: FastifyInstance, { tenants, jobs, services, host }: GatewayArgs): void {

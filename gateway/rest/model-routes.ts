@@ -13,8 +13,8 @@ import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
 import { mayCall } from '../inference/model-names.ts';
 
-const ByName = z.object({ name: ModelName });
-const ByPull = z.object({ id: z.string().max(100) });
+export const ByName = z.object({ name: ModelName });
+export const ByPull = z.object({ id: z.string().max(100) });
 
 const ASK = { timeoutMs: 10_000 };
 /** A file that was uploaded is read once before it is known by name. */

@@ -13,7 +13,7 @@ import { authenticate, bearerOf, parse, requireAdmin, whenClosed } from '../http
 const UPLOAD_TTL_SECONDS = 3_600;
 /** A first sweep of a large store looks at every object. */
 const SWEEP = { timeoutMs: 3_600_000 };
-const VerifyOrder = z.strictObject({ quarantine: z.boolean().default(false) });
+export const VerifyOrder = z.strictObject({ quarantine: z.boolean().default(false) });
 
 /** Uploads of objects, their verification, and the sweep of those that nothing refers to. */
 export function objectRoutes(app: FastifyInstance, { tenants, services, host, retention }: GatewayArgs): void {

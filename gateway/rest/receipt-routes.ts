@@ -11,7 +11,7 @@ import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts'
 
 const ASK = { timeoutMs: 10_000 };
 /** What `x-corpgrid-receipt` says of the first 64 choices of a reply, or the id of a completion. */
-const ById = z.object({ id: z.string().regex(/^[a-z]{0,10}[-_]?[0-9a-f-]{36}$/, 'expected the name of an answer') });
+export const ById = z.object({ id: z.string().regex(/^[a-z]{0,10}[-_]?[0-9a-f-]{36}$/, 'expected the name of an answer') });
 const UUID_LENGTH = 36;
 
 /** What devices signed about their answers. */

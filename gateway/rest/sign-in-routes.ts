@@ -17,8 +17,8 @@ import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts
 const ASK = { timeoutMs: 5_000 };
 const SESSION_SECONDS = 12 * 3_600;
 
-const Code = z.strictObject({ code: z.string().min(1).max(100) });
-const Callback = z.strictObject({
+export const Code = z.strictObject({ code: z.string().min(1).max(100) });
+export const Callback = z.strictObject({
   /** The query string with which the provider sent the browser back. */
   query: z.string().max(16_384),
   verifier: z.string().regex(/^[\w-]{43}$/, 'expected the verifier from /api/sign-in/oidc/start'),

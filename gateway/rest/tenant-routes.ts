@@ -7,7 +7,7 @@ import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
 
-const ByName = z.object({ name: TenantName });
+export const ByName = z.object({ name: TenantName });
 
 /** Quotas and weights of tenants: administrators only. */
 export function tenantRoutes(app: FastifyInstance, { tenants, services, placement, host }: GatewayArgs): void {

@@ -8,16 +8,16 @@ import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin, tenantScope } from '../http/requests.ts';
 
 const ASK = { timeoutMs: 10_000 };
-const Query = z.strictObject({
+export const Query = z.strictObject({
   tenant: z.string().max(120).optional(),
   key: z.string().max(120).optional(),
   /** Milliseconds since 1970, and exact to the second; `to` is not included. */
   from: z.coerce.number().int().min(0).default(0),
   to: z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER).default(Number.MAX_SAFE_INTEGER),
 });
-const ById = z.object({ id: z.string().min(1).max(100) });
+export const ById = z.object({ id: z.string().min(1).max(100) });
 const Limit = z.number().int().min(1).nullable().default(null);
-const Limits = z.strictObject({
+export const Limits = z.strictObject({
   requestsPerMinute: Limit.refine((value) => value === null || value <= 0x7fff_ffff, 'too large'),
   tokensPerMinute: Limit.refine((value) => value === null || value <= 0x7fff_ffff, 'too large'),
   monthlyTokens: Limit,

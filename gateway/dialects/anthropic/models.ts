@@ -6,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 
 /** Anthropic's form of `GET /v1/models`. */
 
-const PageQuery = z.object({
+export const PageQuery = z.object({
   limit: z.coerce.number().int().min(1).max(1_000).default(20),
   after_id: z.string().optional(),
   before_id: z.string().optional(),

@@ -19,15 +19,15 @@ import { ignoredParts } from './request-body.ts';
 
 /** OpenAI's own limit for batch input is 200 MB; this is what one request may bring here. */
 export const FILE_LIMIT = 200 * 1024 * 1024;
-const PURPOSES = ['batch', 'user_data'] as const;
+export const PURPOSES = ['batch', 'user_data'] as const;
 const MOST_LISTED = 10_000;
-const Query = z.object({
+export const Query = z.object({
   limit: z.coerce.number().int().min(1).max(MOST_LISTED).default(MOST_LISTED),
   after: z.string().max(200).optional(),
   order: z.enum(['asc', 'desc']).default('desc'),
   purpose: z.string().max(100).optional(),
 });
-const Params = z.object({ id: z.string().regex(/^file-[\w-]{1,100}$/) });
+export const Params = z.object({ id: z.string().regex(/^file-[\w-]{1,100}$/) });
 
 export interface FileObject {
   readonly id: string;

@@ -2,6 +2,7 @@ import { Socket as ServerSocket } from 'socket.io';
 import { describe, expect, it, vi } from 'vitest';
 
 import type { AuditEvent } from '#contract/api/access.ts';
+import { describedRoutes } from '#gateway/openapi/document.ts';
 
 import { ACCESS, EVENTS, OPEN_TO, ROUTES, type Row, UNAUDITED } from './matrix.ts';
 import { bodyOf, emit, type Outcome, requestOf, send } from './requests.ts';
@@ -40,6 +41,11 @@ export function accessSuite(sceneOf: () => Scene): void {
       const { routes } = sceneOf();
       const registered = [...routes].filter((route) => !route.startsWith('HEAD ') || !routes.has(route.replace('HEAD', 'GET')));
       expect(Object.keys(ROUTES).toSorted(), 'the rows of matrix.ts').toEqual(registered.toSorted());
+    });
+
+    it('has the same routes as the OpenAPI document', () => {
+      const described = describedRoutes().map(({ route }) => route);
+      expect(described.toSorted(), 'the operations in gateway/openapi').toEqual(Object.keys(ROUTES).toSorted());
     });
 
     it('has a row for every socket event', async () => {

@@ -6,7 +6,7 @@ import { MODEL, type Role, type Scene } from './scene.ts';
 
 /**
  * Who may use each HTTP route and socket.io event. The tests fail for one that has no row, send each row's request in every role, and
- * derive bad input from it. To add a route, add one line.
+ * derive bad input from it. To add a route, add one line here and one in gateway/openapi.
  */
 
 /** The status that a role is refused with. A role that is not listed is allowed. */
@@ -64,6 +64,7 @@ const signed = {
 export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /healthz': { access: 'public' },
   'GET /readyz': { access: 'public' },
+  'GET /api/openapi.json': { access: 'public' },
   'GET /metrics': { access: 'anyKey' },
   'GET /api/whoami': { access: 'anyKey' },
   'POST /api/enrol': { access: 'public', body: (scene) => the.enrolRequest(scene) },

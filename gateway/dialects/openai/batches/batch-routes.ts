@@ -23,8 +23,8 @@ export const Body = z.strictObject({
   metadata: optional(z.record(textWithin(0, 64), textWithin(0, 512))),
 });
 const parseBody = bodyParser(Body);
-const Params = z.object({ id: z.string().regex(/^batch_[\w-]{1,100}$/) });
-const Query = z.object({ limit: z.coerce.number().int().min(1).max(100).default(20), after: z.string().max(200).optional() });
+export const Params = z.object({ id: z.string().regex(/^batch_[\w-]{1,100}$/) });
+export const Query = z.object({ limit: z.coerce.number().int().min(1).max(100).default(20), after: z.string().max(200).optional() });
 const UNBEGUN = {
   in_progress_at: null, finalizing_at: null, completed_at: null, failed_at: null, expired_at: null, cancelling_at: null, cancelled_at: null,
 }; // prettier-ignore

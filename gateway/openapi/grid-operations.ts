@@ -1,0 +1,151 @@
+import { z } from 'zod';
+
+import { EnrolReply, EnrolRequest } from '#contract/agent/agent-link.ts';
+import { EngineRequest } from '#contract/agent/engine-request.ts';
+import { ClusterReport } from '#contract/api/cluster-report.ts';
+import { DeviceSummary, DeviceTrust, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import { SweepOrder } from '#contract/api/sweep-report.ts';
+import { PolicyChange } from '#contract/api/tenant-policy.ts';
+import { AddModel, ConfigureModel, JoinModel, LoadModel, PullModel } from '#contract/inference/models.ts';
+import { Submission } from '#contract/jobs/job-spec.ts';
+import { WhyPending } from '#contract/jobs/why-pending.ts';
+import { ObjectRef } from '#contract/primitives.ts';
+import { AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
+import { RotateRequest, SignedKeyList } from '#contract/receipts/former-keys.ts';
+import { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
+import { Receipt } from '#contract/receipts/receipt.ts';
+
+import * as join from '../join/join-routes.ts';
+import * as actors from '../rest/actor-routes.ts';
+import * as keys from '../rest/admin-routes.ts';
+import * as devices from '../rest/device-routes.ts';
+import * as events from '../rest/event-routes.ts';
+import * as jobs from '../rest/job-routes.ts';
+import * as log from '../rest/log-routes.ts';
+import * as models from '../rest/model-routes.ts';
+import * as objects from '../rest/object-routes.ts';
+import * as receipts from '../rest/receipt-routes.ts';
+import * as signIn from '../rest/sign-in-routes.ts';
+import * as tenants from '../rest/tenant-routes.ts';
+import * as usage from '../rest/usage-routes.ts';
+import { BINARY, type Operations } from './operation.ts';
+
+/** The schemas that get a name of their own in the document. Other bodies are named after their operation. */
+// prettier-ignore
+export const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
+  AnswerReceipt, ClusterReport, DeviceSummary, DeviceTrust, EnrolReply, JobSummary, LogGrowth, Receipt, ShardDetail, SignedHead,
+  SignedKeyList, Submission, WhyPending,
+};
+
+const admin = true;
+const job = { params: jobs.ById };
+const shard = { params: jobs.ByShard };
+const device = { params: devices.ById };
+const model = { params: models.ByName };
+const SUBMIT =
+  'The caller chooses `id`, so repeating a request creates one job. The defaults shown are those of a spec with `module`; docs/job-spec.md has those of a spec with `run`.';
+const UPLOAD =
+  'Returns `{ state: "present" }`, or `{ state: "missing", put: { method, url, headers } }`: the request that uploads the bytes.';
+const SIGNED = { wildcard: 'path', description: 'Use the signed URL as it was issued. This route does not exist on a grid with S3.' };
+
+/** The routes outside `/v1`, by tag. */
+// prettier-ignore
+export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
+  Jobs: {
+    'POST /api/jobs': { id: 'submitJob', summary: 'Submit a job', description: SUBMIT, body: Submission, status: 201, response: JobSummary },
+    'GET /api/jobs': { id: 'listJobs', summary: 'List jobs, newest first', query: jobs.Listing, response: z.array(JobSummary) },
+    'GET /api/jobs/:id': { id: 'getJob', summary: 'Get the state of a job', ...job, response: JobSummary },
+    'DELETE /api/jobs/:id': { id: 'deleteJob', summary: 'Delete a job that has ended', ...job },
+    'POST /api/jobs/:id/pause': { id: 'pauseJob', summary: 'Pause a job', ...job, response: JobSummary },
+    'POST /api/jobs/:id/resume': { id: 'resumeJob', summary: 'Resume a paused job', ...job, response: JobSummary },
+    'POST /api/jobs/:id/cancel': { id: 'cancelJob', summary: 'Cancel a job', ...job, response: JobSummary },
+    'POST /api/jobs/:id/retry': { id: 'retryJob', summary: 'Run a failed or cancelled job again, as a new job', ...job, body: jobs.Again, status: 201, response: JobSummary },
+    'GET /api/jobs/:id/outputs': { id: 'listOutputs', summary: 'List the shard index, hash and size of each output', ...job },
+    'GET /api/jobs/:id/result': { id: 'getResult', summary: 'Download the output of the merge step', ...job, response: [BINARY] },
+    'GET /api/jobs/:id/logs': { id: 'getLogs', summary: 'Read a page of the shards’ stdout and stderr', ...job, query: jobs.Logs },
+    'GET /api/jobs/:id/log': { id: 'listJobEvents', summary: 'List the events of a job’s attempts', ...job, query: jobs.History },
+    'GET /api/jobs/:id/why': { id: 'explainJob', summary: 'Explain why a job is waiting', ...job, response: WhyPending },
+    'GET /api/jobs/:id/shards': { id: 'listShards', summary: 'List the input, state and outcome of shards', ...job, query: jobs.ShardPage },
+    'GET /api/jobs/:id/shards/:index': { id: 'getShard', summary: 'Get the attempts and votes of a shard', ...shard, response: ShardDetail },
+    'GET /api/jobs/:id/shards/:index/why': { id: 'explainShard', summary: 'Explain why a shard is waiting', ...shard, response: WhyPending },
+    'GET /api/jobs/:id/shards/:index/output': { id: 'getOutput', summary: 'Download the output of a shard', ...shard, response: [BINARY] },
+  },
+  Objects: {
+    'POST /api/objects': { id: 'createUpload', summary: 'Get a signed request that uploads a file', description: UPLOAD, body: ObjectRef },
+    'PUT /objects/*': { id: 'putObject', summary: 'Upload to a signed URL', ...SIGNED, upload: { [BINARY]: {} }, response: [] },
+    'GET /objects/*': { id: 'getObject', summary: 'Download from a signed URL', ...SIGNED, response: [BINARY] },
+    'POST /api/objects/verify': { id: 'verifyObjects', summary: 'Check the hashes of all stored objects', admin, body: objects.VerifyOrder },
+    'POST /api/objects/sweep': { id: 'sweepObjects', summary: 'Delete expired work and unreferenced objects', admin, body: SweepOrder },
+  },
+  Receipts: {
+    'GET /api/jobs/:id/receipts': { id: 'listReceipts', summary: 'Get the receipts of a sealed job', ...job, response: z.array(Receipt) },
+    'GET /api/jobs/:id/shards/:index/receipt': { id: 'getReceipt', summary: 'Get the receipt of a shard', ...shard, response: Receipt },
+    'GET /api/receipts/:id': { id: 'getCompletionReceipt', summary: 'Get the receipt of a completion', params: receipts.ById, response: AnswerReceipt },
+    'GET /api/log': { id: 'getLogHead', summary: 'Get the signed head of the manifest log', response: SignedHead },
+    'GET /api/log/growth': { id: 'getLogGrowth', summary: 'Get a proof that the manifest log has only grown', query: log.From, response: LogGrowth },
+    'GET /api/log/keys': { id: 'listFormerKeys', summary: 'Get the signed list of former device keys', response: SignedKeyList },
+  },
+  Devices: {
+    'GET /api/cluster': { id: 'getCluster', summary: 'Get the capacity and load of the grid', response: ClusterReport },
+    'GET /api/devices': { id: 'listDevices', summary: 'List devices', response: z.array(DeviceSummary) },
+    'GET /api/devices/:id': { id: 'getDevice', summary: 'Get a device', ...device, response: DeviceSummary },
+    'GET /api/devices/:id/trust': { id: 'getDeviceTrust', summary: 'Get the reputation of a device', ...device, response: DeviceTrust },
+    'POST /api/devices/:id/drain': { id: 'drainDevice', summary: 'Stop giving work to a device', admin, ...device, body: devices.DrainOrder, response: DeviceSummary },
+    'POST /api/devices/:id/undrain': { id: 'undrainDevice', summary: 'Give work to a drained device again', admin, ...device, response: DeviceSummary },
+    'POST /api/devices/:id/pardon': { id: 'pardonDevice', summary: 'End the quarantine of a device for one module', admin, ...device, body: devices.OfApp },
+    'POST /api/devices/:id/revoke': { id: 'revokeDevice', summary: 'Revoke a device', admin, ...device, response: DeviceSummary },
+    'POST /api/devices/:id/update': { id: 'updateDevice', summary: 'Start updating the agent of a device', admin, ...device, body: devices.UpdateOrder, status: 202 },
+  },
+  Enrolment: {
+    'POST /api/tokens': { id: 'createToken', summary: 'Create an enrolment token', admin, body: keys.NewToken, status: 201 },
+    'GET /api/tokens': { id: 'listTokens', summary: 'List the valid enrolment tokens', admin },
+    'POST /api/tokens/:id/revoke': { id: 'revokeToken', summary: 'Revoke an enrolment token', admin, params: keys.ById },
+    'POST /api/enrol': { id: 'enrolDevice', summary: 'Enrol a device with a token', body: EnrolRequest, response: EnrolReply },
+    'POST /api/rotate': { id: 'rotateDeviceKey', summary: 'Replace the key of a device; both keys sign the request', body: RotateRequest },
+    'GET /api/join': { id: 'getJoinHashes', summary: 'Get the SHA-256 of each join script', admin },
+    'GET /join/join.sh': { id: 'getJoinScript', summary: 'Download the join script for sh', response: ['text/plain'] },
+    'GET /join/join.ps1': { id: 'getPowerShellJoinScript', summary: 'Download the join script for PowerShell', response: ['text/plain'] },
+    'GET /join/files/:name': { id: 'getJoinFile', summary: 'Download the agent or Node, with an enrolment token as the bearer token', params: join.ByName, response: [BINARY] },
+    'POST /join/packages': { id: 'preparePackages', summary: 'Have the packages of an engine cached; a device signs the request', body: EngineRequest },
+    'GET /join/packages/:sha512': { id: 'getPackage', summary: 'Download a cached package', params: join.ByHash, response: [BINARY] },
+  },
+  Models: {
+    'GET /api/models': { id: 'listModelReports', summary: 'List models with their replicas' },
+    'POST /api/models': { id: 'addModel', summary: 'Add an uploaded file as a model', admin, body: AddModel, status: 201 },
+    'POST /api/models/parts': { id: 'addModelFromParts', summary: 'Start joining uploaded parts into a model', admin, body: JoinModel, status: 202 },
+    'POST /api/models/pull': { id: 'pullModel', summary: 'Start downloading a model', admin, body: PullModel, status: 202 },
+    'GET /api/models/pulls': { id: 'listPulls', summary: 'List model downloads', admin },
+    'GET /api/models/pulls/:id': { id: 'getPull', summary: 'Get the progress of a model download', admin, params: models.ByPull },
+    'DELETE /api/models/:name': { id: 'removeModel', summary: 'Remove a stored model', admin, ...model },
+    'GET /api/models/:name/settings': { id: 'getModelSettings', summary: 'Get a model with its settings', ...model },
+    'PUT /api/models/:name/settings': { id: 'setModelSettings', summary: 'Change the settings of a model', admin, ...model, body: ConfigureModel },
+    'POST /api/models/:name/load': { id: 'loadModel', summary: 'Load a replica of a model', admin, ...model, body: LoadModel },
+    'POST /api/models/:name/unload': { id: 'unloadModel', summary: 'Unload replicas of a model', admin, ...model, body: LoadModel },
+    'GET /api/usage': { id: 'getUsage', summary: 'Get token usage by tenant, key and model', query: usage.Query },
+  },
+  Access: {
+    'GET /api/whoami': { id: 'whoami', summary: 'Get the name, tenant and role of the key, and the grid’s public key' },
+    'POST /api/keys': { id: 'createKey', summary: 'Create an API key', admin, body: keys.NewKey, status: 201 },
+    'GET /api/keys': { id: 'listKeys', summary: 'List API keys', admin },
+    'POST /api/keys/:id/revoke': { id: 'revokeKey', summary: 'Revoke an API key', admin, params: keys.ById },
+    'GET /api/keys/:id/limits': { id: 'getKeyLimits', summary: 'Get the rate limits of a key', admin, params: usage.ById },
+    'PUT /api/keys/:id/limits': { id: 'setKeyLimits', summary: 'Replace the rate limits of a key', admin, params: usage.ById, body: usage.Limits },
+    'GET /api/tenants': { id: 'listTenants', summary: 'List the weights and quotas of tenants', admin },
+    'PUT /api/tenants/:name': { id: 'setTenantPolicy', summary: 'Change the weight or quotas of a tenant', admin, params: tenants.ByName, body: PolicyChange },
+    'GET /api/events': { id: 'listAuditEvents', summary: 'Read the audit log, newest first', query: events.Query },
+    'GET /api/sign-in': { id: 'getSignInMethods', summary: 'Get the sign-in methods of the web UI' },
+    'POST /api/sign-in/links': { id: 'createSignInLink', summary: 'Create a single-use sign-in code', admin, status: 201 },
+    'POST /api/sign-in': { id: 'signIn', summary: 'Exchange a sign-in code for a session key', body: signIn.Code, status: 201 },
+    'POST /api/sign-in/oidc/start': { id: 'startOidcSignIn', summary: 'Get the authorization URL of the OpenID provider' },
+    'POST /api/sign-in/oidc': { id: 'finishOidcSignIn', summary: 'Exchange the provider’s response for a session key', body: signIn.Callback, status: 201 },
+    'POST /api/sign-out': { id: 'signOut', summary: 'End a session' },
+  },
+  Monitoring: {
+    'GET /healthz': { id: 'getHealth', summary: 'Check that the process is running' },
+    'GET /readyz': { id: 'getReadiness', summary: 'Check that the coordinator can work; 503 names what is missing' },
+    'GET /metrics': { id: 'getMetrics', summary: 'Get metrics in Prometheus’ text format', response: ['text/plain'] },
+    'GET /api/actors': { id: 'listActors', summary: 'Get the actor tree of this coordinator', admin },
+    'GET /api/actors/examine': { id: 'examineActor', summary: 'Get the state of an actor', admin, query: actors.Which },
+    'GET /api/openapi.json': { id: 'getOpenApi', summary: 'Get the OpenAPI description of these routes' },
+  },
+};
