@@ -47,7 +47,15 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
     ['actors', async () => (await import('./commands/actors-command.ts')).actorsCommand],
     ['objects', async () => (await import('./commands/object-commands.ts')).objectCommands],
   ],
+  'Shell:': [
+    ['completion', loadCompletion],
+  ],
 };
+
+async function loadCompletion(): Promise<(program: Command) => void> {
+  const { completionCommand } = await import('./commands/completion-command.ts');
+  return (program) => completionCommand(program, createProgram);
+}
 
 /** npm runs scripts in the root of the clone, but the user's paths are relative to the user's directory. */
 function goToCaller(): void {
