@@ -24,7 +24,7 @@ const TOOLS: readonly Tool[] = [
     command: 'bwrap',
     args: ['--version'],
     without: 'the sandbox of attempts (tests/unit/agent)',
-    files: ['commands', 'commands.slow', 'sdk.slow', 'package.slow'].map((name) => `tests/integration/${name}.test.ts`),
+    files: ['commands', 'commands.slow', 'sdk.slow', 'references.slow', 'package.slow'].map((name) => `tests/integration/${name}.test.ts`),
   },
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
   {
@@ -128,6 +128,13 @@ const TOOLS: readonly Tool[] = [
     without: 'the join line for PowerShell',
     files: [machines('powershell')],
   },
+  { name: 'jq', command: 'jq', args: ['--version'], without: 'the walk-through of docs/http-api.md' },
+  {
+    name: 'python-socketio',
+    command: process.env['CORPGRID_SOCKETIO_PYTHON'] ?? 'python3',
+    args: ['-c', 'import socketio, requests'],
+    without: 'the Python example of docs/socketio.md',
+  },
   { name: 'tinyproxy', command: 'tinyproxy', args: ['-v'], without: 'a grid behind an HTTP proxy', files: [outside('http-proxy')] },
   {
     name: 'garage',
@@ -138,9 +145,11 @@ const TOOLS: readonly Tool[] = [
   },
 ];
 
-/** Tools that are not on this machine. */
-export function missingTools(): Tool[] {
-  return TOOLS.filter(({ command, args }) => spawnSync(command, args, { stdio: 'ignore' }).status !== 0);
+/** The tools, of all or of the named ones, that are not on this machine. */
+export function missingTools(names?: readonly string[]): Tool[] {
+  return TOOLS.filter(({ name }) => names?.includes(name) ?? true).filter(
+    ({ command, args }) => spawnSync(command, args, { stdio: 'ignore' }).status !== 0,
+  );
 }
 
 /** Names in CORPGRID_REQUIRE: there a missing tool is a failure, not a gap. */

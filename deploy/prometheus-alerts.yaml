@@ -1,0 +1,60 @@
+# Alert rules for Prometheus (docs/monitoring.md). They expect the scrape job to be named `corpgrid`.
+# Every coordinator reports the totals of the whole grid, so those are aggregated with `max`.
+groups:
+  - name: corpgrid
+    rules:
+      - alert: CorpGridCoordinatorDown
+        expr: up{job="corpgrid"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus cannot scrape {{ $labels.instance }}.
+          description: The coordinator is down, has lost its database, or refuses the API key of Prometheus. Check /readyz.
+      - alert: CorpGridDependencyUnavailable
+        expr: corpgrid_missing{part!="presence"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} is not ready: {{ $labels.part }}.'
+          description: /readyz gives the cause. `disk` means that the disk of the data folder is full.
+      - alert: CorpGridRedisUnavailable
+        expr: corpgrid_missing{part="presence"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot reach Redis.'
+          description: The coordinator keeps working. Check Redis and REDIS_URL.
+      - alert: CorpGridQueueStalled
+        expr: max by (job) (corpgrid_shards{state="pending"}) > 0 and max by (job) (corpgrid_jobs{state="running"} + ignoring (state) corpgrid_jobs{state="queued"}) > 0 and max by (job) (corpgrid_leases) == 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Shards are pending, but no device is running any.
+          description: '`corpgrid jobs JOB --why` gives the reason.'
+      - alert: CorpGridNoDevices
+        expr: max by (job) (corpgrid_devices{state="present"}) == 0 and max by (job) (corpgrid_devices{state="absent"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: No device is available.
+          description: '`corpgrid devices` shows when each was last connected.'
+      - alert: CorpGridModelReplicaFailed
+        expr: max by (job) (corpgrid_model_replicas{state="failed"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} model replicas have failed.'
+          description: '`corpgrid models` names the models and devices.'
+      - alert: CorpGridActorsCrashing
+        expr: delta(corpgrid_actor_restarts[10m]) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.protocol }} actors on {{ $labels.instance }} keep crashing.'
+          description: The coordinator's log has the errors.
+      - alert: CorpGridCoordinatorOverloaded
+        expr: corpgrid_messages_queued > 10000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has {{ $value }} queued actor messages.'
+          description: '`corpgrid actors` shows which mailboxes are long.'

@@ -1,0 +1,28 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { expect, it } from 'vitest';
+import { parse } from 'yaml';
+
+import { createProgram } from '#bin/program.ts';
+import { ROOT } from '#runtime/programs/locations.js';
+
+const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
+const [dockerfile, compose] = [read('deploy/Dockerfile'), read('deploy/compose.yaml')];
+
+it('the image starts a command with options that exist', async () => {
+  const [name, ...args] = JSON.parse(/^CMD (.*)/m.exec(dockerfile)?.[1] ?? '') as string[];
+  const command = (await createProgram(name)).commands.find((each) => each.name() === name);
+  expect(command?.parseOptions(args)).toEqual({ operands: [], unknown: [] });
+});
+
+it('the image and the Compose file set only variables that CorpGrid reads', () => {
+  const { services } = parse(compose) as { services: { coordinator: { environment: object } } };
+  const names = [...Object.keys(services.coordinator.environment), ...(dockerfile.match(/CORPGRID_\w+/g) ?? [])];
+  const reference = read('docs/reference/configuration.md');
+  expect(names.filter((name) => !reference.includes(`| \`${name}\` |`))).toEqual([]);
+});
+
+it('the documented .env file has exactly the variables that the Compose file requires', () => {
+  expect(new Set(read('docs/containers.md').match(/^\w+(?==)/gm))).toEqual(new Set(compose.match(/(?<=\$\{)\w+/g)));
+});
