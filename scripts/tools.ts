@@ -118,7 +118,7 @@ const TOOLS: readonly Tool[] = [
     command: 'curl',
     args: ['--version'],
     without: 'a grid with TLS, and the join line',
-    files: ['tests/integration/security/tls.slow.test.ts', ...['join', 'update', 'powershell'].map(machines)],
+    files: ['tests/integration/security/tls.slow.test.ts', ...['join', 'installed', 'update', 'powershell'].map(machines)],
   },
   { name: 'systemd', command: 'systemd-analyze', args: ['--version'], without: 'the check of systemd units', files: [machines('units')] },
   {

@@ -16,15 +16,17 @@ export type StagedRelease = Pick<Machine, 'release' | 'entry' | 'signedAt'>;
 
 const MAX_PARALLEL_SYNCS = 16;
 
-/** Unpacks a release into its folder. Its files survive a power cut from then on. */
-export async function unpackRelease(folder: string, verified: VerifiedPackage): Promise<StagedRelease> {
+/** Unpacks a release into its folder. With `sync`, which takes seconds on a busy disk, its files survive a power cut from then on. */
+export async function unpackRelease(folder: string, verified: VerifiedPackage, { sync }: { sync: boolean }): Promise<StagedRelease> {
   const { release, manifest } = verified;
   const target = path.join(folder, releaseFolder(release));
   const draft = await mkdtemp(`${target}.draft-`);
   try {
     const files = await verified.unpack(draft);
-    await mapBounded(files, MAX_PARALLEL_SYNCS, syncFile);
-    await mapBounded([...new Set(files.map((file) => path.dirname(file)))], MAX_PARALLEL_SYNCS, syncFolder);
+    if (sync) {
+      await mapBounded(files, MAX_PARALLEL_SYNCS, syncFile);
+      await mapBounded([...new Set(files.map((file) => path.dirname(file)))], MAX_PARALLEL_SYNCS, syncFolder);
+    }
     await rm(target, { recursive: true, force: true });
     await rename(draft, target);
     await syncFolder(path.dirname(target));
@@ -58,7 +60,7 @@ export async function stageUpdate(folder: string, machine: Machine, body: Body, 
     if (nodeMajor > Number.parseInt(process.versions.node, 10)) {
       throw new PackageError(`the release needs Node ${nodeMajor}, and this machine has ${process.version}; run a join line on it again`);
     }
-    return await unpackRelease(folder, verified);
+    return await unpackRelease(folder, verified, { sync: true });
   } finally {
     await rm(download, { recursive: true, force: true });
   }

@@ -10,6 +10,7 @@ import { logFor } from '#bin/terminal/terminal-log.ts';
 import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
+import { releaseMemory } from '#runtime/os/release-memory.ts';
 import { MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
@@ -102,6 +103,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     MACHINE_FOLDER === null || checkOnly || stateFolder !== STATE_FOLDER
       ? undefined
       : await (await import('#bin/machine/updater.ts')).openUpdater(MACHINE_FOLDER, log, stopping.stop);
+  if (!checkOnly) releaseMemory();
   const agent = await startAgent({
     stateFolder,
     checkOnly,

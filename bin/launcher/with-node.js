@@ -96,22 +96,27 @@ const searchPath = [pathOfNode(binary), ...(IS_CLONE ? [path.join(modules, '.bin
 // Any other than this one is the Node 24 that was brought.
 const major = binary === process.execPath ? undefined : 24;
 const flags = file === 'scripts/simulate.ts' ? simulationFlags(major) : nodeFlags(rest, major);
-const child = spawn(binary, [...flags, path.join(ROOT, file), ...rest], {
-  stdio: 'inherit',
-  env: {
-    // Compiled code is kept for the next command: a third of its start.
-    NODE_COMPILE_CACHE: path.join(IS_CLONE ? path.join(modules, '.cache') : CACHE_FOLDER, 'compile'),
-    ...process.env,
-    PATH: searchPath.join(path.delimiter),
-  },
-});
+const args = [...flags, path.join(ROOT, file), ...rest];
+const env = {
+  // Compiled code is kept for the next command: a third of its start.
+  NODE_COMPILE_CACHE: path.join(IS_CLONE ? path.join(modules, '.cache') : CACHE_FOLDER, 'compile'),
+  ...process.env,
+  PATH: searchPath.join(path.delimiter),
+};
+const isUnderNpm = /with-node|corpgrid/.test(process.env.npm_lifecycle_script ?? '');
+// An agent idles for weeks, and this process would add half to its memory. Node 22.15 and newer can replace it.
+if (rest[0] === 'agent' && !isUnderNpm && process.platform !== 'win32' && process.execve !== undefined) {
+  if (IS_CLONE) note(path.join(users, String(process.pid)), startOf(process.pid));
+  process.execve(binary, [binary, ...args], env);
+}
+const child = spawn(binary, args, { stdio: 'inherit', env });
 const use = path.join(users, String(child.pid));
 if (IS_CLONE) note(use, startOf(child.pid));
 // A supervisor's signal reaches only this process and is handed on. Ctrl-C reaches the child several times that way, which it
 // takes for one (bin/commands/until-stopped.ts).
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
 // npm and npx tell their shell alone, and some shells die of that without a word to us.
-if (/with-node|corpgrid/.test(process.env.npm_lifecycle_script ?? '')) {
+if (isUnderNpm) {
   const shell = process.ppid;
   const watch = setInterval(() => {
     if (process.ppid === shell) return;

@@ -80,6 +80,8 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
     if (!isTokenValid(token, host.clock.wall())) throw tokenRefusal(token, host.clock.wall());
     const { name } = parse(ByName, request.params);
     if (name === 'agent') return sendBytes(reply, await agentPackage());
+    // The machine asks for the package next, and gets a failure then.
+    agentPackage().catch(() => undefined);
     const { local, nodePackages } = await files();
     const node = nodePackages.find(({ sha512 }) => sha512 === name);
     if (node === undefined) return sendBytes(reply, local.get(name) ?? null);

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { cpSync, writeFileSync } from 'node:fs';
+import { cpSync, realpathSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
@@ -19,8 +19,7 @@ it('the join line for PowerShell joins a machine that has Node, and refuses a wr
   const tools = path.join(machine.home, '..', 'tools');
   const variables = 'POWERSHELL_TELEMETRY_OPTOUT=1 POWERSHELL_UPDATECHECK=Off DOTNET_SYSTEM_GLOBALIZATION_INVARIANT=1';
   // The other user may not reach the Node of this process.
-  for (const [name, file] of ownNodeFiles() ?? [['bin/node', process.execPath]])
-    cpSync(file, path.join(tools, 'own', name), { dereference: true });
+  for (const [name, file] of ownNodeFiles() ?? [['bin/node', process.execPath]]) cpSync(realpathSync(file), path.join(tools, 'own', name));
   machine.provide('node', `exec '${tools}/own/bin/node' "$@"`);
   function inPowerShell(line: string): string {
     writeFileSync(path.join(tools, 'line.ps1'), `$ErrorView = 'NormalView'\n${line}\n`);

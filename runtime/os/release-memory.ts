@@ -1,0 +1,13 @@
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
+/**
+ * Collects all garbage and returns the free heap to the operating system. Loading the modules grows the heap by tens of megabytes, which
+ * an idle process would keep for minutes. It blocks the thread, so call it before connections are open.
+ */
+export function releaseMemory(): void {
+  setFlagsFromString('--expose-gc');
+  const gc = runInNewContext('gc') as NodeJS.GCFunction;
+  setFlagsFromString('--no-expose-gc');
+  gc({ type: 'major', execution: 'sync', flavor: 'last-resort' });
+}
