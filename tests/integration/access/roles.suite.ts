@@ -4,7 +4,7 @@ import type { AuditEvent, KeySummary } from '#contract/api/access.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
 import * as the from './resources.ts';
-import { CHAT, COMPLETION, RESPONSE } from './samples.ts';
+import { CHAT, COMPLETION, MESSAGE, RESPONSE } from './samples.ts';
 import { MODEL, type Scene, TENANT } from './scene.ts';
 
 type Holder = KeySummary & { readonly key: string; readonly client: GridClient };
@@ -38,6 +38,10 @@ export function rolesSuite(sceneOf: () => Scene): void {
         '/v1/chat/completions': CHAT,
         '/v1/completions': COMPLETION,
         '/v1/responses': RESPONSE,
+        '/v1/messages': MESSAGE,
+        '/v1/messages/count_tokens': MESSAGE,
+        '/tokenize': { model: MODEL, content: 'a' },
+        '/detokenize': { model: MODEL, tokens: [300] },
         '/v1/embeddings': { model: MODEL, input: 'a' },
         '/v1/rerank': { model: MODEL, query: 'a', documents: ['a'] },
       };
