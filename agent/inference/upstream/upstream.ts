@@ -5,7 +5,7 @@ import type { Host } from '#runtime/actor/host.ts';
 import { createHttpClient } from '../http-engine/http-client.ts';
 import { tolerateSilence } from '../http-engine/long-silence.ts';
 import { type Completion, type CompletionEnd, type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
-import { computeByHttp } from '../http-engine/served-tasks.ts';
+import { computeByHttp, type ServedTask } from '../http-engine/served-tasks.ts';
 import { completeByOllama } from './ollama-chat.ts';
 import { completeByUpstream } from './upstream-chat.ts';
 import { ModelList } from './upstream-models.ts';
@@ -34,6 +34,7 @@ function createBackend(
   const { kind, canReason } = traits;
   const http = createHttpClient(url, key);
   const server = { host, ping: (signal: AbortSignal) => http.get('/models', ModelList, signal) };
+  const compute = (task: ServedTask): ReturnType<typeof computeByHttp> => computeByHttp(http, { model, prefix: '' }, task);
   const complete = (completion: Completion): Promise<CompletionEnd> =>
     kind === 'ollama'
       ? completeByOllama({ host, http: createHttpClient(rootOf(url), key), model, canReason }, completion)
@@ -46,10 +47,12 @@ function createBackend(
       return { memoryBytes: 0, contextSize };
     },
     async complete(completion) {
-      const end = await tolerateSilence(server, completion, complete);
+      // Other servers have their model loaded and stream their calls, so their silence is a fault.
+      const mayBeSilent = kind === 'ollama' || hasImages(completion.request);
+      const end = await (mayBeSilent ? tolerateSilence(server, completion, complete) : complete(completion));
       return hasImages(completion.request) ? { ...end, proof: { engine: `upstream ${kind}` } } : end;
     },
-    compute: (task) => tolerateSilence(server, task, (watched) => computeByHttp(http, { model, prefix: '' }, watched)),
+    compute: (task) => (kind === 'ollama' ? tolerateSilence(server, task, compute) : compute(task)),
     close: () => host.scheduler.microtask(() => onExit('the upstream is not used any more')),
   };
 }
