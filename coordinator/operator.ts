@@ -2,7 +2,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 
 import { createSignInLink, type SignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
-import { keyState } from '#contract/api/access.ts';
+import { keyState } from '#contract/api/key-state.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';

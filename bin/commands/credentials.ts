@@ -3,25 +3,30 @@ import { closeSync, fstatSync, mkdirSync, openSync, readFileSync, renameSync, rm
 import { homedir } from 'node:os';
 import path from 'node:path';
 
-import { z } from 'zod';
-
 import { GridError } from '#runtime/errors.ts';
 
 /** The user's stored API keys, in a file of mode 0600. `corpgrid login` and `corpgrid up` write it; client commands read it. */
 
-const StoredGrid = z.looseObject({
+/** The first entry of the file is the default grid. */
+export interface StoredGrid {
   /** The origins of its coordinators. The key is sent to no other. */
-  urls: z.array(z.string()).min(1),
-  key: z.string(),
-  pin: z.string().optional(),
-  gridKey: z.string(),
+  readonly urls: string[];
+  readonly key: string;
+  readonly pin?: string | undefined;
+  readonly gridKey: string;
   /** Set if `corpgrid up` stored the entry: that coordinator's data folder. */
-  dataFolder: z.string().optional(),
-});
-export type StoredGrid = z.infer<typeof StoredGrid>;
+  readonly dataFolder?: string | undefined;
+}
 
-/** The first entry is the default grid. */
-const Credentials = z.object({ grids: z.array(StoredGrid) });
+/** Checked without zod, because every command reads the file and zod takes long to load. */
+function isStoredGrid(value: unknown): value is StoredGrid {
+  const { urls, key, gridKey, pin = '', dataFolder = '' } = (value ?? {}) as Record<string, unknown>;
+  return (
+    Array.isArray(urls) &&
+    urls.length > 0 &&
+    [...(urls as unknown[]), key, gridKey, pin, dataFolder].every((text) => typeof text === 'string')
+  );
+}
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -42,13 +47,12 @@ export function readCredentials(file: string | undefined): StoredGrid[] {
   const text = file === undefined ? undefined : readPrivate(file);
   if (text === undefined) return [];
   try {
-    return Credentials.parse(JSON.parse(text)).grids;
+    const { grids } = JSON.parse(text) as { readonly grids?: unknown };
+    if (Array.isArray(grids) && grids.every(isStoredGrid)) return grids;
   } catch {
-    // Without the parser's message, which quotes the file.
-    throw new GridError('BAD_CONFIGURATION', `${file} is not a valid credentials file`, {
-      fix: 'delete it and run `corpgrid login` again',
-    });
+    // The parser's message is dropped, because it quotes the file.
   }
+  throw new GridError('BAD_CONFIGURATION', `${file} is not a valid credentials file`, { fix: 'delete it and run `corpgrid login` again' });
 }
 
 function readPrivate(file: string): string | undefined {

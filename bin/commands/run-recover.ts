@@ -4,9 +4,9 @@ import path from 'node:path';
 
 import { makeApiKey, RECOVERED } from '#actors/tenant/key.ts';
 import { say, sayJson } from '#bin/terminal/print.ts';
-import { keyState } from '#contract/api/access.ts';
+import { keyState } from '#contract/api/key-state.ts';
 import { localKeyEvent } from '#coordinator/operator.ts';
-import { openOrm } from '#runtime/database/orm.ts';
+import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { createLog } from '#runtime/observe/log.ts';
@@ -18,7 +18,6 @@ import { findDatabase } from './find-database.ts';
 
 /** What PostgreSQL says of a table that there is not. */
 const NO_TABLE = '42P01';
-const NO_COLUMN = '42703';
 
 export interface RecoverOptions {
   readonly data: string;
@@ -32,6 +31,9 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
   try {
     const orm = await openOrm({ url: database.url, entities, migrations, log });
     try {
+      // A database of an earlier release is migrated, as the next start would do. One without a grid is left alone.
+      await orm.em.getConnection().execute('select 1 from api_keys limit 1');
+      await migrate(orm);
       const store = createPostgresStore(orm);
       const others = (await store.listApiKeys()).filter((key) => key.role === 'admin' && keyState(key, Date.now()) === 'valid');
       const { id, key, hash } = makeApiKey(randomBytes, sha256);
@@ -51,11 +53,6 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
     }
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
-    if (code === NO_COLUMN)
-      throw new GridError('CONFLICT', 'this database is from an earlier version', {
-        fix: 'start the coordinator once to migrate it',
-        cause: error,
-      });
     if (code !== NO_TABLE) throw error;
     const fix = 'set DATABASE_URL to the coordinator’s value';
     throw new GridError('NOT_FOUND', 'there is no grid in this database', { path: 'DATABASE_URL', fix, cause: error });

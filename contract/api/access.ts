@@ -27,11 +27,6 @@ export interface KeySummary {
   readonly session?: true;
 }
 
-export function keyState({ revokedAt, expiresAt }: KeySummary, now: number): 'valid' | 'revoked' | 'expired' {
-  if (revokedAt !== null) return 'revoked';
-  return expiresAt !== undefined && expiresAt <= now ? 'expired' : 'valid';
-}
-
 /** Whether a key with these scopes may use the model of this name. */
 export function isInScope(models: readonly string[] | undefined, name: string): boolean {
   return models?.some((pattern) => (pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern)) ?? true;

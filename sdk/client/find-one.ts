@@ -1,4 +1,5 @@
-import { keyState, type KeySummary } from '#contract/api/access.ts';
+import type { KeySummary } from '#contract/api/access.ts';
+import { keyState } from '#contract/api/key-state.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 import { GridError } from '#runtime/errors.ts';
