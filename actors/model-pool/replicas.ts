@@ -477,7 +477,7 @@ export class Replicas {
     if (this.#all.size > 0) return this.quarantined.length > 0 ? 'no device that is not in quarantine has it ready' : 'no replica is ready';
     if (this.stored === null) return 'no connected device offers it';
     if (serving.size === 0) return 'no connected device serves models';
-    return `it needs about ${gib(this.#needsBytes)} GiB of memory, and no connected device has that`;
+    return `it needs about ${(this.#needsBytes / 1024 ** 3).toFixed(1)} GiB of memory, and no connected device has that`;
   }
 }
 
@@ -495,8 +495,4 @@ function awaitedOf(replicas: readonly Entry[], now: number): Entry[] {
 /** The pool has not decided to scale down. */
 function isWanted({ state, draining, retiring }: Entry): boolean {
   return state === 'ready' && !draining && !retiring;
-}
-
-function gib(bytes: number): string {
-  return (bytes / 1024 ** 3).toFixed(1);
 }

@@ -84,8 +84,8 @@ export function verifyCommand(program: Command): void {
     .option('--grid-key <hex>', 'the expected public key of the grid; without it, the signer of a receipt is not authenticated')
     .option('--keys <file>', 'former device keys from `corpgrid log --keys FILE`; votes of revoked keys do not count')
     .option('--answer <file>', 'file with the completion text, to verify a completion receipt')
-    .option('--image <file>', 'an image of the completion’s request; repeat it for each image, in order', (file, files: string[] = []) => [
-      ...files,
+    .option('--image <file>', 'an image of the completion’s request; repeat it for each image, in order', (file, files?: string[]) => [
+      ...(files ?? []),
       file,
     ])
     .option('--json', 'print one JSON document')

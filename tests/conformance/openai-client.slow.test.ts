@@ -1,6 +1,7 @@
 import OpenAI, { APIUserAbortError, BadRequestError, NotFoundError } from 'openai';
 import { zodResponseFormat } from 'openai/helpers/zod';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { FIRST_BYTE_TOKEN, FIRST_PIECE_TOKEN } from '#tests/support/gguf/tiny-vocabulary.ts';
 import { z } from 'zod';
 
 import { BABBLER, RECITER, SAYING, SCRIPTED, startConformanceGrid, type ConformanceGrid } from './conformance-grid.ts';
@@ -105,7 +106,9 @@ describe('the official openai client', () => {
     const required = await chat({ model: BABBLER, tools: [ADD], tool_choice: 'required', parallel_tool_calls: false, max_tokens: 300 });
     expect(required.choices[0]?.message.tool_calls).toHaveLength(1);
     // A model that does not know when to end calls until its limit; what is whole of it is handed out, and nothing else.
-    const endless = await chat({ model: BABBLER, tools: [ADD], tool_choice: 'required', max_tokens: 300 });
+    // Whitespace is banned, because only the end may follow a long run of it.
+    const noSpace = { [FIRST_PIECE_TOKEN]: -100, [FIRST_BYTE_TOKEN + 0x20]: -100, [FIRST_BYTE_TOKEN + 0x0a]: -100 };
+    const endless = await chat({ model: BABBLER, tools: [ADD], tool_choice: 'required', max_tokens: 300, logit_bias: noSpace });
     expect(endless.choices[0]).toMatchObject({ finish_reason: 'length', message: { content: null } });
     expect(endless.choices[0]?.message.tool_calls?.length).toBeGreaterThan(1);
     const forbidden = await chat({ model: SCRIPTED, tools: [ADD], tool_choice: 'none' });
