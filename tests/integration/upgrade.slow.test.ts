@@ -108,10 +108,10 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
 
   it('corrects the estimate of a stored model, keeps its context, and serves it with settings from the released agent', async () => {
     const report = (url = grid.url): Promise<ModelReport> => json(CORPGRID, 'models', 'set', 'windowed', '--url', url);
-    // Five of its six layers cache 1,536 instead of 4,096 tokens: 25 MiB less, and up to 5 MiB more to compute.
+    // Five of its six layers cache 1,536 instead of 4,096 tokens: 25 MiB less, and 5.4 MiB more to compute.
     await waitUntil(
       'its header is read again',
-      async () => ((await report()).needsBytes ?? 0) < (oldModel.needsBytes ?? 0) - 20 * 1024 ** 2,
+      async () => ((await report()).needsBytes ?? 0) < (oldModel.needsBytes ?? 0) - 19 * 1024 ** 2,
     );
     expect([oldModel.contextSize, (await report()).contextSize]).toEqual([4_096, 4_096]);
     const { settings } = await json<ModelReport>(
