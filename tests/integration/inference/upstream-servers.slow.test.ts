@@ -86,7 +86,8 @@ describe.skipIf(!HAS_OLLAMA)('Ollama as an upstream', () => {
     const ask = await connect(url, 'set:latest');
     const chat = await ask({ messages: HELLO, thinking: 'high', sampling: sampling({ topK: 5 }) });
     expect(chat).toMatchObject({ outcome: 'stop', text: ' one two three', promptTokens: expect.toSatisfy((count) => count > 0) });
-    expect(await ask({ prompt: 'Say one' })).toMatchObject({ outcome: 'stop', text: ' two three' });
+    // The begin token, a space, three letters and the line break: no template is applied.
+    expect(await ask({ prompt: 'Say\n' })).toMatchObject({ outcome: 'stop', text: ' one two three', promptTokens: 6 });
     const long = [{ role: 'user' as const, content: 'one two '.repeat(600) }, { role: 'assistant' as const, content: 'Yes' }, ...HELLO];
     expect(await ask({ messages: long })).toMatchObject({ outcome: 'failed', code: 'CONTEXT_LENGTH', text: '' });
   });
