@@ -42,6 +42,8 @@ describe('a stream whose model host is struck on its machine', () => {
     await untilPresent(grid, grid.agents.map(({ device }) => device)); // prettier-ignore
     const { key } = await newKey(grid, 'readers');
     openai = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: key, maxRetries: 0 });
+    // A stream that waits long for the load sends its headers without the device.
+    await openai.completions.create({ model: MODEL, prompt: 'a', max_tokens: 1 });
     undisturbed = (await listen(() => {})).text;
   });
   afterAll(() => endWithoutLeak(grid));

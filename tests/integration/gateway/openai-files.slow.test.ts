@@ -154,7 +154,7 @@ describe('files and batches', () => {
   });
 
   it('answers each line of a batch once, failures apart', async () => {
-    const lines = [...Array.from({ length: 60 }, (_, n) => line(`n${n}`, `number ${n}`)), line('bad', 'x', { colour: 'red' })];
+    const lines = [...Array.from({ length: 60 }, (_, n) => line(`n${n}`, `number ${n}`)), line('bad', 'x', { temperature: 9 })];
     const created = await batchOf(lines);
     expect(created).toMatchObject({ object: 'batch', status: 'validating', metadata: { of: 'test' } });
     const batch = await ended(created.id);
@@ -164,7 +164,7 @@ describe('files and batches', () => {
     for (const { custom_id: id, response } of output)
       expect(response).toMatchObject({ status_code: 200, body: { choices: [{ message: { content: `You said number ${id.slice(1)}` } }] } });
     expect(await linesOf(batch.error_file_id)).toMatchObject([
-      { custom_id: 'bad', response: { status_code: 400, body: { error: { param: 'colour' } } } },
+      { custom_id: 'bad', response: { status_code: 400, body: { error: { param: 'temperature' } } } },
     ]);
     const listed = await openai.batches.list({ limit: 1 });
     expect(listed.data[0]?.id).toBe(created.id);
@@ -173,7 +173,7 @@ describe('files and batches', () => {
   it('is run, followed and fetched by the command line', async () => {
     const folder = path.join(grid.folder, 'answers');
     const file = path.join(grid.folder, 'requests.jsonl');
-    await writeFile(file, [line('a', 'one'), line('b', 'two'), line('bad', 'x', { colour: 'red' })].join('\n'));
+    await writeFile(file, [line('a', 'one'), line('b', 'two'), line('bad', 'x', { temperature: 9 })].join('\n'));
     const ran = await grid.corpgrid('batches', 'run', file, '--out', folder);
     // Something failed, and the rest is there.
     expect(ran).toMatchObject({ code: 1, stdout: expect.stringMatching(/completed +2 +1 +3/) });
