@@ -1,5 +1,5 @@
-/** Signals that a process raises by a fault of its own. Others, such as SIGKILL, come from outside. */
-const FAULT_SIGNALS: ReadonlySet<string> = new Set(['SIGABRT', 'SIGSEGV', 'SIGBUS', 'SIGILL', 'SIGFPE', 'SIGTRAP']);
+/** Signals that a process raises by a fault of its own. SIGKILL comes from outside, and SIGBUS from a model file that became unreadable. */
+const FAULT_SIGNALS: ReadonlySet<string> = new Set(['SIGABRT', 'SIGSEGV', 'SIGILL', 'SIGFPE', 'SIGTRAP']);
 /** Windows ends a faulting process with an NTSTATUS error as its exit code. */
 const FIRST_NTSTATUS_ERROR = 0xc000_0000;
 
