@@ -16,11 +16,11 @@ it('the key of an open socket is looked at every 5 s: with those for which it ma
   const tenants = { authenticate: async () => (isRevoked ? null : principal) };
   const server = createServer();
   // It asks for nothing else as long as nobody asks it.
-  const door = openJobSocket(server, { host, tenants } as unknown as GatewayArgs, { record() {} });
+  const jobSocket = openJobSocket(server, { host, tenants } as unknown as GatewayArgs, { record() {} });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   onTestFinished(async () => {
-    await door.close();
+    await jobSocket.close();
     server.close();
   });
   const { port } = server.address() as AddressInfo;
