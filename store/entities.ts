@@ -1,4 +1,5 @@
 import { ApiKey, AuditEvent, EnrolmentToken, SignInCode, Tenant } from './entities/access.ts';
+import { ReusedShardVotes } from './entities/reused-shards.ts';
 import { AttemptLog, AttemptReport } from './entities/attempt-reports.ts';
 import { ClusterEntity, ClusterNode, ClusterSecret, ClusterTimer, Coordinator, Partition } from './entities/cluster.ts';
 import { Device, FormerKeyEntity } from './entities/devices.ts';
@@ -52,6 +53,7 @@ export const entities = [
   ChunkAttempt,
   VoteSignature,
   RefusedVote,
+  ReusedShardVotes,
   AttemptLog,
   AttemptReport,
   DeletedJob,

@@ -5,10 +5,10 @@ import type { JobTally } from './job-tally.ts';
 import { programOf } from './program.ts';
 import type { JobRow } from './rows.ts';
 
-/** The part of a spec that job lists show; the spec itself can have megabytes. Resolving a queued job's `needs` does not change it. */
+/** The part of a spec that job lists show; the spec itself can have megabytes. */
 export type JobOutline = Pick<
   JobSummary,
-  'name' | 'shards' | 'quorum' | 'maxError' | 'verified' | 'module' | 'view' | 'hasMerge' | 'hasOutputs' | 'inherited'
+  'name' | 'shards' | 'quorum' | 'maxError' | 'verified' | 'module' | 'view' | 'hasMerge' | 'hasOutputs' | 'inherited' | 'reused'
 >;
 
 /** A job as lists show it. */
@@ -47,5 +47,6 @@ export function outlineOf(spec: JobSpec): JobOutline {
     hasMerge: spec.merge !== undefined,
     ...(spec.outputs !== undefined && { hasOutputs: true }),
     ...(spec.retryOf !== undefined && { inherited: { job: spec.retryOf, shards: spec.inheritedShards ?? 0 } }),
+    ...(spec.reusedShards !== undefined && { reused: spec.reusedShards }),
   };
 }

@@ -74,6 +74,8 @@ export interface VoteRow {
   readonly at: number;
   /** The machine class of the vote's attempt. */
   readonly machineClass?: string;
+  /** Only in a vote that a job with `cache` copied: the shard of `job` and the input that the device signed. */
+  readonly signed?: { readonly shard: number; readonly inputDigest: string };
 }
 
 export interface DeviceRow {

@@ -17,6 +17,7 @@ import type { ObjectInventoryMethods } from './object-inventory.ts';
 import type { ObjectOwnerMethods } from './object-owners.ts';
 import type { OpenWorkMethods } from './open-work.ts';
 import type { RetentionMethods } from './retention.ts';
+import type { ReuseMethods } from './reused-shards.ts';
 import type {
   ActiveJob,
   ApiKeyRow,
@@ -75,6 +76,7 @@ export interface Store
     ObjectOwnerMethods,
     OpenWorkMethods,
     RetentionMethods,
+    ReuseMethods,
     TrustQueries,
     UsageMethods,
     StoredModelMethods {

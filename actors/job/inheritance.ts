@@ -1,5 +1,5 @@
 import { isPlainCount, mapShardCount, quorumOf } from '#contract/jobs/job-spec.ts';
-import type { InheritedShard, JobRow } from '#store/rows.ts';
+import type { InheritedShard, JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { inheritedIndexes } from './proving-votes.ts';
@@ -9,26 +9,37 @@ export async function revokedDevices(store: Pick<Store, 'listDevices'>): Promise
   return new Set((await store.listDevices()).flatMap(({ id, state }) => (state === 'revoked' ? id : [])));
 }
 
+export interface ProvenResult extends InheritedShard {
+  /** The counted votes on the shard. */
+  readonly votes: readonly VoteRow[];
+}
+
 /**
- * The shards of a failed or cancelled job whose results a retry may keep. The results of a sealed job were reviewed. In any other job only
- * a full count of equal votes is safe without a review. The vote of a device that was revoked since would not count in a new manifest.
+ * Yields the results of a finished job that another job may keep, in windows. The results of a sealed job were reviewed. In any other job
+ * only a full count of equal votes is safe without a review. The vote of a device that was revoked since would not count in a new manifest.
  */
-export async function inheritableShards(source: EvidenceSource, job: JobRow): Promise<InheritedShard[]> {
+export async function* inheritableResults(source: EvidenceSource, job: JobRow): AsyncGenerator<ProvenResult[]> {
   const [manifest, revoked] = await Promise.all([source.store.findManifest(job.id), revokedDevices(source.store)]);
-  const kept: InheritedShard[] = [];
   for await (const { shards, votes } of readEvidence(source, job, { from: 0, to: mapShardCount(job.spec) })) {
     const inherited = inheritedIndexes(job, votes);
     const counted = Map.groupBy(
       votes.filter(({ refusal }) => refusal === null),
       ({ index }) => index,
     );
-    for (const { index, output, decided } of shards) {
+    yield shards.flatMap(({ index, output, decided }): ProvenResult | [] => {
       const cast = counted.get(index) ?? [];
-      if (output === null || cast.some(({ device }) => revoked.has(device))) continue;
+      // A job that is deleted between the two reads has shards without votes.
+      if (output === null || cast.length === 0 || cast.some(({ device }) => revoked.has(device))) return [];
+      if (manifest !== null || inherited.has(index)) return { index, output, decided, votes: cast };
       const agreeing = cast.filter((vote) => vote.output.sha256 === output.sha256).length;
-      if (manifest !== null || inherited.has(index)) kept.push({ index, output, decided });
-      else if (isPlainCount(job.spec) && agreeing >= quorumOf(job.spec)) kept.push({ index, output });
-    }
+      return isPlainCount(job.spec) && agreeing >= quorumOf(job.spec) ? { index, output, votes: cast } : [];
+    });
   }
+}
+
+/** The shards of a failed or cancelled job whose results a retry keeps. */
+export async function inheritableShards(source: EvidenceSource, job: JobRow): Promise<InheritedShard[]> {
+  const kept: InheritedShard[] = [];
+  for await (const results of inheritableResults(source, job)) for (const { votes: _votes, ...shard } of results) kept.push(shard);
   return kept;
 }

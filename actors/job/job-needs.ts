@@ -7,7 +7,7 @@ import type { Store } from '#store/store.ts';
 
 import { smallOutputs } from './small-outputs.ts';
 
-type NeedsStore = Pick<Store, 'findJob' | 'historyOf' | 'shardsOf' | 'votesOf' | 'grantObjects'>;
+type NeedsStore = Pick<Store, 'findJob' | 'historyOf' | 'shardsOf' | 'votesOf' | 'reusedVotes' | 'grantObjects'>;
 
 /**
  * The state of a job's dependencies. The job starts when all are done, and fails with the reason if one has failed, was cancelled or is
@@ -46,7 +46,7 @@ export function outputCount(spec: JobSpec): number {
  * @throws GridError NOT_FOUND if it cannot start without a deleted job
  */
 export async function specAgain(store: NeedsStore, { id, spec, state, tenant }: JobRow): Promise<JobSpec> {
-  const { needs = [], retryOf: _retryOf, inheritedShards: _inheritedShards, ...alone } = spec;
+  const { needs = [], retryOf: _retryOf, inheritedShards: _inheritedShards, reusedShards: _reusedShards, ...alone } = spec;
   if (needs.length > 0 && (await store.historyOf(id, { index: null, limit: 1, trouble: false })).length > 0) return alone;
   const gone = new Set<string>();
   for (const need of needsOf(spec)) if ((await store.findJob(need))?.tenant !== tenant) gone.add(need);

@@ -1,6 +1,9 @@
+import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
+
 import { lookAtNeeds, withInputs } from './job-needs.ts';
 import type { JobContext, JobRecord } from './job-record.ts';
 import type { JobServices } from './job.store.ts';
+import { findReusable } from './reuse.ts';
 
 /** A job that needs other jobs polls them this often, even without a notification: they may belong to another coordinator. */
 const POLL_MS = 5_000;
@@ -12,6 +15,11 @@ export interface JobStartOptions {
   readonly epoch: number;
   /** Called after every check, which may have started or failed the job. */
   readonly onChecked: () => void;
+}
+
+/** Whether the job stays queued until the function of `createJobStart` starts it. */
+export function needsPreparation(spec: JobSpec): boolean {
+  return needsOf(spec).length > 0 || (spec.cache === true && spec.reusedShards === undefined);
 }
 
 /** Returns a function that checks the jobs that a queued job needs, and starts it when all are done. It repeats the check until then. */
@@ -45,13 +53,28 @@ export function createJobStart({ context, services, job, epoch, onChecked }: Job
       if (!(await services.store.resolveSpec(job.row.id, epoch, spec))) return reload();
       job.update({ spec });
     }
+    if (job.row.spec.cache === true && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
     await job.move(['queued'], 'running');
   }
 
-  /** The stored job is no longer queued: an earlier incarnation moved it, or this one did and the response was lost. */
+  async function reuseResults(): Promise<boolean> {
+    const reused = await findReusable(services, job.row, (index) => job.shards.get(index) === 'pending', context.clock.wall());
+    const spec = { ...job.row.spec, reusedShards: reused.length };
+    if (!(await services.store.reuseShards(job.row.id, epoch, spec, reused))) return false;
+    for (const { index } of reused) job.shards.set(index, 'provisional');
+    job.update({ spec });
+    return true;
+  }
+
+  /** The stored job has changed: an earlier incarnation wrote it, or this one did and the response was lost. */
   async function reload(): Promise<void> {
     const row = await services.store.findJob(job.row.id);
-    if (row !== null && job.state === 'queued') job.update(row);
+    if (row === null) return;
+    if (row.spec.reusedShards !== job.row.spec.reusedShards) {
+      for (const { index } of await services.store.reusedVotes(row.id, null)) job.shards.set(index, 'provisional');
+      job.update({ spec: row.spec });
+    }
+    if (job.state === 'queued') job.update(row);
   }
 
   return check;

@@ -21,7 +21,7 @@ import { goneJob, takenJob } from './gone-job.ts';
 import { InheritedLeases } from './inherited-leases.ts';
 import { JobRecord } from './job-record.ts';
 import { createJobSealing } from './job-sealing.ts';
-import { createJobStart } from './job-start.ts';
+import { createJobStart, needsPreparation } from './job-start.ts';
 import { JobProtocol } from './job.protocol.ts';
 import { CONTROLS, afterVote, isClosed, isFinal, type Control } from './job.state.ts';
 import type { JobServices } from './job.store.ts';
@@ -96,7 +96,7 @@ export const jobActor = defineActor({
     const commands = createShardCommands({ services, clock: context.clock, job: () => job.row, mergeInput, isTrusted });
 
     if (isFinal(job.state)) context.stop();
-    if (job.state === 'queued' && needsOf(job.row.spec).length === 0) await job.move(['queued'], 'running');
+    if (job.state === 'queued' && !needsPreparation(job.row.spec)) await job.move(['queued'], 'running');
     // An earlier incarnation withdrew results, and stopped before it moved the job back.
     if (job.state === 'sealing' && !table.isComplete) await job.move(['sealing'], 'running');
 
@@ -351,7 +351,7 @@ export const jobActor = defineActor({
         if (action === 'pause') progress.pause();
         const { from, to: usual } = CONTROLS[action];
         // A job that needs other jobs checks them first.
-        const to = usual === 'running' && needsOf(job.row.spec).length > 0 ? 'queued' : usual;
+        const to = usual === 'running' && needsPreparation(job.row.spec) ? 'queued' : usual;
         if (!(await job.move(from, to))) {
           throw new GridError('CONFLICT', `the job is ${job.state}: it cannot ${action} now`, {
             fix: `this is possible while it is ${from.join(' or ')}`,

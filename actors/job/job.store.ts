@@ -13,9 +13,10 @@ type StateMethods =
   | 'unblockMerge'
   | 'noteDecided'
   | 'seal';
+type ReuseMethods = 'finishedJobsOf' | 'reuseShards' | 'reusedVotes';
 type ReadMethods = 'shardsOf' | 'attemptsOf' | 'votesOf' | 'checkpointsOf' | 'tallyJobs' | 'historyOf' | 'listDevices' | 'formerKeys';
 
 /** The store methods that a JobActor and its children call. */
-export type JobStoreMethods = StateMethods | ReadMethods | ChildMethods | 'recordObjects' | 'grantObjects';
+export type JobStoreMethods = StateMethods | ReadMethods | ReuseMethods | ChildMethods | 'recordObjects' | 'grantObjects';
 
 export type JobServices = Services<JobStoreMethods>;

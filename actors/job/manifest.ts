@@ -19,6 +19,7 @@ import { verify } from '#runtime/identity/verify.ts';
 import { programOf } from '#store/program.ts';
 import type { JobRow, ManifestRow, ShardRow, VoteRow } from '#store/rows.ts';
 
+import { originOf } from './proving-votes.ts';
 import { inputDigest, isMergeShard, moduleOf } from './run-command.ts';
 
 /** Evidence of some shards of a job, or of all. Rows may come in any order. */
@@ -56,8 +57,9 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
     const { output } = shard;
     if (shard.state === 'failed' || shard.state === 'blocked') return [];
     if (output === null) throw new Error(`shard ${shard.index} of job ${job.id} has no accepted output`);
-    const digest = inputDigest(job.spec, shard.index, mapOutputs);
     const agreeing = (byIndex.get(shard.index) ?? []).filter((v) => resultOf(v, groups ?? null) === output.sha256);
+    const [first] = agreeing;
+    const digest = first?.signed?.inputDigest ?? inputDigest(job.spec, shard.index, mapOutputs);
     const sealed = agreeing.map((v) => {
       const publicKey = keyOf(evidence, v, digest);
       return {
@@ -72,8 +74,7 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
       };
     });
     const leaf = leafOf(shard.index, output, sealed, shard.decided);
-    const inherited = agreeing.find((vote) => vote.job !== job.id);
-    return inherited === undefined ? leaf : { ...leaf, inheritedFrom: inherited.job };
+    return first === undefined || first.job === job.id ? leaf : { ...leaf, ...originOf(job.id, first) };
   });
 }
 
@@ -95,7 +96,7 @@ function keyOf({ job, publicKeys, formerKeys }: Evidence, vote: VoteRow, inputDi
   const { index, fence, output, batch, signature } = vote;
   const module = moduleOf(job.spec, index).sha256;
   const bytes = signedBytes(
-    voteBytes({ job: vote.job, shard: index, fence, module, inputDigest, output }),
+    voteBytes({ job: vote.job, shard: vote.signed?.shard ?? index, fence, module, inputDigest, output }),
     batch && pathOf(batch, sha256),
     sha256,
   );

@@ -55,7 +55,7 @@ async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 
   const { store, objects, job, epoch, quorum, lastWord, onReopened } = scope;
   const tree = new GrowingTree(sha256);
   const leaves = plain ? await quorum.leaves(undefined, { timeoutMs: REVIEW_MS }) : null;
-  const revoked = job.spec.retryOf === undefined ? null : await revokedDevices(store);
+  const revoked = job.spec.retryOf === undefined && job.spec.cache !== true ? null : await revokedDevices(store);
   const reopened: number[] = [];
   let staleMerge = false;
   let first = true;

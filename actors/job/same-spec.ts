@@ -13,5 +13,5 @@ export function isMadeFrom(recorded: JobSpec, sent: JobSpec): boolean {
 }
 
 function asKept(spec: JobSpec): unknown {
-  return JSON.parse(JSON.stringify({ ...spec, tenant: undefined }));
+  return JSON.parse(JSON.stringify({ ...spec, tenant: undefined, reusedShards: undefined }));
 }

@@ -6,7 +6,7 @@ import type { TableRow } from '#contract/jobs/shard-table.ts';
 import type { AttemptReportRow } from '#store/attempt-reports.ts';
 import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
 
-import { provingVotes } from './proving-votes.ts';
+import { originOf, provingVotes } from './proving-votes.ts';
 import { TableRows } from './table-rows.ts';
 
 /** A client pages through the shards of a job, and each page needs the index of the same table. */
@@ -34,7 +34,7 @@ export class ShardReports {
       store.attemptsOf(job.id, range),
       store.listDevices(),
     ]);
-    const jobs = new Set([job.id, ...votes.map((vote) => vote.job)]);
+    const jobs = new Set([job.id, ...votes.flatMap((vote) => (vote.signed === undefined ? vote.job : []))]);
     const usage = (await Promise.all(Array.from(jobs, (id) => store.attemptReports(id, range)))).flat();
     const known = {
       votes: Map.groupBy(votes, ({ index }) => index),
@@ -92,6 +92,6 @@ function reportOf({ id, spec }: JobRow, { index, state, output }: ShardRow, row:
     output,
     ...(vote?.bytes && { outputBase64: Buffer.from(vote.bytes).toString('base64') }),
     ...(outputPatterns && { outputPatterns }),
-    ...(vote !== undefined && vote.job !== id && { inheritedFrom: vote.job }),
+    ...(vote && originOf(id, vote)),
   };
 }

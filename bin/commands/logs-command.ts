@@ -70,6 +70,7 @@ async function showOutput(client: GridClient, id: string, shard: number | undefi
   await printer.end();
   if (json) return sayJson(entries.map((entry) => ({ ...entry, text: Buffer.from(entry.base64, 'base64').toString('utf8') })));
   if (count > 0) return;
+  if ((job.reused ?? 0) > 0) return note('no output is recorded; the logs of reused shards belong to the jobs that `shards.json` names');
   note(`no output is recorded${job.inherited === undefined ? '' : `; the logs of inherited shards belong to job ${job.inherited.job}`}`);
 }
 

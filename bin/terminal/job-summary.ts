@@ -22,6 +22,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null): string
     `${job.waiting?.status ?? job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
     progressNote(job) ?? [],
     job.inherited === undefined ? [] : `${job.inherited.shards} results are inherited from job ${job.inherited.job}`,
+    job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
     job.warning === undefined ? [] : `warning: ${job.warning}`,
     job.waiting === undefined || job.waiting.text === waiting ? [] : onOneLine(job.waiting.text),

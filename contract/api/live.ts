@@ -39,6 +39,8 @@ export const JobSummary = z.strictObject({
   hasOutputs: z.literal(true).optional(),
   /** The job that this one retries, and the number of shards whose results it kept. Their votes are not in `votes`. */
   inherited: z.strictObject({ job: JobId, shards: z.number().int() }).optional(),
+  /** With `cache`, once the job has started: the number of shards whose results come from earlier jobs. Their votes are not in `votes`. */
+  reused: z.number().int().optional(),
   /** While it runs: the share of its work that is done, including what programs report. `secondsLeft` is null until a rate is known. */
   progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable() }).optional(),
   /** Present while its state is `running` but no shard has run for about two seconds. `job` events omit it. */

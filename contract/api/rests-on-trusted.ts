@@ -11,6 +11,9 @@ export function restsOnTrusted({
   quorum,
   maxError,
   inherited,
-}: Pick<JobSummary, 'counts' | 'votes' | 'byTrusted' | 'quorum' | 'maxError' | 'inherited'>): boolean {
-  return maxError === undefined && (byTrusted > 0 || votes < quorum * (counts.provisional + counts.sealed - (inherited?.shards ?? 0)));
+  reused = 0,
+}: Pick<JobSummary, 'counts' | 'votes' | 'byTrusted' | 'quorum' | 'maxError' | 'inherited' | 'reused'>): boolean {
+  return (
+    maxError === undefined && (byTrusted > 0 || votes < quorum * (counts.provisional + counts.sealed - reused - (inherited?.shards ?? 0)))
+  );
 }

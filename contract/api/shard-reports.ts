@@ -35,7 +35,9 @@ export interface ShardReport {
   /** The shard's declared outputs as globs. Its output is then a file set. */
   readonly outputPatterns?: readonly string[];
   /** The job that computed this result, if a retry inherited it. */
-  readonly inheritedFrom?: string;
+  readonly inheritedFrom?: string | undefined;
+  /** The shard that computed this result, if a job with `cache` reused it. */
+  readonly reusedFrom?: { readonly job: string; readonly shard: number } | undefined;
 }
 
 /** A short name for the input in messages, such as `clips/a.mov` or `line 7: rate=0.1`. Empty if there is none. */

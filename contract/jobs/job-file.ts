@@ -121,6 +121,7 @@ const Work = {
   trust: Trust.optional(),
   maxFailures: z.number().int().min(1).max(100).optional(),
   onFailure: OnFailure.optional(),
+  cache: z.boolean().optional(),
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),

@@ -13,6 +13,7 @@ import {
   CheckpointSignal,
   Env,
   MAX_BUNDLES,
+  MAX_CACHED_SHARDS,
   OkExitCodes,
   OnFailure,
   OutputPatterns,
@@ -231,6 +232,8 @@ const Fields = z.strictObject({
   /** The number of failed attempts at which a shard fails. */
   maxFailures: z.number().int().min(1).max(100).default(5),
   onFailure: OnFailure.optional(),
+  /** Shards that equal an accepted shard of an earlier job of the tenant take its result. */
+  cache: z.boolean().optional(),
   /** Attempts of this job that may run at the same time. */
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
   retry: Retry.optional(),
@@ -259,6 +262,8 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
   if (spec.kind !== 'process' && writesInputFiles(spec)) {
     context.addIssue({ code: 'custom', path: ['shards'], message: 'only `kind: process` has a working directory for input files' });
   }
+  const uncacheable = cacheProblem(spec);
+  if (uncacheable !== null) context.addIssue({ code: 'custom', path: ['cache'], message: uncacheable });
   if (!('grid' in shards)) return;
   const longest = longestValues(shards.grid);
   const length = args.reduce((sum, arg) => sum + filledLength(arg, longest), 0);
@@ -281,7 +286,16 @@ export type JobSpec = z.infer<typeof Fields> & {
   /** Only the coordinator sets these: the job from which this one inherited accepted shards, and their number. */
   readonly retryOf?: string | undefined;
   readonly inheritedShards?: number | undefined;
+  /** With `cache`, the coordinator sets this when the job starts. */
+  readonly reusedShards?: number | undefined;
 };
+
+function cacheProblem(spec: z.infer<typeof Fields>): string | null {
+  if (spec.cache !== true) return null;
+  if (spec.run === undefined) return 'only the results of a command in `run` can be reused: leave it out';
+  const isTooLarge = !('outputsOf' in spec.shards) && mapShardCount(spec) > MAX_CACHED_SHARDS;
+  return isTooLarge ? `results are reused in jobs of at most ${MAX_CACHED_SHARDS} shards: split the job, or leave it out` : null;
+}
 
 function writesInputFiles({ shards }: Pick<JobSpec, 'shards'>): boolean {
   return ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);

@@ -10,6 +10,8 @@ export const PROCESS_TREE = 'process-tree';
 export const MAX_RUN_ARGUMENTS = 1024;
 export const MAX_RUN_ARGUMENT_LENGTH = 32_768;
 export const MAX_BUNDLES = 64;
+/** The coordinator holds the reusable results of a job with `cache` in memory while the job starts. */
+export const MAX_CACHED_SHARDS = 100_000;
 
 /** A command: shell text for `/bin/sh -c`, or a program and its arguments, which no shell interprets. */
 export const Run = z.union(

@@ -13,7 +13,7 @@ import { fillScript } from './shell-script.ts';
 
 /** What one shard runs once its placeholders are filled in. The coordinator and `corpgrid run --local` both use this. */
 
-type Template = Pick<JobSpec, 'shards' | 'args' | 'run' | 'env' | 'outputs'>;
+type Template = Pick<JobSpec, 'shards' | 'args' | 'run' | 'env' | 'outputs' | 'cache'>;
 
 export interface ShardCommand {
   /** With `run`: the program and its arguments. Otherwise the arguments of the module. */
@@ -34,6 +34,16 @@ interface Value {
   readonly text: string;
   /** The environment variable that holds it. */
   readonly variable: string;
+}
+
+const POSITION = /\{\s*shards?\s*\}|CORPGRID_SHARD/i;
+
+/**
+ * Whether a shard can know its index and the number of shards. With `cache` it cannot, unless the command names them or the shards differ
+ * in nothing else: a result then stays valid when other inputs are added or removed.
+ */
+export function seesPosition(spec: Template): boolean {
+  return spec.cache !== true || 'count' in spec.shards || templatesOf(spec).some((template) => POSITION.test(template));
 }
 
 function valuesOf(spec: Template, index: number, row: TableRow | null): ReadonlyMap<string, Value> {
@@ -74,6 +84,7 @@ export function shardCommandOf(spec: Template, index: number, row: TableRow | nu
     ...Object.entries(spec.env ?? {}).map(([name, template]) => [name, fill(template)] as const),
     ...Array.from(values.values(), ({ variable, text }) => [variable, text] as const),
   ]);
+  if (!seesPosition(spec)) for (const name of ['CORPGRID_SHARD', 'CORPGRID_SHARDS']) delete env[name];
 
   function variableOf(written: string, isArithmetic: boolean): string | undefined {
     const value = valueOf(written);

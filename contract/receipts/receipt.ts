@@ -97,6 +97,8 @@ export const ReceiptLeaf = z.strictObject({
   belief: z.number().min(0).max(1).nullable().optional(),
   /** A retry kept this result. The votes were cast in the job with this id, on the same shard, module and input. */
   inheritedFrom: z.uuid().optional(),
+  /** A job with `cache` did not run this shard. The votes were cast on that shard, whose command and inputs the grid found equal. */
+  reusedFrom: z.strictObject({ job: z.uuid(), shard: z.number().int().min(0).max(MAX_SHARDS) }).optional(),
 });
 export type ReceiptLeaf = z.infer<typeof ReceiptLeaf>;
 
@@ -175,11 +177,13 @@ export function leafOf(
 }
 
 /** A leaf as the tree of its manifest holds it: the hash of its canonical JSON. */
-export function leafHashOf({ shard, output, votes, by, belief, inheritedFrom }: ReceiptLeaf, sha256: Sha256Function): Uint8Array {
+export function leafHashOf(leaf: ReceiptLeaf, sha256: Sha256Function): Uint8Array {
+  const { shard, output, votes, by, belief, inheritedFrom, reusedFrom } = leaf;
   // Written out for speed, because every sealed shard passes here. A test compares it with canonicalJson.
   const decided = `${belief === undefined ? '' : `"belief":${JSON.stringify(belief)},`}${by === undefined ? '' : `"by":"${by}",`}`;
   const inherited = inheritedFrom === undefined ? '' : `"inheritedFrom":${JSON.stringify(inheritedFrom)},`;
-  const text = `{${decided}${inherited}"output":${outputText(output)},"shard":${shard},"votes":[${votes.map(voteText).join(',')}]}`;
+  const reused = reusedFrom === undefined ? '' : `"reusedFrom":${canonicalJson(reusedFrom)},`;
+  const text = `{${decided}${inherited}"output":${outputText(output)},${reused}"shard":${shard},"votes":[${votes.map(voteText).join(',')}]}`;
   return leafHash(encoder.encode(text), sha256);
 }
 
@@ -351,8 +355,10 @@ function checkGridKey({ manifest }: Receipt, pinned: string): ReceiptCheck {
 
 function checkVoteSignatures({ manifest, leaf }: Receipt, { verify, sha256 }: ReceiptChecks): ReceiptCheck {
   const module = moduleOf(manifest, leaf.shard);
+  const origin = leaf.reusedFrom ?? { job: leaf.inheritedFrom ?? manifest.job, shard: leaf.shard };
+  const reused = leaf.reusedFrom === undefined ? '' : `, which is reused from shard ${origin.shard} of job ${origin.job}`;
   const wrong = leaf.votes.filter(({ fence, inputDigest, signature, publicKey, batch, output = leaf.output }) => {
-    const statement = { job: leaf.inheritedFrom ?? manifest.job, shard: leaf.shard, fence, module, inputDigest, output };
+    const statement = { ...origin, fence, module, inputDigest, output };
     const bytes = signedBytes(voteBytes(statement), batch, sha256);
     return bytes === null || !verify(signature, bytes, publicKey);
   });
@@ -361,7 +367,7 @@ function checkVoteSignatures({ manifest, leaf }: Receipt, { verify, sha256 }: Re
     name: 'vote-signatures',
     ok,
     detail: ok
-      ? `${leaf.votes.length} of ${leaf.votes.length} votes signed this output`
+      ? `${leaf.votes.length} of ${leaf.votes.length} votes signed this output${reused}`
       : `wrong signature of ${wrong.map((vote) => vote.device).join(', ')}`,
   };
 }

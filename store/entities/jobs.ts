@@ -88,10 +88,13 @@ export const Job = defineEntity({
     /** From the spec: the job whose votes prove the shards that this one inherited. It cannot be deleted before this one. */
     retryOf: p.uuid().nullable(),
     warning: p.text().nullable(),
+    /** `commandHashOf(spec)`, by which jobs with `cache` find this one. */
+    commandHash: p.text().nullable(),
   },
   indexes: [
     { name: 'jobs_open', properties: ['partition'], where: "state in ('queued', 'running', 'paused', 'sealing')" },
     { name: 'jobs_retry_of', properties: ['retryOf'], where: 'retry_of is not null' },
+    { name: 'jobs_of_command', properties: ['tenant', 'commandHash', 'submittedAt'], where: 'command_hash is not null' },
     { name: 'jobs_recent', properties: ['submittedAt'] },
     { name: 'jobs_of_tenant', properties: ['tenant', 'submittedAt'] },
   ],

@@ -296,8 +296,8 @@ function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, spec
     submittedAt: at,
     finishedAt: null,
   };
-  const begun = takesAnyMachine(spec) && inherited === undefined ? 0 : mapShardCount(spec);
-  const job: MemoryJob = { row, shards, begun, votes: [], logs: [], reports: new Map() };
+  const begun = takesAnyMachine(spec) && inherited === undefined && spec.cache !== true ? 0 : mapShardCount(spec);
+  const job: MemoryJob = { row, shards, begun, votes: [], reused: [], logs: [], reports: new Map() };
   tx.put(tables.jobs, id, job);
   return job;
 }

@@ -7,6 +7,7 @@ import type { Store } from '../store.ts';
 import { accessLogMethods } from './access-log.ts';
 import { accessMethods } from './access.ts';
 import { answerMethods } from './answers.ts';
+import { reuseMethods } from './reused-shards.ts';
 import { attemptReportMethods } from './attempt-reports.ts';
 import { checkpointMethods } from './checkpoints.ts';
 import { claim } from './claim.ts';
@@ -94,6 +95,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...objectInventoryMethods(connection, tables),
         ...checkpointMethods(connection, tables),
         ...attemptReportMethods(connection, tables),
+        ...reuseMethods(connection, tables),
         ...retentionMethods(connection, tables),
         ...modelMethods(connection, tables),
         ...servingMethods(connection, tables),

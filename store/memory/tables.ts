@@ -5,6 +5,7 @@ import type { FormerKey } from '#contract/receipts/former-keys.ts';
 import type { NewNode, NodeIncarnation, NodeRow } from '#runtime/cluster/cluster-store.ts';
 
 import type { SignInCodeRow } from '../access-log.ts';
+import type { ReusedVote } from '../reused-shards.ts';
 import type { AnswerRow } from '../answers.ts';
 import type { AttemptReportRow, LogRow } from '../attempt-reports.ts';
 import type { HistoryBucketRow } from '../grid-history.ts';
@@ -45,6 +46,8 @@ export interface MemoryJob {
   begun: number;
   /** In arrival order. */
   readonly votes: VoteRow[];
+  /** Copies of the votes of earlier jobs, by shard. */
+  reused: readonly ReusedVote[];
   /** In the order of their ids. */
   logs: readonly LogRow[];
   /** By attempt. */

@@ -7,7 +7,8 @@ import { requireJobs, requiredJobsOf } from '../needed-jobs.ts';
 import { partitionOf } from '../partition.ts';
 import { programOf } from '../program.ts';
 import { idOfDeleted } from '../retention.ts';
-import type { JobRow, NewJob } from '../rows.ts';
+import { commandHashOf } from '../reused-shards.ts';
+import type { InheritedShard, JobRow, NewJob } from '../rows.ts';
 import { numbers, words } from './arrays.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { JOB_COLUMNS, type JobRecord, jobRow } from './rows.ts';
@@ -19,10 +20,11 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
   return inTransaction(db, async (tx) => {
     await holdEpochs(tx, [[partition, epoch]]);
     const { rows } = await sql<JobRecord>`
-      insert into jobs as j (id, partition, tenant, submitted_by, spec, priority, app, class_by, state, epoch, submitted_at, max_parallel, retry_of)
+      insert into jobs as j (id, partition, tenant, submitted_by, spec, priority, app, class_by, state, epoch, submitted_at, max_parallel, retry_of,
+        command_hash)
       values (${job.id}, ${partition}, ${job.tenant}, ${job.submittedBy}, ${JSON.stringify(job.spec)}::json, ${job.spec.priority},
         ${maxErrorOf(job.spec) === null ? null : programOf(job.spec).sha256}, ${classByOf(job.spec)}, 'queued', ${epoch}, ${job.at},
-        ${job.spec.maxParallel ?? null}, ${job.spec.retryOf ?? null})
+        ${job.spec.maxParallel ?? null}, ${job.spec.retryOf ?? null}, ${commandHashOf(job.spec)})
       on conflict (id) do nothing
       returning ${JOB_COLUMNS}
     `.execute(tx);
@@ -37,18 +39,18 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
       requireJobs(needs, new Set(found.rows.map(({ id }) => id)));
     }
     await insertShards(tx, job);
-    await acceptInherited(tx, job);
+    await acceptInherited(tx, job.id, job.inherited ?? []);
     return { created: true, job: jobRow(record) };
   });
 }
 
 /**
  * The merge shard, if any, comes last and is `blocked` until the map shards are done. Other shards get their rows at their first lease,
- * except in jobs that restrict devices or inherit shards. This also rejects the id of a deleted job, which only a statement after the
+ * except in jobs that restrict devices, or inherit or reuse shards. This also rejects the id of a deleted job, which only a statement after the
  * insert of the job's row can detect reliably.
  */
 async function insertShards(tx: Tx, { id, spec, inherited }: NewJob): Promise<void> {
-  const unbegun = takesAnyMachine(spec) && inherited === undefined ? mapShardCount(spec) : 0;
+  const unbegun = takesAnyMachine(spec) && inherited === undefined && spec.cache !== true ? mapShardCount(spec) : 0;
   const { rows } = await sql`
     with ids as materialized (
       select nextval('shard_ids') as first
@@ -66,7 +68,7 @@ async function insertShards(tx: Tx, { id, spec, inherited }: NewJob): Promise<vo
   if (rows.length === 0) throw idOfDeleted(id);
 }
 
-async function acceptInherited(tx: Tx, { id, inherited = [] }: NewJob): Promise<void> {
+export async function acceptInherited(tx: Tx, id: string, inherited: readonly InheritedShard[]): Promise<void> {
   if (inherited.length === 0) return;
   await sql`
     update job_shards s

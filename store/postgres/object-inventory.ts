@@ -5,12 +5,14 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import type { ObjectInventoryMethods } from '../object-inventory.ts';
 import { chunkedAttempts } from './chunks.ts';
 import { WANTED } from './objects.ts';
+import { REUSED_OBJECTS } from './reused-shards.ts';
 import type { Database } from './transaction.ts';
 
 const USERS = sql`
   select word as sha256, 'job ' || id as name from jobs cross join lateral unnest(string_to_array(spec::text, '"')) word where length(word) = 64
   union all select sha256, 'job ' || job_id from shard_attempts where state = 'voted' and bytes is null
   union all select sha256, 'job ' || job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
+  union all select sha256, 'job ' || job_id from (${REUSED_OBJECTS}) r
   union all select sha256, 'job ' || job_id from checkpoints
   union all select unnest(array[sha256, chunks, adapter->>'sha256', adapter->>'chunks', projector->>'sha256', projector->>'chunks']),
     'model ' || name from stored_models

@@ -33,6 +33,7 @@ import { attemptsOf, shardsOf, shardStates } from './read-shards.ts';
 import { votesOf } from './read-votes.ts';
 import { recordModels } from './records.ts';
 import { retentionMethods } from './retention.ts';
+import { reuseMethods } from './reused-shards.ts';
 import { resolveSpec } from './resolve-spec.ts';
 import { seal } from './seal.ts';
 import { listStoredModels, removeStoredModel, storeModel, updateStoredModel } from './stored-models.ts';
@@ -124,6 +125,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     ...attemptReportMethods(db),
     ...gridHistoryMethods(db),
     ...retentionMethods(db),
+    ...reuseMethods(db),
 
     recordModels: (models, at) => recordModels(db, models, at),
     modelsFirstSeen: (models) => modelsFirstSeen(db, models),

@@ -3,6 +3,7 @@ import { sql } from 'kysely';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 
 import { partitionOf } from '../partition.ts';
+import { commandHashOf } from '../reused-shards.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { isJobId } from './rows.ts';
 import { type Database, inTransaction } from './transaction.ts';
@@ -13,7 +14,8 @@ export async function resolveSpec(db: Database, id: string, epoch: number, spec:
   return inTransaction(db, async (tx) => {
     await holdEpochs(tx, [[partitionOf(id), epoch]]);
     const { rows } = await sql`
-      update jobs set spec = ${JSON.stringify(spec)}::json where id = ${id} and state = 'queued' returning id
+      update jobs set spec = ${JSON.stringify(spec)}::json, command_hash = ${commandHashOf(spec)}, outline = null
+      where id = ${id} and state = 'queued' returning id
     `.execute(tx);
     return rows.length === 1;
   });

@@ -1,7 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES, type LogStream } from '#contract/agent/attempt-report.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { LogQuery, NewAttemptReport } from '#store/attempt-reports.ts';
+import { commandHashOf } from '#store/reused-shards.ts';
 
 import { JOB, jobId, object, type OpenStore, Scene, spec } from './store-scene.ts';
 
@@ -90,6 +92,37 @@ export function storeCommandsContract(open: OpenStore): void {
       await scene.move(['running'], 'cancelled', id);
       expect([await store.deleteJobs({ ids: [JOB] }), await store.neededBy(JOB)]).toEqual([[], id]);
       expect([await store.deleteJobs({ ids: [id] }), await store.deleteJobs({ ids: [JOB] })]).toEqual([[id], [JOB]]);
+    });
+
+    it('finds finished jobs by their command, and keeps reused votes and outputs until the reusing job is deleted', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      const command = JobSpec.parse({ version: 1, name: 'c', run: 'work', shards: { count: 3 }, cache: true });
+      const hash = commandHashOf(command) ?? '';
+      await store.createJob({ id: JOB, tenant: 'acme', submittedBy: 'ann', spec: command, at: 1_000 }, scene.epoch());
+      const output = object('large');
+      const vote = (index: number, bytes: Uint8Array | null) => ({
+        ...{ job: jobId(9), fence: { epoch: 1, seq: index }, shardId: 1, index, device: 'a', output, bytes, signature: 's', refusal: null },
+        ...{ at: 5, signed: { shard: 8, inputDigest: hash } },
+      });
+      const shards = [vote(2, null), vote(0, Uint8Array.of(0, 255))].map((each) => ({ index: each.index, output, votes: [each] }));
+      await store.recordObjects([output], 1);
+      const reuse = () => store.reuseShards(JOB, scene.epoch(), { ...command, reusedShards: 2 }, shards);
+      expect(await store.listJobs({ tenant: null, limit: 1 }, 0)).toHaveLength(1);
+      expect([await reuse(), await reuse()]).toEqual([true, false]);
+      expect(await store.listJobs({ tenant: null, limit: 1 }, 0)).toMatchObject([{ outline: { reused: 2 } }]);
+      expect(await store.reusedVotes(JOB, null)).toEqual([vote(0, Uint8Array.of(0, 255)), vote(2, null)]);
+      expect(await store.reusedVotes(JOB, { from: 1, to: 3 })).toEqual([vote(2, null)]);
+      await scene.move(['queued'], 'running');
+      expect(await scene.claim(['a'])).toMatchObject([{ index: 1 }]);
+      expect(await store.finishedJobsOf('acme', hash, 5)).toEqual([]);
+      await scene.move(['running'], 'cancelled');
+      expect([await store.finishedJobsOf('acme', hash, 5), await store.finishedJobsOf('other', hash, 5)]).toEqual([[JOB], []]);
+      expect(await store.objectUsers([output.sha256])).toEqual(new Map([[output.sha256, [`job ${JOB}`]]]));
+      await store.deleteJobs({ ids: [JOB] });
+      expect(await store.findUnwanted(2, 10)).toContain(output.sha256);
+      while (await store.clearDeleted(100));
+      expect(await store.reusedVotes(JOB, null)).toEqual([]);
     });
   });
 }

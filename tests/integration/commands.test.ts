@@ -66,6 +66,18 @@ it('runs a script on each file, delivers the good shards of a failed job with re
   });
 });
 
+it('runs only the new row of a CSV file with --cache', async () => {
+  const run = () =>
+    corpgrid('run', '--cache', '--csv', 'rows.csv', '--out', 'cached', '--', 'sh', '-c', 'echo {name} $(cat /proc/sys/kernel/random/uuid)');
+  await writeFile(path.join(folder, 'rows.csv'), 'name\nb\n');
+  const first = await run();
+  await writeFile(path.join(folder, 'rows.csv'), 'name\na\nb\n');
+  const second = await run();
+  expect(second, second.stderr).toMatchObject({ code: 0, stderr: expect.stringContaining('1 result reused') });
+  expect(second.stdout.split(/(?<=\n)/)).toEqual([expect.stringMatching(/^a \S{36}\n$/), first.stdout]);
+  expect(await corpgrid('verify', 'cached', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
+});
+
 it('runs a command for a program that uses the SDK', async () => {
   const client = await connect({ url: grid.url, key: grid.adminKey, transport: 'socket.io' });
   const job = await client.run({ run: ['echo', 'hello'], workdir: false });

@@ -22,12 +22,15 @@ const ARCHIVE = /\.(tar\.gz|tgz|tar)$/i;
 const WORKDIR = 'working directory';
 const CONCURRENT_READS = 8;
 
-interface Input {
-  readonly given: string;
-  readonly field: string;
+interface Placed {
   readonly location: string;
   /** Its path in the working directory. */
   readonly place: string;
+}
+
+interface Input extends Placed {
+  readonly given: string;
+  readonly field: string;
 }
 
 /** Lists everything before it reads any file, so that a limit is reported at once. `shardFiles` are left out of the working directory. */
@@ -37,13 +40,22 @@ export async function packBundles(packing: Packing, job: FileWork, shardFiles: r
   for (const input of inputs) trees.push([input, await atField(input.field, listInput(packing, input))]);
   const bundles: Bundle[] = [];
   const given = job.workdir ?? (job.run === undefined ? false : undefined);
-  const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, given, [...inputs, ...shardFiles]));
+  const sent = [...inputs, ...shardFiles, ...(given === undefined ? tableFileOf(packing, job) : [])];
+  const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, given, sent));
   if (workdir !== null) bundles.push({ object: workdir.ref });
   for (const [{ field, given: name }, tree] of trees) {
     const { ref } = await atField(field, packTree(packing, `input ${name}`, tree));
     bundles.push({ object: ref, readOnly: true });
   }
   return bundles;
+}
+
+/** With `cache`, a new row must not change the working directory of the other shards. */
+function tableFileOf(packing: Packing, { cache, shards }: FileWork): Placed[] {
+  const name = 'csv' in shards ? shards.csv : 'jsonl' in shards ? shards.jsonl : null;
+  if (cache !== true || name === null) return [];
+  const resolved = path.resolve(packing.folder, name);
+  return [{ location: withRealParent(resolved), place: placeOf(packing, resolved) }];
 }
 
 function inputsOf(packing: Packing, paths: readonly string[]): Input[] {
@@ -116,7 +128,7 @@ function isEmpty({ files, others }: Tree): boolean {
 async function packWorkdir(
   packing: Packing,
   given: string | undefined,
-  sent: readonly (Input | FoundFile)[],
+  sent: readonly (Placed | FoundFile)[],
 ): Promise<PackedObject | null> {
   packing.step = `listing the ${WORKDIR}`;
   const name = given ?? packing.folder;

@@ -20,6 +20,7 @@ export interface JobFlags {
   readonly maxParallel?: string;
   readonly retries?: string;
   readonly failFast?: boolean;
+  readonly cache?: boolean;
   readonly checkpoint?: string;
   readonly checkpointSignal?: string;
   readonly quorum?: string;

@@ -31,6 +31,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['limits.outputMiB', '--max-output'],
   ['maxParallel', '--max-parallel'],
   ['maxFailures', '--retries'],
+  ['cache', '--cache'],
   ['checkpoint.signal', '--checkpoint-signal'],
   ['checkpoint', '--checkpoint'],
   ['quorum', '--quorum'],
@@ -85,6 +86,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     maxParallel: given(options.maxParallel, (text) => parseWhole(text, '--max-parallel', 1, MAX_SHARDS)),
     maxFailures: given(options.retries, (text) => parseWhole(text, '--retries', 0, 99) + 1),
     onFailure: options.failFast === true ? 'stop' : undefined,
+    cache: options.cache === true ? true : undefined,
     checkpoint: pruned({
       everySeconds: given(options.checkpoint, (text) => parseSeconds(text, '--checkpoint', 1)),
       signal: given(options.checkpointSignal, signalOf),

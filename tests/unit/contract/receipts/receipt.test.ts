@@ -344,6 +344,7 @@ describe('signed bytes', () => {
       plain,
       { ...plain, votes },
       { by: 'belief', belief: 0.5, ...plain },
+      { reusedFrom: { shard: 7, job: JOB }, inheritedFrom: JOB, ...plain },
       { belief: null, by: 'core', ...plain, votes },
     ] as const)
       expect(leafHashOf(leaf, sha256)).toEqual(leafHash(utf8(canonicalJson(leaf)), sha256));

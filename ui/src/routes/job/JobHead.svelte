@@ -36,6 +36,7 @@
           <span class="state"><Cell kind={glyphOfJob(jobStatus(summary), summary.verified)} />{jobStatus(summary)}</span>
           <span>Submitted by {summary.submittedBy}, {clock(summary.submittedAt, now.current)}</span>
           <span title="SHA-256 of the module: {summary.module}">module <code>sha256 {shortHash(summary.module)}</code></span>
+          {#if summary.reused}<span>{counted(summary.reused, 'result')} reused from earlier jobs</span>{/if}
           {#if summary.inherited}<span>{counted(summary.inherited.shards, 'result')} inherited from <a href={jobHref(summary.inherited.job)}>the earlier run</a></span>{/if}
           {#if !summary.verified}<Badge>Unverified: one device</Badge>{/if}
         </p>

@@ -53,7 +53,7 @@
             {#if kind === 'failed' && report && report.exitCode !== null}<span>exit {report.exitCode}</span>{/if}
             {#if kind === 'running' && report && report.progress !== null}<span>{percent(report.progress, 1)}</span>{/if}
           </td>
-          <td class="desktop-only"><span>{report?.inheritedFrom === undefined ? orDash(report?.deviceName) : 'inherited'}</span></td>
+          <td class="desktop-only"><span>{report?.reusedFrom ? 'reused' : report?.inheritedFrom === undefined ? orDash(report?.deviceName) : 'inherited'}</span></td>
           <td class="n desktop-only"><span>{report && report.seconds !== null ? duration(report.seconds * 1_000) : DASH}</span></td>
         </tr>
       {/each}

@@ -1,0 +1,119 @@
+import { isDeepStrictEqual } from 'node:util';
+
+import type { Services } from '#actors/services.ts';
+import { inputOf, isPlainCount, type JobSpec, mapShardCount, needsDistinctOwners, quorumOf } from '#contract/jobs/job-spec.ts';
+import { MAX_CACHED_SHARDS } from '#contract/jobs/process-fields.ts';
+import { parametersOf, seesPosition } from '#contract/jobs/shard-command.ts';
+import { pathOf } from '#contract/receipts/vote-batch.ts';
+import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+import { commandHashOf, type ReusedShard, type ReusedVote, storedOutputsOf } from '#store/reused-shards.ts';
+import type { JobRow, VoteRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+import { inheritableResults, type ProvenResult } from './inheritance.ts';
+import type { EvidenceSource } from './read-evidence.ts';
+import { inputDigest } from './run-command.ts';
+import { TableRows } from './table-rows.ts';
+
+/** Finds the shards of a job with `cache` whose command, environment and inputs equal those of an accepted shard of an earlier job. */
+
+/** A job with `cache` holds the results that it reused, so a series of runs never needs more than its latest job. */
+const MAX_EARLIER_JOBS = 20;
+const CONCURRENT_LOOKUPS = 16;
+
+interface ReuseSource {
+  readonly store: EvidenceSource['store'] & Pick<Store, 'finishedJobsOf' | 'recordObjects'>;
+  readonly objects: Services['objects'];
+}
+
+/** `isOpen` tells whether a shard still needs a result. */
+export async function findReusable(
+  source: ReuseSource,
+  job: JobRow,
+  isOpen: (index: number) => boolean,
+  at: number,
+): Promise<ReusedShard[]> {
+  const { store, objects } = source;
+  const ids = await store.finishedJobsOf(job.tenant, commandHashOf(job.spec) ?? '', MAX_EARLIER_JOBS);
+  if (ids.length === 0) return [];
+  const keyOf = inputKeys(job.spec, objects);
+  const open = new Map<string, Set<number>>();
+  for (let index = 0; index < mapShardCount(job.spec); index++) {
+    if (!isOpen(index)) continue;
+    const key = await keyOf(index);
+    open.set(key, (open.get(key) ?? new Set<number>()).add(index));
+  }
+  const reused: ReusedShard[] = [];
+  for (const id of ids) {
+    const earlier = open.size === 0 ? null : await store.findJob(id);
+    if (earlier === null || !(await isUsable(earlier.spec, job.spec, objects))) continue;
+    const keyOfEarlier = inputKeys(earlier.spec, objects);
+    const needsPosition = seesPosition(earlier.spec) || seesPosition(job.spec);
+    for await (const results of inheritableResults(source, earlier)) {
+      const matches: [key: string, result: ProvenResult][] = [];
+      for (const result of results) {
+        const key = await keyOfEarlier(result.index);
+        if (open.has(key)) matches.push([key, result]);
+      }
+      const missing = await missingOutputs(
+        source,
+        matches.flatMap(([, { votes }]) => votes),
+        at,
+      );
+      for (const [key, result] of matches) {
+        const indexes = open.get(key);
+        if (indexes === undefined || result.votes.some(({ output }) => missing.has(output.sha256))) continue;
+        // Equal rows of one job are repetitions, so one result serves one shard.
+        const [index] = needsPosition ? [result.index] : indexes;
+        if (index === undefined || !indexes.delete(index)) continue;
+        if (indexes.size === 0) open.delete(key);
+        reused.push({ ...result, index, votes: result.votes.map((vote) => copyOf(vote, earlier.spec, index)) });
+      }
+    }
+  }
+  return reused;
+}
+
+/** Whether an earlier job with the same command ran on such machines, and was verified as well, as the new one demands. */
+async function isUsable(earlier: JobSpec, spec: JobSpec, objects: Services['objects']): Promise<boolean> {
+  const isVerified =
+    isPlainCount(earlier) && isPlainCount(spec) ? quorumOf(earlier) >= quorumOf(spec) : isDeepStrictEqual(earlier.trust, spec.trust);
+  if (!isVerified || (needsDistinctOwners(spec) && !needsDistinctOwners(earlier))) return false;
+  if (!isDeepStrictEqual(machinesOf(earlier), machinesOf(spec)) || mapShardCount(earlier) > MAX_CACHED_SHARDS) return false;
+  if ((seesPosition(earlier) || seesPosition(spec)) && mapShardCount(earlier) !== mapShardCount(spec)) return false;
+  return !('table' in earlier.shards) || (await objects.head(earlier.shards.table.object.sha256)) !== null;
+}
+
+/** The restrictions on machines that can change a result or the trust in it. */
+function machinesOf({ constraints, resources }: JobSpec): unknown[] {
+  const { os, arch, sites, excludeDevices, spread } = constraints ?? {};
+  return [os, arch, sites, excludeDevices, spread, resources?.gpu?.count, resources?.gpu?.backend];
+}
+
+/** Returns a function that hashes what one shard gets besides the job's command, environment and shared files. */
+function inputKeys(spec: JobSpec, objects: Services['objects']): (index: number) => Promise<string> {
+  const { shards } = spec;
+  const rows = 'table' in shards ? new TableRows(objects, shards.table) : null;
+  const isFile = ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);
+  return async (index) => {
+    const row = rows && (await rows.row(index));
+    const file = isFile && [row?.path, row?.executable === true];
+    const input = [row?.text, row?.data?.sha256, inputOf(spec, index)?.sha256];
+    return sha256Hex(Buffer.from(JSON.stringify(['array' in shards, [...parametersOf(spec, index, row)], file, input])));
+  };
+}
+
+/** Keeps the outputs from the sweep, and returns the hashes of those that the store has lost. */
+async function missingOutputs({ store, objects }: ReuseSource, votes: readonly VoteRow[], at: number): Promise<ReadonlySet<string>> {
+  const stored = votes.flatMap(({ bytes, output }) => (bytes === null ? output : []));
+  if (stored.length > 0) await store.recordObjects(stored, at);
+  const hashes = storedOutputsOf(votes);
+  const found = await mapBounded(hashes, CONCURRENT_LOOKUPS, (hash) => objects.head(hash));
+  return new Set(hashes.filter((_, n) => found[n] === null));
+}
+
+function copyOf({ batch, ...vote }: VoteRow, earlier: JobSpec, index: number): ReusedVote {
+  const signed = vote.signed ?? { shard: vote.index, inputDigest: inputDigest(earlier, vote.index, []) };
+  return { ...vote, index, signed, ...(batch && { batch: pathOf(batch, sha256) }) };
+}

@@ -1,0 +1,145 @@
+import { expect, it } from 'vitest';
+
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { shardCommandOf } from '#contract/jobs/shard-command.ts';
+import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+import { verify } from '#runtime/identity/verify.ts';
+import { type Stage, withSystem } from '#tests/support/actors.ts';
+import { simulatedGrid } from '#tests/support/simulated-grid.ts';
+
+const CURRENT = { kinds: ['process' as const], features: ['batches', ATTEMPT_REPORTS, PROCESS_TREE] };
+const specOf = (fields: object) =>
+  JobSpec.parse({ version: 1, name: 'test', run: ['work', '{index}'], limits: { memoryMiB: 1 }, cache: true, ...fields });
+
+async function sceneOf(stage: Stage) {
+  const grid = await simulatedGrid(stage);
+  const { jobService } = grid;
+  const commands: RunCommand[] = [];
+  const broken = new Set<string>();
+  const addDevice = (name: string) =>
+    grid.addDevice(
+      name,
+      (command, device) => {
+        const { fence, job, shard, process } = command;
+        commands.push(command);
+        const [, value = ''] = process?.argv ?? [];
+        if (!broken.has(value)) return { output: Buffer.from(`result ${value}`) };
+        device.send({ type: 'attemptFailed', fence, job, shard, reason: 'broken', fault: 'program' });
+        return null;
+      },
+      CURRENT,
+    );
+  let jobs = 0;
+  const newId = () => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e${10 + jobs++}`;
+  const by = (tenant = 'default') => ({ tenant, name: 'test', role: 'submitter' }) as const;
+  async function outcome(id: string) {
+    await stage.host.advance(5_000);
+    const ran = commands.splice(0).map(({ process }) => process?.argv?.[1]);
+    const receipts = (await Array.fromAsync(await jobService.receipts(id, null, null))).flat();
+    for (const receipt of receipts) expect(verifyReceipt(receipt, { sha256, verify }).checks.filter(({ ok }) => !ok)).toEqual([]);
+    const reports = await jobService.shardReports(id, { from: 0, to: 100 }, null);
+    const outputs = reports.map(({ outputBase64 = '' }) => atob(outputBase64));
+    return { id, ran: ran.sort(), receipts, reports, outputs, summary: await jobService.summary(id, null) };
+  }
+  return {
+    ...grid,
+    broken,
+    addDevice,
+    first: await addDevice('first'),
+    async run(array: string, fields: object = {}, tenant?: string) {
+      const id = newId();
+      await jobService.submit({ id, spec: specOf({ shards: { array }, ...fields }) }, by(tenant));
+      return outcome(id);
+    },
+    async retry(job: string) {
+      return outcome((await jobService.retry(job, newId(), by(), true)).id);
+    },
+  };
+}
+
+function scenario(title: string, play: (grid: Awaited<ReturnType<typeof sceneOf>>, stage: Stage) => Promise<void>): void {
+  it(title, () =>
+    withSystem(async (stage) => {
+      const grid = await sceneOf(stage);
+      await play(grid, stage);
+      await grid.close();
+    }),
+  );
+}
+
+scenario('only new inputs run, wherever the old ones moved, and the earlier job can be deleted', async (grid) => {
+  const first = await grid.run('2-3');
+  const second = await grid.run('1-4');
+  expect(second).toMatchObject({ ran: ['1', '4'], outputs: [1, 2, 3, 4].map((n) => `result ${n}`), summary: { state: 'done', reused: 2 } });
+  const origins = [undefined, { job: first.id, shard: 0 }, { job: first.id, shard: 1 }, undefined];
+  expect(second.receipts.map(({ leaf }) => leaf.reusedFrom)).toEqual(origins);
+  expect(second.reports.map(({ reusedFrom }) => reusedFrom)).toEqual(origins);
+  const [, receipt] = second.receipts;
+  expect(verifyReceipt({ ...receipt, leaf: { ...receipt?.leaf, reusedFrom: origins[2] } }, { sha256, verify }).ok).toBe(false);
+
+  await grid.jobService.remove(first.id, null);
+  while (await grid.store.clearDeleted(100));
+  const third = await grid.run('3,1');
+  expect(third).toMatchObject({ ran: [], outputs: ['result 3', 'result 1'], summary: { state: 'done', reused: 2, votes: 0 } });
+  expect(third.receipts.map(({ leaf }) => leaf.reusedFrom)).toEqual([origins[2], { job: second.id, shard: 0 }]);
+});
+
+scenario('nothing is reused across tenants, commands, variables, weaker quorums, or without `cache`', async (grid) => {
+  await grid.addDevice('second');
+  await grid.run('1');
+  expect((await grid.run('1', {}, 'other')).ran).toEqual(['1']);
+  for (const fields of [{ run: ['other', '{index}'] }, { env: { MODE: 'fast' } }, { cache: false }, { constraints: { arch: ['x64'] } }]) {
+    expect((await grid.run('1', fields)).ran).toEqual(['1']);
+  }
+  expect((await grid.run('1', { quorum: 2 })).ran).toEqual(['1', '1']);
+  expect((await grid.run('1', { quorum: 2 })).ran).toEqual([]);
+});
+
+scenario('a shard that could see its position is reused only at that position', async (grid) => {
+  await grid.run('1-2', { cache: false });
+  expect((await grid.run('1,3')).ran).toEqual(['3']);
+  expect((await grid.run('2,4')).ran).toEqual(['2', '4']);
+  const seeded = { env: { SEED: '{shard}' } };
+  await grid.run('1-2', seeded);
+  expect((await grid.run('2,1', seeded)).ran).toEqual(['1', '2']);
+  expect((await grid.run('1,2', seeded)).ran).toEqual([]);
+});
+
+scenario('a failed shard runs again, and a retry keeps the reused results', async (grid) => {
+  const first = await grid.run('2');
+  grid.broken.add('1');
+  const failed = await grid.run('1-2');
+  expect(failed.summary).toMatchObject({ state: 'failed', reused: 1 });
+  grid.broken.clear();
+  const retried = await grid.retry(failed.id);
+  expect(retried).toMatchObject({ ran: ['1'], outputs: ['result 1', 'result 2'], summary: { state: 'done' } });
+  expect(retried.receipts[1]?.leaf.reusedFrom).toEqual({ job: first.id, shard: 0 });
+});
+
+scenario('the results of a revoked device are not reused', async (grid, stage) => {
+  await grid.run('1');
+  await grid.store.setDeviceState(grid.first.id, null, 'revoked', stage.host.clock.wall());
+  const [session] = await Promise.all([grid.refs.devices.find(grid.first.id, { timeoutMs: 1_000 }), stage.host.settle()]);
+  session?.revoke();
+  await grid.addDevice('second');
+  expect((await grid.run('1')).ran).toEqual(['1']);
+});
+
+it.each([
+  [{ shards: { array: '1-2' } }, false],
+  [{ shards: { array: '1-2' }, cache: false }, true],
+  [{ shards: { count: 2 } }, true],
+  [{ shards: { array: '1-2' }, run: 'echo $CORPGRID_SHARDS' }, true],
+])('a shard of %j gets its position: %s', (fields, isSet) => {
+  expect('CORPGRID_SHARD' in shardCommandOf(specOf(fields), 0, null).env).toBe(isSet);
+});
+
+it('refuses `cache` for a module and for too many shards', () => {
+  const module = { sha256: 'a'.repeat(64), size: 1 };
+  expect(() => specOf({ run: undefined, kind: 'wasm', module, shards: { count: 1 } })).toThrow('only the results of a command');
+  expect(() => specOf({ shards: { count: 100_001 } })).toThrow('at most 100000 shards');
+});
