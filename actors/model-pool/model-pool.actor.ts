@@ -12,7 +12,8 @@ import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type ServingDevice
 import { bestFor, runningByKey, victimOf, type Active } from './model-pool.state.ts';
 import { acquireAny, avoidedOf, canServe, excludedAmong, hasRoom, mostAble, reportsOf, type ReportedPool } from './pool-choice.ts';
 import { RecentSpeeds } from './recent-speeds.ts';
-import { type Entry, IDLE_IN_QUIET_MS, isComing, Replicas } from './replicas.ts';
+import { type Entry, isComing } from './replica-entry.ts';
+import { IDLE_IN_QUIET_MS, Replicas } from './replicas.ts';
 
 /** The capacity of each queue. When it is full, the key with the most queued requests gets BUSY. */
 const MAX_WAITING = 4_096;

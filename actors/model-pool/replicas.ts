@@ -1,8 +1,7 @@
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
-import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { Context } from '#runtime/actor/actor.ts';
-import { GridError } from '#runtime/errors.ts';
+import type { GridError } from '#runtime/errors.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
@@ -12,40 +11,17 @@ import { deliveryOf } from './model-delivery.ts';
 import { fitKindOf } from './model-fit.ts';
 import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
 import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ServingDevice } from './model-pool.protocol.ts';
-import { bestCandidate, loadable, mayLoad, RETRY_MS, type Replica, retired, retryAt } from './model-pool.state.ts';
+import { bestCandidate, loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
+import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn } from './no-replica.ts';
+import { awaitedOf, type Entry, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
 import { replicaReport } from './replica-report.ts';
 import { WarmPrompts } from './warm-prompts.ts';
 
 /** A replica that may be tried again within this time is worth waiting for. */
 const WORTH_WAITING_MS = 5_000;
-/** The delay before a replica whose host crashed is reloaded. It doubles with each crash, and resets after a long run. */
-const CRASH_RETRY_MS = 250;
-const LONG_LIFE_MS = 600_000;
-
 /** The idle time after which a replica is unloaded. It is shorter on an avoided device, but still spans two turns of a chat. */
 const IDLE_MS = 30 * 60_000;
 export const IDLE_IN_QUIET_MS = 60_000;
-
-/** The assumed sequences of a replica that reports no number. */
-const USUAL_WARM = 16;
-
-export type Entry = Replica & {
-  readonly ref: DeviceRef;
-  warm: WarmPrompts;
-  /** The parallel sequences that its agent reported when it became ready. */
-  sequences?: number | undefined;
-  cpuBytes?: number | undefined;
-  /** The progress of its last load. */
-  arrival: Arrival;
-  /** The bytes of the file that it has downloaded or loaded, as last reported. */
-  doneBytes?: number | undefined;
-  /** The device reports that it has the file, so it needs no download. */
-  hasFile: boolean;
-  crashes: number;
-  usedAt: number;
-  /** It is drained only until its machine has cooled down. */
-  coolsDown: boolean;
-};
 
 type StateOfReplica = Pick<Parameters<ModelPoolRef['state']>[0], 'state' | 'reason' | 'receivedBytes' | 'sequences' | 'cpuBytes'>;
 
@@ -152,13 +128,9 @@ export class Replicas {
     return again;
   }
 
-  enter({ device, ref, capacity = USUAL_WARM }: Pick<Entry, 'device' | 'ref'> & { readonly capacity?: number | undefined }): Entry {
-    const { draining = false, avoided = false, coolsDown = false } = this.#args.serving.get(device) ?? {};
-    const entry: Entry = {
-      device, ref, capacity, state: 'offered', memoryBytes: 0, engine: null, active: 0, failedAt: 0, retryMs: RETRY_MS, reason: '', draining, avoided, coolsDown, retiring: false, crashes: 0, usedAt: 0, hasFile: false,
-      arrival: this.#arrival(),
-      warm: new WarmPrompts(Number.isFinite(capacity) ? capacity : USUAL_WARM),
-    }; // prettier-ignore
+  enter(session: Parameters<typeof newEntry>[0]): Entry {
+    const { device, ref } = session;
+    const entry = newEntry(session, this.#args.serving.get(device), this.#arrival());
     this.#all.set(device, entry);
     this.#args.context.watch(ref, () => {
       // A newer session of the device may have replaced the entry already.
@@ -176,14 +148,8 @@ export class Replicas {
   loadOn(device: string | undefined): void {
     const given = device === undefined || this.stored === null ? undefined : this.#args.serving.get(device);
     const entry = device === undefined ? this.#next(() => true) : (this.#all.get(device) ?? (given && this.enter(given)));
-    if (entry === undefined || entry.draining) {
-      const why = entry === undefined ? this.#whyNotOn(device) : 'the device is being drained, was paused by its owner or is too hot';
-      const where = device === undefined ? 'anywhere' : 'there';
-      throw new GridError('CONFLICT', `model ${this.#args.model.name} cannot be loaded ${where}: ${why}`, {
-        path: 'device',
-        fix: '`corpgrid models` shows what it needs and on which devices it fits',
-      });
-    }
+    if (entry === undefined) throw cannotLoadError(this.#args.model.name, device, whyNotOn(this.#situation, device));
+    if (entry.draining) throw cannotLoadError(this.#args.model.name, device, UNAVAILABLE);
     if (entry.state === 'offered' || entry.state === 'failed') this.load(entry);
   }
 
@@ -339,16 +305,16 @@ export class Replicas {
     }
   }
 
-  /** MODEL_FAILED when a load was tried and never succeeded; otherwise UNREACHABLE, so that a caller that can wait retries later. */
+  /** The error for a request that gets no replica. */
   whyNot(images = false): GridError {
-    const reasons = this.#failures();
-    const { name } = this.#args.model;
-    const forImages = images ? whyNoImages(this.#imageSupport, name) : null;
-    if (forImages !== null) return forImages;
-    const code = reasons !== '' && !this.#hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
-    return new GridError(code, `model ${name} cannot be served now: ${reasons || this.#whyNone()}`, {
-      fix: '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
-    });
+    const forImages = images ? whyNoImages(this.#imageSupport, this.#args.model.name) : null;
+    return forImages ?? noReplicaError(this.#situation, this.#hasRun);
+  }
+
+  get #situation(): PoolSituation {
+    const { model, serving } = this.#args;
+    const needsBytes = this.stored === null ? null : this.#needsBytes;
+    return { model: model.name, replicas: this.all, serving, needsBytes, hasQuarantine: this.quarantined.length > 0 };
   }
 
   /** @param waiting acquirers in the pool's queues */
@@ -443,55 +409,9 @@ export class Replicas {
 
   #failed(entry: Entry, reason: string): void {
     const { context } = this.#args;
-    const now = context.clock.now();
-    const crashed = entry.state === 'ready';
-    const before = now - entry.failedAt < LONG_LIFE_MS ? entry.crashes : 0;
-    entry.crashes = crashed ? before + 1 : 0;
-    entry.failedAt = now;
-    entry.retryMs = crashed ? Math.min(RETRY_MS, CRASH_RETRY_MS * 2 ** (entry.crashes - 1)) : RETRY_MS;
-    entry.reason = reason;
-    const again = isWanted(entry) && entry.retryMs < RETRY_MS;
-    entry.state = 'failed';
-    // A replica that crashes repeatedly is loaded only on demand.
-    if (!again) return;
+    if (!markFailed(entry, reason, context.clock.now())) return;
     context.after(entry.retryMs, () => {
       if (this.#all.get(entry.device) === entry && entry.state === 'failed' && !entry.draining) this.load(entry);
     });
   }
-
-  /** Why `loadOn` found no device. */
-  #whyNotOn(device: string | undefined): string {
-    if (device === undefined) return this.#failures() || this.#whyNone();
-    if (this.#args.serving.has(device)) return `${device} does not have its file, and the grid keeps no copy`;
-    return `${device} is not connected, or serves no models`;
-  }
-
-  #failures(): string {
-    return this.all.flatMap(({ device, reason }) => (reason === '' ? [] : [`${device}: ${reason}`])).join('; ');
-  }
-
-  #whyNone(): string {
-    const { serving } = this.#args;
-    if (serving.size > 0 && [...serving.values()].every(({ draining }) => draining))
-      return 'the devices that serve models are being drained, were paused by their owners or are too hot';
-    if (this.#all.size > 0) return this.quarantined.length > 0 ? 'no device that is not in quarantine has it ready' : 'no replica is ready';
-    if (this.stored === null) return 'no connected device offers it';
-    if (serving.size === 0) return 'no connected device serves models';
-    return `it needs about ${(this.#needsBytes / 1024 ** 3).toFixed(1)} GiB of memory, and no connected device has that`;
-  }
-}
-
-export function isComing({ state }: Pick<Entry, 'state'>): boolean {
-  return state === 'loading' || state === 'downloading';
-}
-
-/** A late replica is not worth waiting for, unless a second one is on its way too: then the machine is not the cause. */
-function awaitedOf(replicas: readonly Entry[], now: number): Entry[] {
-  const coming = replicas.filter(isComing);
-  return coming.length > 1 ? coming : coming.filter(({ arrival }) => !arrival.isLate(now));
-}
-
-/** Whether the replica is ready, and neither draining nor surplus. */
-function isWanted({ state, draining, retiring }: Entry): boolean {
-  return state === 'ready' && !draining && !retiring;
 }

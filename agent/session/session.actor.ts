@@ -1,18 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
 
-import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
-import type { AttemptProtocol, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
+import type { AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
-import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
-import type { JobRunner } from '#agent/drivers/driver.ts';
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
-import type { ModelsArgs } from '#agent/models/models.actor.ts';
-import type { ModelsProtocol, ModelsRef } from '#agent/models/models.protocol.ts';
+import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import {
   commandsOf,
   type AgentHello,
-  type Capabilities,
   type FromAgent,
   resultPatienceMs,
   type RunCommand,
@@ -21,59 +16,22 @@ import {
 import type { Fault } from '#contract/agent/attempt-report.ts';
 import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
 import { isDiskFull, isTooHot, isWantedBack, type Disturbance, type Vitals } from '#contract/agent/vitals.ts';
-import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
-import { defineActor, type ActorDefinition, type Settled } from '#runtime/actor/actor.ts';
-import type { KeyPair } from '#runtime/identity/keys.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
+import { defineActor, type Settled } from '#runtime/actor/actor.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
-import type { LinkClient, LinkClientOptions } from '#runtime/link/client.ts';
-import type { Log } from '#runtime/observe/log.ts';
 
 import { createDrain } from './drain.ts';
-import type { Epochs } from './epochs.ts';
-import type { Journal } from './journal.ts';
 import { tellModels } from './model-commands.ts';
 import { createOutbox } from './outbox.ts';
 import { createResultWriter } from './result-writer.ts';
+import type { SessionArgs } from './session-args.ts';
 import { SessionProtocol } from './session.protocol.ts';
 import { availabilityOf } from './vitals-log.ts';
 import { Way } from './way.ts';
 
-/** The link events that the session handles. */
-export type LinkEvents = Required<
-  Pick<LinkClientOptions<ToAgent, FromAgent>, 'onOpen' | 'onMessage' | 'onSuspended' | 'onRefused' | 'onRoom'>
->;
-
 /** The heartbeat interval while attempts are held, and otherwise. The grid's leases are several times as long. */
 const BEAT_MS = 1_000;
 const IDLE_BEAT_MS = 15_000;
-
-export interface SessionArgs {
-  readonly capabilities: Capabilities;
-  /** The vitals at the agent's start. */
-  readonly vitals: Vitals;
-  /** Reports later vitals, until the returned function is called. */
-  readonly watchVitals: (heard: (vitals: Vitals) => void) => () => void;
-  readonly readLoad: () => { readonly load: number; readonly memoryFreeBytes: number };
-  readonly key: KeyPair;
-  readonly gridUrl: () => string;
-  readonly epochs: Epochs;
-  readonly journal: Journal;
-  readonly runner: JobRunner;
-  readonly cacheFolder: string;
-  readonly bundles: BundleCache;
-  readonly workFolder: string;
-  /** Uploads a file with a presigned request. */
-  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;
-  readonly log: Log;
-  readonly attempt: ActorDefinition<typeof AttemptProtocol, AttemptArgs>;
-  readonly models: ActorDefinition<typeof ModelsProtocol, ModelsArgs>;
-  readonly modelArgs: Omit<ModelsArgs, 'send' | 'logs' | 'isInUse'>;
-  readonly openLink: (events: LinkEvents, hello: () => AgentHello) => LinkClient<FromAgent>;
-  /** Called when the grid has refused this device permanently. */
-  readonly onRefused: (reason: string) => void;
-  readonly onState: (connected: boolean) => void;
-  readonly onUpdate?: (order: Extract<ToAgent, { type: 'update' | 'restart' }>, report: (message: FromAgent) => void) => void;
-}
 
 /** Reports that may wait for room in the link's window. Those of models are exempt. */
 const MAX_WAITING = 65_536;

@@ -4,7 +4,7 @@ import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
-import type { AgentUpdates } from '#agent/agent.ts';
+import type { AgentUpdates } from '#agent/agent-options.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { engineFolder, ENGINES, isEngineInstalled } from '#agent/engines/engines.ts';
 import { type Machine, readMachine, releaseFolder, writeMachine } from '#agent/machine/machine-file.ts';

@@ -1,0 +1,73 @@
+import type { DeviceRef } from '#actors/device/device.protocol.ts';
+
+import type { Arrival } from './arrival.ts';
+import type { ServingDevice } from './model-pool.protocol.ts';
+import { RETRY_MS, type Replica } from './model-pool.state.ts';
+import { WarmPrompts } from './warm-prompts.ts';
+
+/** The delay before a replica whose host crashed is reloaded. It doubles with each crash, and resets after a long run. */
+const CRASH_RETRY_MS = 250;
+const LONG_LIFE_MS = 600_000;
+
+/** The assumed sequences of a replica that reports no number. */
+const USUAL_WARM = 16;
+
+export type Entry = Replica & {
+  readonly ref: DeviceRef;
+  warm: WarmPrompts;
+  /** The parallel sequences that its agent reported when it became ready. */
+  sequences?: number | undefined;
+  cpuBytes?: number | undefined;
+  /** The progress of its last load. */
+  arrival: Arrival;
+  /** The bytes of the file that it has downloaded or loaded, as last reported. */
+  doneBytes?: number | undefined;
+  /** The device reports that it has the file, so it needs no download. */
+  hasFile: boolean;
+  crashes: number;
+  usedAt: number;
+  /** It is drained only until its machine has cooled down. */
+  coolsDown: boolean;
+};
+
+/** A replica that is not loaded. `serving` is undefined for a device that has not reported its condition. */
+export function newEntry(
+  { device, ref, capacity = USUAL_WARM }: Pick<Entry, 'device' | 'ref'> & { readonly capacity?: number | undefined },
+  serving: ServingDevice | undefined,
+  arrival: Arrival,
+): Entry {
+  const { draining = false, avoided = false, coolsDown = false } = serving ?? {};
+  return {
+    device, ref, capacity, state: 'offered', memoryBytes: 0, engine: null, active: 0, failedAt: 0, retryMs: RETRY_MS, reason: '', draining,
+    avoided, coolsDown, retiring: false, crashes: 0, usedAt: 0, hasFile: false, arrival,
+    warm: new WarmPrompts(Number.isFinite(capacity) ? capacity : USUAL_WARM),
+  }; // prettier-ignore
+}
+
+/** Marks a replica as failed. Returns whether to reload it after `retryMs`; one that crashes repeatedly is loaded only on demand. */
+export function markFailed(entry: Entry, reason: string, now: number): boolean {
+  const crashed = entry.state === 'ready';
+  const before = now - entry.failedAt < LONG_LIFE_MS ? entry.crashes : 0;
+  entry.crashes = crashed ? before + 1 : 0;
+  entry.failedAt = now;
+  entry.retryMs = crashed ? Math.min(RETRY_MS, CRASH_RETRY_MS * 2 ** (entry.crashes - 1)) : RETRY_MS;
+  entry.reason = reason;
+  const again = isWanted(entry) && entry.retryMs < RETRY_MS;
+  entry.state = 'failed';
+  return again;
+}
+
+export function isComing({ state }: Pick<Entry, 'state'>): boolean {
+  return state === 'loading' || state === 'downloading';
+}
+
+/** A late replica is not worth waiting for, unless a second one is on its way too: then the machine is not the cause. */
+export function awaitedOf(replicas: readonly Entry[], now: number): Entry[] {
+  const coming = replicas.filter(isComing);
+  return coming.length > 1 ? coming : coming.filter(({ arrival }) => !arrival.isLate(now));
+}
+
+/** Whether the replica is ready, and neither draining nor surplus. */
+export function isWanted({ state, draining, retiring }: Entry): boolean {
+  return state === 'ready' && !draining && !retiring;
+}

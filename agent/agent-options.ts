@@ -1,0 +1,74 @@
+import type { Transfer } from '#agent/bundle/transfer.ts';
+import type { GpuWish } from '#agent/inference/gpu-plan.ts';
+import type { FromAgent } from '#contract/agent/agent-link.ts';
+import type { Installation, RestartMessage, UpdateMessage } from '#contract/agent/agent-update.ts';
+import type { RunnableKind } from '#contract/jobs/requirements.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import type { Log } from '#runtime/observe/log.ts';
+
+/** How an agent that the join line installed handles updates. */
+export interface AgentUpdates {
+  readonly installation: Installation;
+  receive(order: UpdateMessage | RestartMessage, report: (message: FromAgent) => void, transfer: Omit<Transfer, 'signal'>): void;
+}
+
+export interface AgentOptions {
+  readonly stateFolder: string;
+  /** The grid's URL. It is required at the first start, and remembered afterwards. */
+  readonly url: string | undefined;
+  /** Addresses of other coordinators of the same grid. */
+  readonly more?: readonly string[];
+  /** Pins the grid's TLS certificate; remembered like the address. `none` forgets a remembered pin. */
+  readonly pin?: string | undefined;
+  /** Enrolment token; needed at the first start only. */
+  readonly token: string | undefined;
+  readonly name: string | undefined;
+  readonly slots: number | undefined;
+  /** The job kinds to accept; undefined for all that this machine supports. */
+  readonly jobs?: readonly RunnableKind[] | undefined;
+  /** The machine's site, for jobs with site constraints. */
+  readonly site?: string | undefined;
+  /** GGUF files, or folders of them, to offer. */
+  readonly models: readonly string[];
+  /** The GPUs that models may use: all suitable ones, none, or those with these indices. */
+  readonly gpu?: GpuWish;
+  /** Accept CUDA and Metal kernels. */
+  readonly nativeKernels?: boolean;
+  /** A llama-server program that runs model files instead of the built-in engine. */
+  readonly llamaServer?: string | undefined;
+  /** Addresses, up to and with `/v1`, of OpenAI-compatible servers whose models are offered too. */
+  readonly upstreams?: readonly string[];
+  readonly upstreamKey?: string | undefined;
+  /** Disk space for model files from the grid; with 0, none are downloaded. */
+  readonly modelsDiskBytes: number;
+  /** Disk space for cached bundles of jobs. */
+  readonly bundlesDiskBytes?: number | undefined;
+  /** The context size of `models`; undefined to fit it to this machine. */
+  readonly contextSize: number | undefined;
+  /** Undefined: `DEFAULT_SEQUENCES`, or fewer for a model whose default context would not fit otherwise. */
+  readonly sequences: number | undefined;
+  /** CPU threads per model; undefined for the default. */
+  readonly threads?: number | undefined;
+  readonly version: string;
+  readonly updates?: AgentUpdates | undefined;
+  /** Ask the grid for no work. */
+  readonly checkOnly?: boolean;
+  /** Replace the key of this machine before it connects. */
+  readonly newKey?: boolean;
+  /** Accept work even while the machine's user is present. */
+  readonly whileInUse?: boolean;
+  /** The machine serves only the grid. This implies `whileInUse`, and models run at normal priority. */
+  readonly dedicated?: boolean;
+  readonly log: Log;
+  /** The clock and scheduler; default: the real ones. */
+  readonly host?: Host;
+  /** Installs bubblewrap on a Linux machine that has none, and returns its path. */
+  readonly bringBubblewrap?: () => string | undefined;
+  /** The root of /sys; tests pass a fake tree. */
+  readonly systemRoot?: string | undefined;
+  /** `onRefused`: the grid refused this device permanently. `onState`: the link opened or was lost. */
+  readonly onRefused: (reason: string) => void;
+  readonly onState: (connected: boolean) => void;
+  /** Called once if the actors fail permanently. The caller should exit the process, so that its service manager restarts it. */
+  readonly onFailed: (error: unknown) => void;
+}

@@ -1,0 +1,62 @@
+import { hostname } from 'node:os';
+
+import { enrol, readMembership, writeMembership, type Membership } from '#agent/session/enrol.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { KeyPair } from '#runtime/identity/keys.ts';
+import { pinOrigins } from '#runtime/net/pinned.ts';
+
+import type { AgentOptions } from './agent-options.ts';
+
+/** Rotates through the coordinators, starting with the one that last responded. */
+export function coordinatorsOf({ url, more = [] }: Membership): { current(): string; next(): URL; keep(): void } {
+  const all = [url, ...more];
+  let at = 0;
+  let tried = -1;
+  return {
+    current: () => all[at] ?? url,
+    next() {
+      // The first try after a disconnect goes to the same coordinator.
+      tried = tried < 0 ? at : (tried + 1) % all.length;
+      const address = new URL('/agent', all[tried] ?? url);
+      address.protocol = address.protocol === 'https:' ? 'wss:' : 'ws:';
+      return address;
+    },
+    keep() {
+      at = Math.max(tried, 0);
+      tried = -1;
+    },
+  };
+}
+
+export async function saveAddress(folder: string, current: Membership): Promise<void> {
+  if (JSON.stringify(current) !== JSON.stringify(await readMembership(folder))) await writeMembership(folder, current);
+}
+
+/**
+ * The stored membership with the given address, or a new one from the token. A check saves the address only once it has connected there, so
+ * that a wrong one does not disconnect a working service.
+ */
+export async function join(folder: string, key: KeyPair, options: AgentOptions): Promise<Membership> {
+  const { url, more = [], pin: givenPin, token, name } = options;
+  const known = await readMembership(folder);
+  const pin = givenPin === 'none' ? undefined : (givenPin ?? known?.pin);
+  if (known !== null) {
+    const current = { ...known, ...(url !== undefined && { url, more: more.length > 0 ? [...more] : undefined }), pin };
+    pinOrigins([current.url, ...(current.more ?? [])], pin);
+    if (options.checkOnly !== true) await saveAddress(folder, current);
+    return current;
+  }
+  if (url === undefined)
+    throw new GridError('BAD_URL', 'this machine belongs to no grid yet', {
+      path: '--url',
+      fix: 'give the address of the grid: --url http://HOST:7070',
+    });
+  if (token === undefined) {
+    throw new GridError('BAD_TOKEN', 'this machine is not enrolled yet', {
+      path: '--token',
+      fix: 'create a token with `corpgrid tokens create` and pass it with --token',
+    });
+  }
+  pinOrigins([url, ...more], pin);
+  return enrol({ url, more, pin, token, name: name ?? hostname(), key, folder });
+}

@@ -1,0 +1,115 @@
+import { createHash } from 'node:crypto';
+import { access, constants, readdir, stat } from 'node:fs/promises';
+import path from 'node:path';
+
+import { defaultUseOf } from '#contract/gguf/default-context.ts';
+import type { StartEngine } from '#agent/inference/engine.ts';
+import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
+import { inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
+import { upstreamModels } from '#agent/inference/upstream/upstream-models.ts';
+import { upstream } from '#agent/inference/upstream/upstream.ts';
+import type { OfferedModel, OfferedUpstream } from '#agent/models/offered-model.ts';
+import { isProjectorName, withProjectors } from '#agent/models/own-projectors.ts';
+import { memoryBytes } from '#agent/telemetry/memory.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { AgentOptions } from './agent-options.ts';
+
+type UnsizedModel = Omit<OfferedModel, 'contextSize' | 'sequences'>;
+
+/** Gives a model of this machine the context of the options, or one that fits the machine. */
+export function sized(model: UnsizedModel, gpus: Capabilities['gpus'], { contextSize, sequences }: AgentOptions): OfferedModel {
+  if (contextSize !== undefined) return { ...model, contextSize };
+  const gpuBytes = gpus.reduce((sum, gpu) => sum + (gpu.engine === undefined || gpu.unified === true ? 0 : gpu.memoryBytes), 0);
+  return { ...model, ...defaultUseOf(model.file.header, [{ memoryBytes: memoryBytes(), gpuBytes }], { sequences }) };
+}
+
+export async function readModels({ models, llamaServer: program, log }: AgentOptions): Promise<UnsizedModel[]> {
+  const offered: UnsizedModel[] = [];
+  const projectors: string[] = [];
+  for (const given of models) {
+    for (const file of await ggufFiles(given)) {
+      if (isProjectorName(file)) {
+        projectors.push(file);
+        continue;
+      }
+      const inspected = await inspectModelFile(file);
+      const name = path.basename(file, '.gguf');
+      log.info({ model: name, bytes: inspected.size }, 'model offered');
+      offered.push({ name, file: inspected });
+    }
+  }
+  if (program !== undefined) return withProjectors(offered, projectors, log);
+  if (projectors.length > 0) log.warn({ projectors }, 'projectors not used: only an agent with --llama-server reads images');
+  return offered;
+}
+
+/** Listed for an upstream that does not report its context. The upstream enforces its own limit. */
+const UPSTREAM_CONTEXT = 32_768;
+
+export async function readUpstreams(
+  { upstreams = [], upstreamKey, contextSize = UPSTREAM_CONTEXT, log }: AgentOptions,
+  host: Host,
+): Promise<OfferedUpstream[]> {
+  const offered: OfferedUpstream[] = [];
+  for (const url of upstreams) {
+    const listed = await upstreamModels(url, upstreamKey).catch((cause: unknown) => {
+      throw new GridError('BAD_CONFIGURATION', `the upstream ${url} does not list its models: ${messageOf(cause)}`, {
+        path: '--upstream',
+        fix: 'give the base URL (ending in /v1) of a running server, and its API key in CORPGRID_UPSTREAM_KEY',
+        cause,
+      });
+    });
+    for (const { id, ...traits } of listed) {
+      log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'model of an upstream offered');
+      const sha256 = createHash('sha256').update(`upstream:${id}`).digest('hex');
+      const engine = upstream({ host, url, key: upstreamKey, model: id, traits });
+      // Drop the publisher's prefix before a slash.
+      offered.push({
+        name: (id.split('/').at(-1) ?? id).slice(0, 120),
+        file: { sha256, size: 1 },
+        contextSize: traits.contextSize ?? contextSize,
+        takesImages: traits.takesImages,
+        engine,
+      });
+    }
+  }
+  return offered;
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Undefined if the built-in engine runs the model files. */
+export async function engineOf(
+  { llamaServer: program, dedicated: isDedicated = false }: AgentOptions,
+  host: Host,
+  mayBeUsed: boolean,
+): Promise<((file: ModelFile) => StartEngine) | undefined> {
+  if (program === undefined) return undefined;
+  await access(program, constants.X_OK).catch(() => {
+    throw new GridError('BAD_CONFIGURATION', `there is no program ${program}`, {
+      path: '--llama-server',
+      fix: 'give the path of a llama-server, or leave the option out',
+    });
+  });
+  return (file) => llamaServer({ host, program, file, isDedicated, mayBeUsed });
+}
+
+async function ggufFiles(given: string): Promise<string[]> {
+  const there = await stat(given).catch(() => null);
+  if (there === null)
+    throw new GridError('BAD_CONFIGURATION', `there is no model file or folder ${given}`, {
+      path: '--models',
+      fix: 'give a .gguf file or a folder that contains such files',
+    });
+  if (!there.isDirectory()) return [given];
+  const names = await readdir(given);
+  return names
+    .filter((n) => n.endsWith('.gguf'))
+    .sort()
+    .map((n) => path.join(given, n));
+}

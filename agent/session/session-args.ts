@@ -1,0 +1,49 @@
+import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
+import type { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
+import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import type { JobRunner } from '#agent/drivers/driver.ts';
+import type { ModelsArgs } from '#agent/models/models.actor.ts';
+import type { ModelsProtocol } from '#agent/models/models.protocol.ts';
+import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import type { SignedRequest } from '#contract/primitives.ts';
+import type { ActorDefinition } from '#runtime/actor/actor.ts';
+import type { KeyPair } from '#runtime/identity/keys.ts';
+import type { LinkClient, LinkClientOptions } from '#runtime/link/client.ts';
+import type { Log } from '#runtime/observe/log.ts';
+
+import type { Epochs } from './epochs.ts';
+import type { Journal } from './journal.ts';
+
+/** The link events that the session handles. */
+export type LinkEvents = Required<
+  Pick<LinkClientOptions<ToAgent, FromAgent>, 'onOpen' | 'onMessage' | 'onSuspended' | 'onRefused' | 'onRoom'>
+>;
+
+export interface SessionArgs {
+  readonly capabilities: Capabilities;
+  /** The vitals at the agent's start. */
+  readonly vitals: Vitals;
+  /** Reports later vitals, until the returned function is called. */
+  readonly watchVitals: (heard: (vitals: Vitals) => void) => () => void;
+  readonly readLoad: () => { readonly load: number; readonly memoryFreeBytes: number };
+  readonly key: KeyPair;
+  readonly gridUrl: () => string;
+  readonly epochs: Epochs;
+  readonly journal: Journal;
+  readonly runner: JobRunner;
+  readonly cacheFolder: string;
+  readonly bundles: BundleCache;
+  readonly workFolder: string;
+  /** Uploads a file with a presigned request. */
+  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;
+  readonly log: Log;
+  readonly attempt: ActorDefinition<typeof AttemptProtocol, AttemptArgs>;
+  readonly models: ActorDefinition<typeof ModelsProtocol, ModelsArgs>;
+  readonly modelArgs: Omit<ModelsArgs, 'send' | 'logs' | 'isInUse'>;
+  readonly openLink: (events: LinkEvents, hello: () => AgentHello) => LinkClient<FromAgent>;
+  /** Called when the grid has refused this device permanently. */
+  readonly onRefused: (reason: string) => void;
+  readonly onState: (connected: boolean) => void;
+  readonly onUpdate?: (order: Extract<ToAgent, { type: 'update' | 'restart' }>, report: (message: FromAgent) => void) => void;
+}
