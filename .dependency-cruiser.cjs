@@ -105,7 +105,10 @@ const rules = [
     from: { path: '^agent/' },
     to: {
       path: '^runtime/',
-      pathNot: ['^runtime/(actor|files|link|identity|net|observe|os|programs|release)/', '^runtime/(host|errors|map-bounded)\\.ts$'],
+      pathNot: [
+        '^runtime/(actor|environments|files|link|identity|net|observe|os|programs|release)/',
+        '^runtime/(host|errors|map-bounded)\\.ts$',
+      ],
     },
   },
   {

@@ -8,7 +8,7 @@ const BODY_BYTES = 1_024;
 
 function bytesOf({ input, args, process }: RunCommand): number {
   const texts = process === undefined ? args : [args, process.argv ?? [], process.outputs ?? [], ...Object.entries(process.env)].flat();
-  const bodies = 1 + input.length + (process === undefined ? 0 : 1 + process.bundles.length);
+  const bodies = 1 + input.length + (process === undefined ? 0 : 2 + process.bundles.length);
   const inline = input.reduce((sum, { bytes }) => sum + (bytes?.length ?? 0), 0);
   return BODY_BYTES * bodies + inline + texts.reduce((sum, text) => sum + 3 * text.length, 0);
 }

@@ -13,6 +13,7 @@ import { emptyTally } from '#store/job-tally.ts';
 import { partitionOf } from '#store/partition.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 
+import { checkEnvironment } from './check-environment.ts';
 import { checkModules } from './check-module.ts';
 import { inheritableShards } from './inheritance.ts';
 import { outputCount, specAgain } from './job-needs.ts';
@@ -137,6 +138,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(sent), clock.wall());
     const spec = await checkModules(sent, objects);
     await checkShardValues(spec, objects);
+    await checkEnvironment(spec.builtEnvironment, objects);
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const { created, job } = await store.createJob(

@@ -90,6 +90,7 @@ export const jobActor = defineActor({
         needsProcessTree(job.row.spec),
         kernelNeedsOf(job.row.spec),
         systemsOf(job.row.spec),
+        job.row.spec.builtEnvironment,
       ),
     );
     const isTrusted = (device: string): boolean => trust.memberOf(device)?.trusted === true;

@@ -157,6 +157,7 @@ export function makeManifest(job: JobRow, { root, plain }: Sealed, epoch: number
     tenant: job.tenant,
     module: programOf(job.spec).sha256,
     mergeModule: job.spec.merge?.module.sha256 ?? null,
+    ...(job.spec.builtEnvironment && { environment: job.spec.builtEnvironment.id }),
     spec: specDigestOf(job.spec, sha256),
     shards: shardCount(job.spec),
     quorum: quorumOf(job.spec),

@@ -23,13 +23,20 @@ export async function rowBody(spec: JobSpec, { data }: TableRow, address: Addres
 }
 
 /** How one map shard of a process job runs. `row` is its row if the job has a table. */
-export async function processOrderOf(spec: JobSpec, index: number, row: TableRow | null, address: Address): Promise<ProcessOrder> {
-  const { shards, bundles = [], okExitCodes = [0], resources = {} } = spec;
+export async function processOrderOf(
+  spec: JobSpec,
+  index: number,
+  row: TableRow | null,
+  address: Address,
+  tenant: string,
+): Promise<ProcessOrder> {
+  const { shards, bundles = [], builtEnvironment: built, okExitCodes = [0], resources = {} } = spec;
   const { argv, env, outputs } = shardCommandOf(spec, index, row);
   const order: ProcessOrder = {
     ...(spec.run !== undefined && { argv }),
     env,
     bundles: await Promise.all(bundles.map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),
+    ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(outputs && { outputs }),
     okExitCodes,
     cores: resources.cores ?? 1,

@@ -186,7 +186,7 @@ export async function runCommand(job: JobRow, lease: Lease, outputs: readonly Ob
     inputDigest: digest,
     limits: spec.limits,
     ...(spec.kernel && { kernel: isMerge ? mergeLaunch(spec.kernel, spec.merge?.kernel) : spec.kernel }),
-    ...(spec.kind === 'process' && { process: await processOrderOf(template, index, row, address) }),
+    ...(spec.kind === 'process' && { process: await processOrderOf(template, index, row, address, job.tenant) }),
     through: throughOf(spec),
   };
 }

@@ -1,3 +1,4 @@
+import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { classByOf, continuesOnFailure, needsDistinctOwners, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
 import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
@@ -29,6 +30,7 @@ export interface Demand {
   readonly attempts: number;
   readonly needsDistinctOwners: boolean;
   readonly needsProcessTree: boolean;
+  readonly environment: Pick<BuiltEnvironment, 'id' | 'layout'> | undefined;
   /** Null unless the job is a kernel. */
   readonly kernel: KernelNeeds | null;
   readonly continuesOnFailure: boolean;
@@ -39,8 +41,8 @@ export interface Demand {
 const ANYWHERE: Constraints = Constraints.parse({});
 
 function constraintsOf(spec: JobSpec): Constraints {
-  const { constraints = ANYWHERE } = spec;
-  return spec.kind === 'process' ? { ...constraints, os: systemsOf(spec) } : constraints;
+  const { constraints = ANYWHERE, builtEnvironment: built } = spec;
+  return spec.kind === 'process' ? { ...constraints, os: systemsOf(spec), ...(built && { arch: [archOf(built.platform)] }) } : constraints;
 }
 
 /** The default is one core. The memory is at least the job's memory limit, because its module may grow to that. */
@@ -62,6 +64,7 @@ export function demandOf(spec: JobSpec): Demand {
     attempts: quorumOf(spec),
     needsDistinctOwners: needsDistinctOwners(spec),
     needsProcessTree: needsProcessTree(spec),
+    environment: spec.builtEnvironment,
     kernel: kernelNeedsOf(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,

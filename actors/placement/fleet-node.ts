@@ -1,5 +1,6 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
+import { type EnvironmentLayout, layoutsOf } from '#contract/environments/built-environment.ts';
 import { type KernelSupport, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
 import { type KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
@@ -43,6 +44,8 @@ export interface FleetNode {
   readonly arch: Capabilities['arch'];
   readonly kinds: readonly JobKind[];
   readonly hasProcessTree: boolean;
+  /** The layouts of environments that it can mount. */
+  readonly layouts: readonly EnvironmentLayout[];
   readonly kernels: KernelSupport;
   readonly site: string | null;
   readonly sandboxRank: number;
@@ -87,6 +90,7 @@ export function fleetNode({ device, capabilities: c, vitals, draining = false }:
     arch: c.arch,
     kinds: c.kinds,
     hasProcessTree: c.features?.includes(PROCESS_TREE) === true,
+    layouts: layoutsOf(c.features),
     kernels,
     site: c.site ?? null,
     sandboxRank: rankOf(c.sandbox),

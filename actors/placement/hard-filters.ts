@@ -30,6 +30,7 @@ export function standingBlock(node: FleetNode, demand: Demand, standing: Standin
   if (kernelReason !== null) return kernelReason;
   if (c.os !== undefined && !c.os.includes(node.os)) return 'os';
   if (c.arch !== undefined && !c.arch.includes(node.arch)) return 'arch';
+  if (demand.environment !== undefined && !node.layouts.includes(demand.environment.layout)) return 'environment';
   if (c.sites !== undefined && (node.site === null || !c.sites.includes(node.site))) return 'site';
   if (c.excludeDevices?.includes(node.device) === true) return 'excluded';
   if (node.sandboxRank < demand.sandboxRank) return 'sandbox';

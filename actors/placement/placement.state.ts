@@ -1,5 +1,6 @@
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
+import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 import type { RemainingQuota } from '#store/quota.ts';
 import type { Assignment, Candidate, Draw, Lease } from '#store/claims.ts';
 
@@ -364,7 +365,12 @@ export class PlacementBook {
   /** Returns false if no machine was found for the shard's first attempt. */
   #placeShard({ candidate, job, bars }: Wish, nodes: readonly FleetNode[], out: Assignment[], random: () => number): boolean {
     const { demand } = job;
-    const tasteOf = (node: FleetNode): Taste => ({ credibility: this.standings.credibility(node, demand), coresPerGpu: this.#coresPerGpu });
+    const environment = demand.environment && cacheKeyOf(job.tenant, demand.environment.id);
+    const tasteOf = (node: FleetNode): Taste => ({
+      credibility: this.standings.credibility(node, demand),
+      coresPerGpu: this.#coresPerGpu,
+      environment,
+    });
     const isNew = candidate.barred.length === 0 && candidate.again !== true;
     for (let n = 0; n < candidate.wanted; n++) {
       if (this.tenants.isOverQuota(job)) return n > 0;

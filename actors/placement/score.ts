@@ -7,6 +7,8 @@ export interface Taste {
   readonly credibility: number;
   /** A moving average of the cores that GPU attempts request per GPU. */
   readonly coresPerGpu: number;
+  /** The cache key of the job's environment, if it has one. */
+  readonly environment?: string | undefined;
 }
 
 /** The prior that the quorum assumes for a new device. */
@@ -19,6 +21,7 @@ export const NEW_DEVICE_CREDIBILITY = 0.8;
  * |---|---|---|
  * | credibility of the device for the app | 4 | a vote of a trusted device needs no second one |
  * | near the data (site) | 2 | less data to transfer |
+ * | has the job's environment | 2 | no download before the start |
  * | free share of its slots, when no GPU is asked for | 1 | spread: less work is lost with a machine |
  * | idle processor | 1 | others on the machine, and attempts that share it, are not slowed down |
  * | cool | 1/2 | a hot machine throttles, then suspends its work |
@@ -33,6 +36,7 @@ export function score(node: FleetNode, demand: Demand, taste: Taste): number {
   const idle = 1 - Math.min(1, node.load);
   const cool = vitals.celsius === null ? 0.5 : Math.min(1, Math.max(0, (constraints.maxCelsius - vitals.celsius) / 50));
   let value = 4 * taste.credibility + 2 * near + idle + 0.5 * cool;
+  if (taste.environment !== undefined && vitals.environments?.includes(taste.environment) === true) value += 2;
   if (vitals.power === 'mains') value += 0.5;
   if (vitals.owner === 'away' || vitals.owner === 'unwatched') value += 0.5;
   if (gpus === 0) value += node.slots === 0 ? 0 : node.freeSlots / node.slots;

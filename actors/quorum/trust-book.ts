@@ -1,4 +1,5 @@
 import { takesShards } from '#contract/agent/agent-link.ts';
+import { type BuiltEnvironment, canMount } from '#contract/environments/built-environment.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
 import { kernelBlock, type KernelNeeds, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
@@ -17,6 +18,7 @@ const ROSTER_MS = 5_000;
 /** The same for the devices' reputation for one module. */
 const STANDINGS_MS = 1_000;
 
+type EnvironmentNeeds = Pick<BuiltEnvironment, 'platform' | 'layout'>;
 type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities'>;
 
 /**
@@ -25,7 +27,14 @@ type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabi
  */
 export interface TrustBook {
   /** The reputation page of a module of this kind, refreshed if it is stale. */
-  page(app: string, kind: JobKind, needsProcessTree?: boolean, kernel?: KernelNeeds | null, systems?: JobSystems): Promise<AppTrust>;
+  page(
+    app: string,
+    kind: JobKind,
+    needsProcessTree?: boolean,
+    kernel?: KernelNeeds | null,
+    systems?: JobSystems,
+    environment?: EnvironmentNeeds,
+  ): Promise<AppTrust>;
   /** Reads the devices again if the cache is stale. */
   refresh(): Promise<void>;
 }
@@ -105,9 +114,10 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
     needsProcessTree: boolean,
     kernel: KernelNeeds | null,
     systems: JobSystems,
+    environment: EnvironmentNeeds | undefined,
   ): Promise<AppTrust> {
     await refresh();
-    const page = new Page(app, kind, needsProcessTree, kernel, systems);
+    const page = new Page(app, kind, needsProcessTree, kernel, systems, environment);
     await page.reload();
     return page;
   }
@@ -125,8 +135,17 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
     readonly #needsProcessTree: boolean;
     readonly #kernel: KernelNeeds | null;
     readonly #systems: JobSystems;
+    readonly #environment: EnvironmentNeeds | undefined;
 
-    constructor(app: string, kind: JobKind, needsProcessTree: boolean, kernel: KernelNeeds | null, systems: JobSystems) {
+    constructor(
+      app: string,
+      kind: JobKind,
+      needsProcessTree: boolean,
+      kernel: KernelNeeds | null,
+      systems: JobSystems,
+      environment?: EnvironmentNeeds,
+    ) {
+      this.#environment = environment;
       this.#needsProcessTree = needsProcessTree;
       this.#kernel = kernel;
       this.#systems = systems;
@@ -242,6 +261,7 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
 
     #takesShards({ id, state, capabilities }: Member): boolean {
       if (capabilities !== null && this.#systems?.some((os) => os === capabilities.os) === false) return false;
+      if (capabilities !== null && this.#environment !== undefined && !canMount(capabilities, this.#environment)) return false;
       if (this.#kernel !== null && capabilities !== null && kernelBlock(this.#kernel, kernelSupportOf(capabilities.features)) !== null)
         return false;
       return state !== 'revoked' && takesShards(capabilities, this.kind) && !(this.#needsProcessTree && processTrees.get(id) === false);
@@ -265,16 +285,16 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
 
   return {
     refresh,
-    async page(app, kind, needsProcessTree = false, kernel = null, systems) {
+    async page(app, kind, needsProcessTree = false, kernel = null, systems, environment) {
       // The same module can be run by jobs that different devices can take.
-      const key = JSON.stringify([app, needsProcessTree, kernel, systems]);
+      const key = JSON.stringify([app, needsProcessTree, kernel, systems, environment?.platform, environment?.layout]);
       const known = await pages.get(key);
       if (known !== undefined) {
         // Machines may have joined since the last job of this module.
         await Promise.all([refresh(), known.refresh()]);
         return known;
       }
-      const page = pages.get(key) ?? open(app, kind, needsProcessTree, kernel, systems);
+      const page = pages.get(key) ?? open(app, kind, needsProcessTree, kernel, systems, environment);
       pages.set(key, page);
       // A failed read must not stay in the cache.
       page.catch(() => pages.delete(key));

@@ -106,10 +106,13 @@ export function verifyCommand(program: Command): void {
       const tools = { sha256, verify, ...(gridKey === undefined ? {} : { gridKey }), ...(formerKeys === undefined ? {} : { formerKeys }) };
       const inHand = await readInHand(options);
       const verdicts: ReceiptVerdict[] = [];
+      const environments = new Set<string>();
       let shards: number | undefined;
       for await (const receipt of readReceipts(isFolder ? receiptsIn(given) : given)) {
-        shards ??= Receipt.safeParse(receipt).data?.manifest.shards;
+        const manifest = Receipt.safeParse(receipt).data?.manifest;
+        shards ??= manifest?.shards;
         const verdict = isAnswerReceipt(receipt) ? verifyAnswerReceipt(receipt, tools, inHand) : verifyReceipt(receipt, tools);
+        if (verdict.ok && manifest?.environment !== undefined) environments.add(manifest.environment);
         const output = (await files?.output(receipt)) ?? null;
         verdicts.push(output === null ? verdict : { ...verdict, ok: verdict.ok && output.ok, checks: [...verdict.checks, output] });
       }
@@ -127,11 +130,20 @@ export function verifyCommand(program: Command): void {
         );
       }
       if (options.json) {
-        sayJson({ receipts: verdicts.length, valid: verdicts.length - bad, invalid: bad, unproven, warnings, verdicts });
+        sayJson({
+          receipts: verdicts.length,
+          valid: verdicts.length - bad,
+          invalid: bad,
+          unproven,
+          warnings,
+          ...(environments.size > 0 && { environments: [...environments] }),
+          verdicts,
+        });
       } else {
         sayFailures(verdicts);
         for (const warning of warnings) say(`warning: ${warning}`);
         for (const name of unproven) say(`${name}: no receipt proves this file`);
+        for (const id of environments) say(`environment: ${id}`);
         const outputs = isFolder && bad === 0 && unproven.length === 0 ? `, and each proves its output in ${given}` : '';
         say(`${verdicts.length - bad} of ${verdicts.length} receipts are valid${outputs}`);
       }

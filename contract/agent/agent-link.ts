@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { EnvironmentOrder } from '../environments/built-environment.ts';
 import { AdapterPart } from '../inference/adapted-model.ts';
 import {
   ComputeMessage,
@@ -148,6 +149,8 @@ const ProcessOrder = z.strictObject({
   env: z.record(z.string(), z.string()),
   /** File sets that all shards of the job share. */
   bundles: z.array(z.strictObject({ body: Body, readOnly: z.boolean() })).max(MAX_BUNDLES),
+  /** For agents with the feature of its layout. */
+  environment: EnvironmentOrder.optional(),
   /** The shard's own input: one file, or a file set. */
   file: z.strictObject({ path: z.string(), executable: z.boolean(), body: Body }).optional(),
   fileSet: Body.optional(),

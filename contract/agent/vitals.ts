@@ -4,6 +4,8 @@ import { z } from 'zod';
 export const Pause = z.object({ until: z.number().int().nonnegative().nullable() });
 export type Pause = z.infer<typeof Pause>;
 
+export const MAX_REPORTED_ENVIRONMENTS = 64;
+
 /** A machine's telemetry, as its agent last read it. An unknown reading is reported as unknown, never as 0 or as healthy. */
 export const Vitals = z.object({
   /** A machine without any battery is on mains. One whose power state cannot be read is not: it is `unknown`. */
@@ -22,6 +24,8 @@ export const Vitals = z.object({
   gpuWatts: z.array(z.number().nonnegative().nullable()).max(64).optional(),
   /** Absent unless paused. During a pause `owner` is `present`, for coordinators that do not know this field. */
   paused: Pause.optional(),
+  /** The cache keys of the environments that the machine used last; absent if it has none. */
+  environments: z.array(z.string().max(32)).max(MAX_REPORTED_ENVIRONMENTS).optional(),
 });
 export type Vitals = z.infer<typeof Vitals>;
 

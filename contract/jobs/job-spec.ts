@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { archOf, BuiltEnvironment } from '../environments/built-environment.ts';
 import { unlastingText } from '../lasting-text.ts';
 import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef } from '../primitives.ts';
 import { Comparator } from './comparator.ts';
@@ -158,7 +159,7 @@ function fitsWasmMemory({ limits }: KindFields, refuse: Refuse): void {
   if (limits.memoryMiB > MAX_MODULE_MIB) refuse(['limits', 'memoryMiB'], `a WebAssembly module has at most ${MAX_MODULE_MIB}`);
 }
 
-const PROCESS_FIELDS = ['run', 'env', 'outputs', 'okExitCodes', 'bundles', 'workdir', 'inputs'] as const;
+const PROCESS_FIELDS = ['builtEnvironment', 'run', 'env', 'outputs', 'okExitCodes', 'bundles', 'workdir', 'inputs'] as const;
 
 /** The paths of the settings that only the process-tree sandbox supports. */
 function processSettingsOf(fields: KindFields): string[][] {
@@ -217,6 +218,8 @@ const Fields = z.strictObject({
   run: Run.optional(),
   env: Env.optional(),
   bundles: z.array(Bundle).min(1).max(MAX_BUNDLES).optional(),
+  /** Mounted read-only in every shard's sandbox. */
+  builtEnvironment: BuiltEnvironment.optional(),
   /** With these, a shard's result is the file set of the matching files. Without them it is the standard output. */
   outputs: OutputPatterns.optional(),
   /** Default: 0. */
@@ -264,6 +267,13 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
   }
   const uncacheable = cacheProblem(spec);
   if (uncacheable !== null) context.addIssue({ code: 'custom', path: ['cache'], message: uncacheable });
+  const platform = spec.builtEnvironment?.platform;
+  if (
+    platform !== undefined &&
+    (spec.constraints?.os?.includes('linux') === false || spec.constraints?.arch?.includes(archOf(platform)) === false)
+  ) {
+    context.addIssue({ code: 'custom', path: ['constraints'], message: `they exclude ${platform}, the platform of the environment` });
+  }
   if (!('grid' in shards)) return;
   const longest = longestValues(shards.grid);
   const length = args.reduce((sum, arg) => sum + filledLength(arg, longest), 0);

@@ -109,6 +109,8 @@ const MANIFEST = {
   module: Sha256,
   /** Module of the last shard when the job has a merge, else null. */
   mergeModule: Sha256.nullable(),
+  /** The id of the job's environment, if it has one. The votes cover it as part of the job's settings. */
+  environment: Sha256.optional(),
   /** As `specDigestOf` makes it. */
   spec: Sha256,
   /** The number of shards including the merge shard, which is the size of the tree. */

@@ -26,6 +26,8 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
       ? 'can run it: a native module or a merge step needs linux in constraints.os'
       : `runs ${constraints.os?.join(' or ')}`,
   arch: ({ constraints }) => `has an ${constraints.arch?.join(' or ')} processor`,
+  environment: ({ environment }) =>
+    `has an agent that is new enough for environments${environment?.layout === 'root' ? ', and bubblewrap 0.12.0 or newer for the image' : ''}`,
   site: ({ constraints }) => `is at the site ${constraints.sites?.slice(0, 3).join(' or ')}`,
   excluded: () => 'is left after constraints.excludeDevices',
   sandbox: ({ sandboxRank }) => `has a ${SANDBOX_GRADES[sandboxRank]} sandbox`,

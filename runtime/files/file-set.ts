@@ -28,7 +28,7 @@ const FileEntry = z.strictObject({
 export type FileEntry = z.infer<typeof FileEntry>;
 
 /** Folders need an entry only if they are empty. */
-const Entry = z.discriminatedUnion('type', [
+export const Entry = z.discriminatedUnion('type', [
   FileEntry,
   z.strictObject({ type: z.literal('folder'), path: z.string() }),
   z.strictObject({ type: z.literal('link'), path: z.string(), target: z.string() }),

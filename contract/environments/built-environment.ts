@@ -1,0 +1,49 @@
+import { z } from 'zod';
+
+import { Body, Label, ObjectRef, Sha256 } from '../primitives.ts';
+
+/** An environment that is ready to be mounted, as specs and commands name it. docs/environment-format.md describes the archive. */
+
+export const EnvironmentPlatform = z.enum(['linux-x64', 'linux-arm64']);
+export type EnvironmentPlatform = z.infer<typeof EnvironmentPlatform>;
+
+/** A `prefix` is mounted at ENVIRONMENT_PATH, beside the machine's own programs. A `root` replaces them. */
+export const EnvironmentLayout = z.enum(['prefix', 'root']);
+export type EnvironmentLayout = z.infer<typeof EnvironmentLayout>;
+
+export const ENVIRONMENT_PATH = '/corpgrid/env';
+
+/** As the program of a `run` list, this stands for the entrypoint of the job's image. Without arguments, the image's command follows. */
+export const IMAGE_ENTRYPOINT = '/corpgrid/entrypoint';
+
+export const BuiltEnvironment = z.strictObject({
+  /** The SHA-256 of its manifest. */
+  id: Sha256,
+  archive: ObjectRef,
+  platform: EnvironmentPlatform,
+  layout: EnvironmentLayout,
+});
+export type BuiltEnvironment = z.infer<typeof BuiltEnvironment>;
+
+/** The environment of an attempt. An agent shares cached files only between the environments of one tenant. */
+export const EnvironmentOrder = z.strictObject({ id: Sha256, archive: Body, tenant: Label });
+export type EnvironmentOrder = z.infer<typeof EnvironmentOrder>;
+
+/** The feature of agents that can mount a layout. */
+export const LAYOUT_FEATURES: Readonly<Record<EnvironmentLayout, string>> = { prefix: 'environments', root: 'environment-images' };
+
+export function archOf(platform: EnvironmentPlatform): 'x64' | 'arm64' {
+  return platform === 'linux-x64' ? 'x64' : 'arm64';
+}
+
+/** The layouts that an agent with these features can mount. */
+export function layoutsOf(features: readonly string[] = []): EnvironmentLayout[] {
+  return EnvironmentLayout.options.filter((layout) => features.includes(LAYOUT_FEATURES[layout]));
+}
+
+export function canMount(
+  { arch, features }: { readonly arch: string; readonly features?: readonly string[] | undefined },
+  { platform, layout }: Pick<BuiltEnvironment, 'platform' | 'layout'>,
+): boolean {
+  return arch === archOf(platform) && layoutsOf(features).includes(layout);
+}

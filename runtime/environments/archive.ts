@@ -1,0 +1,132 @@
+import { createHash } from 'node:crypto';
+import { constants, createZstdDecompress, zstdDecompressSync } from 'node:zlib';
+
+import { sha256Hex } from '../identity/digest.ts';
+import {
+  contentsOf,
+  decodeDescription,
+  decodeManifest,
+  type Description,
+  EnvironmentError,
+  type Manifest,
+  MAX_DESCRIPTION_BYTES,
+  MAX_MANIFEST_BYTES,
+  MAX_TREE_BYTES,
+  totalSize,
+} from './manifest.ts';
+
+/**
+ * Reads the archive of an environment (docs/environment-format.md). Its author may be hostile, so every size is checked before it is used.
+ *
+ *   header     the magic, the size of the compressed manifest, the number of packs, and the size of the lock
+ *   manifest   one zstd frame
+ *   index      the compressed size of each pack
+ *   lock       text from the builder, which agents do not read
+ *   packs      the contents of the files as one stream, cut every PACK_BYTES; each piece is one zstd frame
+ *
+ * Numbers have 32 bits and are little-endian.
+ */
+
+export const MAGIC = 'corpgrid.env.v1\n';
+export const HEADER_BYTES = MAGIC.length + 12;
+export const PACK_BYTES = 2 * 1024 ** 2;
+export const MAX_COMPRESSED_MANIFEST_BYTES = 32 * 1024 ** 2;
+export const MAX_LOCK_BYTES = 4 * 1024 ** 2;
+/** Data that does not compress grows a little. */
+const MAX_COMPRESSED_PACK_BYTES = PACK_BYTES + 64 * 1024;
+/** A frame may not make its reader allocate more than 8 MiB. */
+const BOUNDED_WINDOW = { params: { [constants.ZSTD_d_windowLogMax]: 23 } };
+
+/** An archive that can be read in parts. */
+export interface ArchiveSource {
+  readonly size: number;
+  /** Passes exactly the bytes from `start` up to, but not including, `end` to `take`. Rejects with what `take` throws. */
+  read(start: number, end: number, take: (chunk: Uint8Array) => Promise<void> | void): Promise<void>;
+}
+
+/** What an agent needs to find the files. */
+export interface ArchiveHead {
+  readonly compressedManifest: Uint8Array;
+  readonly lockOffset: number;
+  /** Where each pack starts, followed by the end of the archive. */
+  readonly packOffsets: readonly number[];
+}
+
+function damaged(cause?: unknown): EnvironmentError {
+  return new EnvironmentError('its archive is damaged', { cause });
+}
+
+async function readRange(source: ArchiveSource, start: number, end: number): Promise<Buffer> {
+  const chunks: Uint8Array[] = [];
+  if (start < end) await source.read(start, end, (chunk) => void chunks.push(chunk));
+  return Buffer.concat(chunks);
+}
+
+/** @throws EnvironmentError */
+export async function readHead(source: ArchiveSource): Promise<ArchiveHead> {
+  const header = source.size < HEADER_BYTES ? Buffer.alloc(0) : await readRange(source, 0, HEADER_BYTES);
+  if (header.toString('latin1', 0, MAGIC.length) !== MAGIC) throw new EnvironmentError('the object is not the archive of an environment');
+  const [manifestBytes = 0, packs = 0, lockBytes = 0] = [0, 4, 8].map((at) => header.readUInt32LE(MAGIC.length + at));
+  const lockOffset = HEADER_BYTES + manifestBytes + 4 * packs;
+  let offset = lockOffset + lockBytes;
+  const isBounded = manifestBytes > 0 && manifestBytes <= MAX_COMPRESSED_MANIFEST_BYTES && packs <= MAX_TREE_BYTES / PACK_BYTES;
+  if (!isBounded || lockBytes > MAX_LOCK_BYTES || offset > source.size) throw damaged();
+  const rest = await readRange(source, HEADER_BYTES, lockOffset);
+  const packOffsets = [offset];
+  for (let at = manifestBytes; at < rest.length; at += 4) {
+    const size = rest.readUInt32LE(at);
+    if (size === 0 || size > MAX_COMPRESSED_PACK_BYTES) throw damaged();
+    packOffsets.push((offset += size));
+  }
+  if (offset !== source.size) throw damaged();
+  return { compressedManifest: rest.subarray(0, manifestBytes), lockOffset, packOffsets };
+}
+
+/**
+ * The id, the description and the lock of an archive. It does not parse the entries, so it blocks the event loop for no noticeable time.
+ *
+ * @throws EnvironmentError
+ */
+export async function readManifest(source: ArchiveSource): Promise<Description & { readonly id: string; readonly lock?: string }> {
+  const { compressedManifest, lockOffset, packOffsets } = await readHead(source);
+  const hash = createHash('sha256');
+  const start: Buffer[] = [];
+  let size = 0;
+  try {
+    for await (const chunk of createZstdDecompress(BOUNDED_WINDOW).end(compressedManifest) as AsyncIterable<Buffer>) {
+      if (size <= MAX_DESCRIPTION_BYTES) start.push(chunk);
+      if ((size += chunk.length) > MAX_MANIFEST_BYTES) throw new RangeError('the manifest is too large');
+      hash.update(chunk);
+    }
+  } catch (cause) {
+    throw damaged(cause);
+  }
+  const [line = ''] = Buffer.concat(start).toString('utf8').split('\n', 1);
+  const lock = (await readRange(source, lockOffset, packOffsets[0] ?? 0)).toString('utf8');
+  return { id: hash.digest('hex'), ...decodeDescription(line), ...(lock !== '' && { lock }) };
+}
+
+function decompress(frame: Uint8Array, maxOutputLength: number, chunkSize: number): Buffer {
+  try {
+    return zstdDecompressSync(frame, { ...BOUNDED_WINDOW, maxOutputLength, chunkSize });
+  } catch (cause) {
+    throw damaged(cause);
+  }
+}
+
+/** The whole manifest, checked against the id and every rule of the format. It blocks for seconds on the largest. @throws EnvironmentError */
+export function openManifest({ compressedManifest, packOffsets }: ArchiveHead, id: string): Manifest {
+  const bytes = decompress(compressedManifest, MAX_MANIFEST_BYTES, PACK_BYTES);
+  if (sha256Hex(bytes) !== id) throw new EnvironmentError('its archive belongs to another environment');
+  const manifest = decodeManifest(bytes);
+  if (Math.ceil(totalSize(contentsOf(manifest.entries)) / PACK_BYTES) !== packOffsets.length - 1) throw damaged();
+  return manifest;
+}
+
+/** The contents of a pack, which must have `size` bytes. @throws EnvironmentError */
+export function openPack(frame: Uint8Array, size: number): Buffer {
+  // With a spare byte the result fits one chunk, and is not copied.
+  const bytes = decompress(frame, size, PACK_BYTES + 1);
+  if (bytes.length !== size) throw damaged();
+  return bytes;
+}
