@@ -4,13 +4,14 @@ import { open, readFile, rm, stat, truncate, type FileHandle } from 'node:fs/pro
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { expectOk, persist, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import type { FileDelivery } from '#contract/agent/agent-link.ts';
+import type { Body } from '#contract/primitives.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 
 /** Must equal the chunk size with which the grid computed the hashes. */
 const CHUNK_BYTES = 8 * 1024 * 1024;
 const HASH_BYTES = 32;
 /** A chunk that fails its hash this often is corrupt at the source. */
-const SPOILT_TRIES = 3;
+export const MAX_DAMAGED_TRIES = 3;
 
 /** The path of a partial download, and its name in errors. */
 export interface Growing {
@@ -42,16 +43,21 @@ export async function sizeOf(file: string): Promise<number> {
 
 async function fetchHashes({ chunks, size }: FileDelivery, file: string, transfer: Transfer): Promise<Uint8Array> {
   if (chunks.size !== Math.ceil(size / CHUNK_BYTES) * HASH_BYTES) throw new TransferError('the list of chunk hashes does not fit the file');
+  return fetchSmall(chunks, file, transfer);
+}
+
+/** Downloads a small object into memory, by way of the temporary `file`. */
+export async function fetchSmall(body: Body, file: string, transfer: Transfer): Promise<Buffer> {
   await rm(file, { force: true });
   const handle = await open(file, 'wx', 0o600);
   try {
-    await appendObject(chunks, handle, transfer);
+    await appendObject(body, handle, transfer);
   } finally {
     await handle.close();
   }
-  const hashes = await readFile(file);
+  const bytes = await readFile(file);
   await rm(file, { force: true });
-  return hashes;
+  return bytes;
 }
 
 interface Target extends Growing {
@@ -85,9 +91,9 @@ async function fetchChunks(order: FileDelivery, target: Target, transfer: Transf
           if (received >= order.size || !isWanted(chunk, target.hashes, received)) {
             spoilt += 1;
             const message = `${target.what}: the chunk at byte ${received} is not what was promised`;
-            throw spoilt < SPOILT_TRIES ? new Error(message) : new TransferError(message);
+            throw spoilt < MAX_DAMAGED_TRIES ? new Error(message) : new TransferError(message);
           }
-          await write(file, chunk);
+          await writeChunk(file, chunk);
           received += chunk.length;
           onProgress(received);
         }
@@ -102,7 +108,7 @@ async function fetchChunks(order: FileDelivery, target: Target, transfer: Transf
   }
 }
 
-async function write(file: FileHandle, chunk: Uint8Array): Promise<void> {
+export async function writeChunk(file: FileHandle, chunk: Uint8Array): Promise<void> {
   await file.writeFile(chunk).catch((cause: unknown) => {
     throw new TransferError('the model cannot be written', { cause });
   });

@@ -8,12 +8,14 @@ import { checkAdapterFile, checkProjectorFile } from '#agent/inference/gguf-head
 import { type CheckedFile, inspectFile, inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
 import { writeDurably } from '#agent/session/durable-file.ts';
 import type { AdapterDelivery, FileDelivery, ModelDelivery, ProjectorDelivery } from '#contract/agent/agent-link.ts';
+import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import { Label, Sha256 } from '#contract/primitives.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { fetchChunked, sizeOf } from './fetch-chunked.ts';
 import { filesOf, identityOf, type OfferedModel } from './offered-model.ts';
+import { cachedSlice, downloadSlice, SLICE_NOTE, type SliceFile, sliceKeyOf } from './slice-files.ts';
 
 const File = z.object({ path: z.string(), size: z.number(), sha256: Sha256, identity: z.string() });
 
@@ -30,7 +32,7 @@ export interface ModelFilesOptions {
   readonly folder: string;
   /** The total size limit of the downloaded files. */
   readonly quotaBytes: number;
-  /** Files that must not be deleted now, by hash. */
+  /** Files that must not be deleted now: models by hash, and slices by `sliceKeyOf`. */
   readonly inUse: () => ReadonlySet<string>;
   /** The machine's own model files, which need no download. */
   readonly own?: readonly ModelFile[];
@@ -47,6 +49,7 @@ export class ModelFiles {
   /** Downloads in progress, by hash. */
   readonly #models = new Map<string, Promise<ModelFile>>();
   readonly #companions = new Map<string, Promise<CheckedFile>>();
+  readonly #slices = new Map<string, Promise<SliceFile>>();
   /** The final sizes of the downloads in progress, by hash. */
   readonly #reserved = new Map<string, number>();
   /** Serializes the reservations of disk space. */
@@ -140,6 +143,27 @@ export class ModelFiles {
     return model;
   }
 
+  /**
+   * Makes the file of a slice from ranges of a stored model. A cached slice needs no request, and a partial or damaged one is continued
+   * after its last sound range.
+   *
+   * @throws TransferError if there is no space, or a range does not match its hash
+   */
+  fetchSlice(delivery: SliceDelivery, transfer: Transfer, onProgress: (received: number, size: number) => void): Promise<SliceFile> {
+    const key = sliceKeyOf(delivery);
+    const target = this.#placeOf(key);
+    return shared(this.#slices, key, async () => {
+      await mkdir(this.#options.folder, { recursive: true, mode: 0o700 });
+      const cached = await cachedSlice(target, delivery);
+      if (cached !== null) return cached;
+      try {
+        return await downloadSlice(target, delivery, { transfer, onProgress, reserve: (size) => this.#reserve(key, size, []) });
+      } finally {
+        this.#reserved.delete(key);
+      }
+    });
+  }
+
   /** An adapter or a projector. */
   async #companion(
     order: AdapterDelivery | ProjectorDelivery,
@@ -178,9 +202,10 @@ export class ModelFiles {
     }
   }
 
-  /** Marks the model as recently used, so that its files are evicted last. */
+  /** Marks the model or slice as recently used, so that its files are evicted last. */
   async used(sha256: string, now: Date): Promise<void> {
-    await utimes(path.join(this.#options.folder, `${sha256}.json`), now, now).catch(() => {});
+    for (const ending of ['json', `gguf${SLICE_NOTE}`])
+      await utimes(path.join(this.#options.folder, `${sha256}.${ending}`), now, now).catch(() => {});
   }
 
   /** When each file was last used. A use touches the model's note, because touching the file would look like a change. */
@@ -214,9 +239,10 @@ export class ModelFiles {
       if (sha256 === wanted || this.#reserved.has(sha256)) continue;
       const size = await sizeOf(path.join(folder, entry));
       taken += size;
-      files.push({ sha256, size, usedAt: uses.get(sha256) ?? 0 });
+      const sliceNote = await stat(path.join(folder, `${entry}${SLICE_NOTE}`)).catch(() => null);
+      files.push({ sha256, size, usedAt: uses.get(sha256) ?? sliceNote?.mtimeMs ?? 0 });
     }
-    const busy = new Set([...keep, ...inUse()]);
+    const busy = new Set([...keep, ...inUse(), ...this.#slices.keys()]);
     const idle = files.filter((f) => !busy.has(f.sha256)).sort((a, b) => a.usedAt - b.usedAt);
     const reclaimable = idle.reduce((sum, f) => sum + f.size, 0);
     // Check before deleting anything, so that no file is evicted in vain.
@@ -230,7 +256,7 @@ export class ModelFiles {
   }
 
   async #delete(sha256: string): Promise<void> {
-    for (const ending of ['json', 'gguf', 'gguf.part', 'gguf.part.hashes'])
+    for (const ending of ['json', 'gguf', 'gguf.part', 'gguf.part.hashes', `gguf${SLICE_NOTE}`])
       await rm(path.join(this.#options.folder, `${sha256}.${ending}`), { force: true });
   }
 }

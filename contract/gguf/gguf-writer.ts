@@ -17,19 +17,19 @@ export type MetadataValue =
   | Float32Array
   | Int32Array;
 
-export interface TensorToWrite {
+export interface TensorToWrite<Part = ByteFile> {
   readonly name: string;
   /** In ggml's order: the row length first. */
   readonly dimensions: readonly number[];
   /** The ggml type number. */
   readonly type: number;
-  readonly data: ByteFile;
+  readonly data: Part;
 }
 
-export interface GgufToWrite {
+export interface GgufToWrite<Part = ByteFile> {
   /** One encoded entry each: from `encodeEntry`, or copied from another GGUF file. */
-  readonly metadata: readonly ByteFile[];
-  readonly tensors: readonly TensorToWrite[];
+  readonly metadata: readonly Part[];
+  readonly tensors: readonly TensorToWrite<Part>[];
   /** Must equal `general.alignment` if the metadata has it. Default: 32. */
   readonly alignment?: number;
 }
@@ -37,10 +37,16 @@ export interface GgufToWrite {
 const UTF8 = new TextEncoder();
 
 /** A GGUF file (version 3) that is generated while it is read, so its size does not affect the memory in use. */
-export function writeGguf({ metadata, tensors, alignment = 32 }: GgufToWrite): ByteFile {
+export function writeGguf(content: GgufToWrite): ByteFile {
+  return concatFiles(ggufParts(content));
+}
+
+/** The given parts in the order of the file, between the generated ones. */
+export function ggufParts<Part extends { readonly size: number }>(content: GgufToWrite<Part>): (Part | ByteFile)[] {
+  const { metadata, tensors, alignment = 32 } = content;
   const padding = (length: number): ByteFile => bytesFile(new Uint8Array((alignment - (length % alignment)) % alignment));
   const index = new Encoder();
-  const data: ByteFile[] = [];
+  const data: (Part | ByteFile)[] = [];
   let offset = 0;
   for (const tensor of tensors) {
     index.string(tensor.name).u32(tensor.dimensions.length);
@@ -51,8 +57,8 @@ export function writeGguf({ metadata, tensors, alignment = 32 }: GgufToWrite): B
     offset += tensor.data.size + gap.size;
   }
   const start = new Encoder().bytes(UTF8.encode('GGUF')).u32(3).u64(tensors.length).u64(metadata.length);
-  const header = concatFiles([start.file(), ...metadata, index.file()]);
-  return concatFiles([header, padding(header.size), ...data]);
+  const header = [start.file(), ...metadata, index.file()];
+  return [...header, padding(header.reduce((sum, { size }) => sum + size, 0)), ...data];
 }
 
 /** Encodes one metadata entry for `writeGguf`. */

@@ -41,7 +41,9 @@ export function layerCacheBytes({ cachedValues, window, stateValues }: LayerLayo
   return Math.ceil(use.sequences * (tokens * cachedValues * CACHE_VALUE_BYTES[use.kvCache ?? 'f16'] + stateValues * FLOAT_BYTES));
 }
 
-export function memoryPartsOf(header: GgufHeader, given: ModelUse): MemoryParts {
+type SizeFacts = Pick<GgufHeader, 'weightBytes' | 'vocabularySize' | 'purpose' | 'layout' | 'attention'>;
+
+export function memoryPartsOf(header: SizeFacts, given: ModelUse): MemoryParts {
   const { weightBytes: weights, vocabularySize, purpose = 'text' } = header;
   const layout = header.layout ?? uniformLayout(header);
   if (layout === null) return { weights, cache: Math.ceil(weights / 5), compute: 0 };
@@ -62,7 +64,7 @@ export function estimateModelMemory(header: GgufHeader, use: ModelUse): number {
 }
 
 /** For a header that was stored without a layout and has not been read again yet: a full cache in every layer. */
-function uniformLayout({ attention }: GgufHeader): Pick<ModelLayout, 'layers' | 'width' | 'activationValues'> | null {
+function uniformLayout({ attention }: SizeFacts): Pick<ModelLayout, 'layers' | 'width' | 'activationValues'> | null {
   if (attention === null) return null;
   const { layers, keyValueHeads, keyLength, valueLength, width } = attention;
   const cachedValues = layers * keyValueHeads * (keyLength + valueLength);

@@ -29,6 +29,10 @@ export interface ModelLayout {
   readonly activationValues: number;
   /** Whether all attention heads divide into the blocks of 32 values that a quantized KV cache needs. */
   readonly canQuantizeCache: boolean;
+  /** The number of final layers that predict further tokens, which the engine skips. Missing if there are none. */
+  readonly predictionLayers?: number;
+  /** Set if each layer reads token embeddings of its own. */
+  readonly hasPerLayerInputs?: true;
 }
 
 /** Every `period`-th layer attends to the whole context: the last of each period, or the first. `window` applies if the file has none. */
@@ -91,7 +95,8 @@ export function layoutOf(frame: GgufFrame): ModelLayout | null {
   const weights = weightsOf(frame, count);
   const hasPatternList = typeof frame.entries.get(`${architecture}.attention.sliding_window_pattern`) === 'object';
   // The last layers may predict further tokens, which the engine skips, or use the cache of earlier layers. Encoders cache nothing.
-  const computed = count - (read('nextn_predict_layers') ?? 0);
+  const predictionLayers = Math.min(count, read('nextn_predict_layers') ?? 0);
+  const computed = count - predictionLayers;
   const caching = read('attention.causal') === 0 ? 0 : computed - (read('attention.shared_kv_layers') ?? 0);
   let activationValues = 0;
   let canQuantizeCache = true;
@@ -106,7 +111,11 @@ export function layoutOf(frame: GgufFrame): ModelLayout | null {
     activationValues = Math.max(activationValues, activationsOf(read, layer, head, stateValues > 0));
     return { ...layerWeights, cachedValues, window, stateValues };
   });
-  return { ...weights, layers, width, activationValues, canQuantizeCache };
+  return {
+    ...weights, layers, width, activationValues, canQuantizeCache,
+    ...(predictionLayers > 0 && { predictionLayers }),
+    ...((read('embedding_length_per_layer_input') ?? 0) > 0 && { hasPerLayerInputs: true }),
+  }; // prettier-ignore
 }
 
 function weightsOf(

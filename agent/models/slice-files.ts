@@ -1,0 +1,79 @@
+import { createHash } from 'node:crypto';
+import { readFile, rm } from 'node:fs/promises';
+
+import { z } from 'zod';
+
+import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
+import { fileIdentity } from '#agent/inference/model-file.ts';
+import { writeDurably } from '#agent/session/durable-file.ts';
+import { BadGguf } from '#contract/gguf/gguf-bytes.ts';
+import { RangeTable, type SliceDelivery } from '#contract/gguf/range-table.ts';
+import { planSlice, SLICE_FORMAT, type SlicePlan } from '#contract/gguf/slice-plan.ts';
+import type { LayerRange } from '#contract/gguf/split-architectures.ts';
+import { rename } from '#runtime/os/rename.ts';
+
+import { fetchSmall, sizeOf } from './fetch-chunked.ts';
+import { fetchRanges } from './fetch-ranges.ts';
+
+/** The suffix of the note beside a slice, which records that the file was verified. Its modification time is the slice's last use. */
+export const SLICE_NOTE = '.slice';
+
+const Note = z.object({ identity: z.string(), modelLayers: z.number().int().positive() });
+
+/** A verified GGUF file with a range of a model's layers. */
+export interface SliceFile {
+  readonly path: string;
+  readonly layers: LayerRange;
+  /** The number of layers that the whole model computes. The slice that ends there is the head's. */
+  readonly modelLayers: number;
+}
+
+/** The name of a slice in the cache: 64 hex digits. */
+export function sliceKeyOf({ table, layers }: Pick<SliceDelivery, 'table' | 'layers'>): string {
+  return createHash('sha256').update(`slice ${SLICE_FORMAT} ${table.sha256} ${layers.from} ${layers.to}`).digest('hex');
+}
+
+/** Null unless the file is unchanged since it was verified. */
+export async function cachedSlice(path: string, { layers }: SliceDelivery): Promise<SliceFile | null> {
+  try {
+    const { identity, modelLayers } = Note.parse(JSON.parse(await readFile(`${path}${SLICE_NOTE}`, 'utf8')));
+    return identity === (await fileIdentity(path)).identity ? { path, layers, modelLayers } : null;
+  } catch {
+    return null;
+  }
+}
+
+export interface SliceDownload {
+  readonly transfer: Transfer;
+  /** Makes room on the disk for a file of this size. */
+  readonly reserve: (size: number) => Promise<void>;
+  readonly onProgress: (received: number, size: number) => void;
+}
+
+/** @throws TransferError */
+export async function downloadSlice(path: string, delivery: SliceDelivery, options: SliceDownload): Promise<SliceFile> {
+  const { transfer, reserve, onProgress } = options;
+  const { layers, get } = delivery;
+  const part = `${path}.part`;
+  await rm(`${path}${SLICE_NOTE}`, { force: true });
+  // A file that was only touched or restored from a backup is verified again, and not downloaded.
+  if ((await sizeOf(path)) > 0) await rename(path, part);
+  const { parts, size, modelLayers } = planOf(await fetchSmall(delivery.table, `${part}.hashes`, transfer), layers);
+  await reserve(size);
+  await fetchRanges(part, parts, { get, transfer, onProgress: (received) => onProgress(received, size) });
+  await rename(part, path);
+  const { identity } = await fileIdentity(path);
+  await writeDurably(`${path}${SLICE_NOTE}`, JSON.stringify({ identity, modelLayers }));
+  return { path, layers, modelLayers };
+}
+
+function planOf(table: Buffer, layers: LayerRange): SlicePlan {
+  try {
+    return planSlice(RangeTable.parse(JSON.parse(table.toString())), layers);
+  } catch (cause) {
+    throw new TransferError(
+      cause instanceof BadGguf ? `the model cannot be sliced: ${cause.message}` : "the model's range table is invalid",
+      { cause },
+    );
+  }
+}
