@@ -1,9 +1,10 @@
+import type { AccessFields } from '#contract/jobs/job-access.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
-type Program = Pick<JobSpec, 'module' | 'run' | 'env' | 'bundles' | 'builtEnvironment' | 'outputs' | 'okExitCodes'>;
+type Program = Pick<JobSpec, 'module' | 'run' | 'env' | 'bundles' | 'builtEnvironment' | 'outputs' | 'okExitCodes'> & AccessFields;
 
 const settings = new WeakMap<Program, ObjectRef | null>();
 
@@ -11,10 +12,12 @@ const settings = new WeakMap<Program, ObjectRef | null>();
 export function settingsOf(spec: Program): ObjectRef | null {
   const known = settings.get(spec);
   if (known !== undefined) return known;
-  const { run, env, bundles, outputs, okExitCodes } = spec;
+  const { run, env, bundles, outputs, okExitCodes, network, mounts, secrets } = spec;
   // The id covers every file of an environment, however its archive was compressed.
   const environment = spec.builtEnvironment?.id;
-  const given = Object.entries({ environment, run, env, bundles, outputs, okExitCodes }).filter(([, value]) => value !== undefined);
+  const given = Object.entries({ environment, run, env, bundles, outputs, okExitCodes, network, mounts, secrets }).filter(
+    ([, value]) => value !== undefined,
+  );
   const bytes = Buffer.from(canonicalJson(Object.fromEntries(given)));
   const ref = given.length === 0 ? null : { sha256: sha256Hex(bytes), size: bytes.length };
   settings.set(spec, ref);

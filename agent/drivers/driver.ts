@@ -1,4 +1,6 @@
+import type { ProxyOptions } from '#agent/network/proxy.ts';
 import type { MachineGpus } from '#agent/sandbox/gpu-access.ts';
+import type { TreeOptions } from '#agent/sandbox/process-tree.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
@@ -95,6 +97,11 @@ export interface ProcessRequest {
   /** The cores and the number of GPUs that placement reserved for the attempt. */
   readonly cores: number;
   readonly gpus: number;
+  /** Gives the program a proxy, whose variables belong in `env`. Left out: it has no network. */
+  readonly network?: Omit<ProxyOptions, 'note'> | undefined;
+  readonly sharedFolders?: TreeOptions['sharedFolders'];
+  /** Values that are masked in the log, in the standard output of a command and in the reason for a failure. */
+  readonly secrets?: readonly string[] | undefined;
   /**
    * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
    * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or

@@ -1,3 +1,5 @@
+import type { Socket } from 'node:net';
+
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
@@ -10,6 +12,12 @@ export const CHECKPOINT_PATH = '/corpgrid/checkpoint';
 
 /** Where a Linux sandbox has those of `GpuAccess.libraries` that are not among the system's. */
 export const GPU_LIBRARY_PATH = '/run/gpu/lib';
+
+/** The port on a Linux sandbox's own 127.0.0.1 that ends in the agent. */
+export const NETWORK_PORT = 3128;
+
+/** Where a Linux sandbox has `TreeOptions.sharedFolders`. */
+export const SHARED_FOLDERS_PATH = '/data';
 
 /** What a sandboxed program needs to use GPUs, besides the system's libraries and its GPU services, such as Metal's compiler. */
 export interface GpuAccess {
@@ -51,6 +59,10 @@ export interface TreeOptions {
   /** A folder that commands may write to, and that is not reset between them. */
   readonly checkpointFolder?: string | undefined;
   readonly gpus?: GpuAccess | undefined;
+  /** Opens `NETWORK_PORT`. Only on Linux. */
+  readonly hasNetwork?: boolean | undefined;
+  /** Folders of the machine, which are mounted read-only under their names. Only on Linux. */
+  readonly sharedFolders?: readonly { readonly name: string; readonly path: string }[] | undefined;
 }
 
 export interface TreeCommand {
@@ -65,6 +77,8 @@ export interface TreeCommand {
   readonly maxFileBytes: number;
   /** The working directory is ready and the program is about to start. */
   readonly started: () => void;
+  /** Takes the connections that the command makes to `NETWORK_PORT`. They are destroyed when it ends. Left out: they are refused. */
+  readonly connection?: ((socket: Socket) => void) | undefined;
   /** No more output is delivered until a returned promise has resolved. It must not reject. */
   readonly output: (stream: LogStream, bytes: Uint8Array) => Promise<void> | undefined;
 }

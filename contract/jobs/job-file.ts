@@ -4,6 +4,7 @@ import { oneForm } from '../one-form.ts';
 import { Label, MAX_SHARDS, OBJECT_LIMIT } from '../primitives.ts';
 import { KernelSettings } from './gpu-kernel.ts';
 import { IndexRanges } from './index-ranges.ts';
+import { ACCESS_FIELDS } from './job-access.ts';
 import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, Trust, View } from './job-spec.ts';
 import { ParameterGrid } from './parameter-grid.ts';
 import { Env, MAX_BUNDLES, OkExitCodes, OnFailure, OutputPatterns, Run, withRunDefaults } from './process-fields.ts';
@@ -92,6 +93,7 @@ const Work = {
   outputs: z.preprocess(asList, OutputPatterns).optional(),
   env: z.preprocess(asText, Env).optional(),
   okExitCodes: OkExitCodes.optional(),
+  ...ACCESS_FIELDS,
   kernel: KernelSettings.optional(),
   shards: oneForm(
     {

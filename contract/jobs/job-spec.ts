@@ -6,6 +6,7 @@ import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectR
 import { Comparator } from './comparator.ts';
 import { KernelLaunch, KernelSettings } from './gpu-kernel.ts';
 import { indexCount, IndexRanges } from './index-ranges.ts';
+import { ACCESS_FIELDS } from './job-access.ts';
 import { checkKernelJob, type KernelFields, type Refuse } from './kernel-rules.ts';
 import { ClassBy } from './machine-class.ts';
 import { combinationOf, gridSize, longestValues, ParameterGrid } from './parameter-grid.ts';
@@ -159,7 +160,19 @@ function fitsWasmMemory({ limits }: KindFields, refuse: Refuse): void {
   if (limits.memoryMiB > MAX_MODULE_MIB) refuse(['limits', 'memoryMiB'], `a WebAssembly module has at most ${MAX_MODULE_MIB}`);
 }
 
-const PROCESS_FIELDS = ['builtEnvironment', 'run', 'env', 'outputs', 'okExitCodes', 'bundles', 'workdir', 'inputs'] as const;
+const PROCESS_FIELDS = [
+  'builtEnvironment',
+  'run',
+  'env',
+  'outputs',
+  'okExitCodes',
+  'bundles',
+  'workdir',
+  'inputs',
+  'network',
+  'mounts',
+  'secrets',
+] as const;
 
 /** The paths of the settings that only the process-tree sandbox supports. */
 function processSettingsOf(fields: KindFields): string[][] {
@@ -224,6 +237,7 @@ const Fields = z.strictObject({
   outputs: OutputPatterns.optional(),
   /** Default: 0. */
   okExitCodes: OkExitCodes.optional(),
+  ...ACCESS_FIELDS,
   kernel: KernelLaunch.optional(),
   shards: Shards,
   merge: Merge.optional(),

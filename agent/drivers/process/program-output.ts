@@ -5,6 +5,7 @@ import { MIB } from '#contract/primitives.ts';
 
 import type { DriverRequest } from '../driver.ts';
 import type { Cause } from './failure-reasons.ts';
+import { createMasker, maskText } from './mask-secrets.ts';
 import type { ProgramLimits } from './program-limits.ts';
 
 /**
@@ -27,6 +28,8 @@ export interface ProgramOutput {
   note(text: string): void;
   /** Logs what has been added to a stdout that is a file. Calls must not overlap. */
   follow(): Promise<void>;
+  /** Passes on the bytes that were held back as the possible start of a secret. For the end of the program. */
+  flush(): Promise<void>;
   resultBytes(): number;
   stderrTail(): string;
   /** @throws the error of a failed write to the result */
@@ -45,6 +48,7 @@ export function createProgramOutput(request: DriverRequest, limits: ProgramLimit
   let followedBytes = 0;
   let logBytes = 0;
   let tail: Buffer = Buffer.alloc(0);
+  const maskers = { stdout: createMasker(process?.secrets ?? []), stderr: createMasker(process?.secrets ?? []) };
 
   async function append(bytes: Uint8Array): Promise<void> {
     try {
@@ -53,6 +57,19 @@ export function createProgramOutput(request: DriverRequest, limits: ProgramLimit
       failure ??= error as Error;
       end('disk');
     }
+  }
+
+  /** Takes bytes that are masked already. */
+  function pass(stream: LogStream, bytes: Uint8Array): Promise<void> | undefined {
+    if (bytes.length === 0) return undefined;
+    if (stream === 'stderr') tail = Buffer.concat([tail, bytes.subarray(-STDERR_TAIL_BYTES)]).subarray(-STDERR_TAIL_BYTES);
+    log?.(stream, bytes);
+    return stream === 'stdout' && mode === 'result' ? append(bytes) : undefined;
+  }
+
+  function note(text: string): void {
+    const lineBreak = tail.length === 0 || tail.at(-1) === 0x0a ? '' : '\n';
+    log?.('stderr', Buffer.from(`${lineBreak}corpgrid: ${maskText(text, process?.secrets ?? [])}\n`));
   }
 
   return {
@@ -65,14 +82,9 @@ export function createProgramOutput(request: DriverRequest, limits: ProgramLimit
         end(isResult ? 'output' : 'log');
         return undefined;
       }
-      if (stream === 'stderr') tail = Buffer.concat([tail, bytes.subarray(-STDERR_TAIL_BYTES)]).subarray(-STDERR_TAIL_BYTES);
-      log?.(stream, bytes);
-      return isResult ? append(bytes) : undefined;
+      return pass(stream, maskers[stream].write(bytes));
     },
-    note(text) {
-      const lineBreak = tail.length === 0 || tail.at(-1) === 0x0a ? '' : '\n';
-      log?.('stderr', Buffer.from(`${lineBreak}corpgrid: ${text}\n`));
-    },
+    note,
     async follow() {
       if (mode !== 'file' || file === undefined) return;
       const handle = await file;
@@ -84,8 +96,12 @@ export function createProgramOutput(request: DriverRequest, limits: ProgramLimit
         const { bytesRead } = await handle.read(buffer, { position: followedBytes });
         if (bytesRead === 0) return;
         followedBytes += bytesRead;
-        log?.('stdout', buffer.subarray(0, bytesRead));
+        await pass('stdout', maskers.stdout.write(buffer.subarray(0, bytesRead)));
       }
+    },
+    async flush() {
+      for (const stream of ['stdout', 'stderr'] as const) await pass(stream, maskers[stream].end());
+      if (mode === 'result' && maskers.stdout.hasMasked) note('the standard output contained a secret, which was replaced by ***');
     },
     resultBytes: () => resultBytes,
     stderrTail: () => tail.toString('utf8'),

@@ -1,5 +1,6 @@
 import { rm } from 'node:fs/promises';
 
+import { createProxy } from '#agent/network/proxy.ts';
 import { type CommandEnd, PROGRAM_PATH } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -10,6 +11,7 @@ import { createTimeLimit } from '../time-limit.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
 import { environmentOf } from './environment.ts';
 import { type Cause, exitReason, reasonFor, startReason } from './failure-reasons.ts';
+import { maskText } from './mask-secrets.ts';
 import { createProgramOutput } from './program-output.ts';
 import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
@@ -48,7 +50,12 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
   const killedAt = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
   const peakMemoryBytes = Math.max(sampledBytes, exit?.maxResidentBytes ?? 0, killedAt) || undefined;
   const measured = { seconds, exitCode: exit?.code ?? undefined, peakMemoryBytes };
-  const failed = (reason: string, machineFailed = false): Outcome => ({ ok: false, reason: oneLine(reason), machineFailed, ...measured });
+  const failed = (reason: string, machineFailed = false): Outcome => ({
+    ok: false,
+    reason: oneLine(maskText(reason, request.process?.secrets ?? [])),
+    machineFailed,
+    ...measured,
+  });
 
   if (cause !== null) return failed(reasonFor(cause, limits), cause === 'disk');
   if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
@@ -87,6 +94,7 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
   const suspension = createSuspension(time);
   const output = createProgramOutput(request, limits, endFor);
   const scratch = createScratchMeter(host.clock, lease, limits, output.stdoutPath);
+  const network = request.process?.network;
   let watch: LimitWatch | undefined;
   let taker: CheckpointTaker | undefined;
 
@@ -112,12 +120,14 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
       started,
+      connection: network && createProxy({ ...network, note: (text) => output.note(text) }).accept,
       output: (stream, bytes) => output.write(stream, bytes),
     });
     suspension.attach(null);
     const [sampledBytes = 0] = await Promise.all([watch?.stop(), taker?.stop()]);
     const hasStarted = watch !== undefined;
     await output.follow();
+    await output.flush();
     cause ??= end.exceeded;
     if (hasStarted) cause ??= await scratch.check(isSuccess(end, request) ? 'succeeded' : 'failed', output.resultBytes());
     if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';

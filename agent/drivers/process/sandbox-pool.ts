@@ -92,7 +92,17 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
     await setFileTimes(shared);
     const bounds = { memoryBytes: limits.memoryMiB * MIB, tasks: limits.processes };
     const entries = [...shared.entries.values()];
-    const tree = await sandbox.openTree({ scheduler, parentFolder: trialFolder, ...bounds, entries, program, checkpointFolder, gpus });
+    const access = { hasNetwork: request.process?.network !== undefined, sharedFolders: request.process?.sharedFolders };
+    const tree = await sandbox.openTree({
+      scheduler,
+      parentFolder: trialFolder,
+      ...bounds,
+      ...access,
+      entries,
+      program,
+      checkpointFolder,
+      gpus,
+    });
     return { tree, shared, key, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
   }
 

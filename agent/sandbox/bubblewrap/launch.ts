@@ -13,9 +13,11 @@ const FILTER = 3;
 const LIFELINE = 4;
 /** The number of the first of `Launch.extraPipes`. */
 export const FIRST_EXTRA_PIPE = 5;
+/** The descriptor of `Launch.hasChannel`. */
+export const CHANNEL = 8;
 
 /** `--die-with-parent` does not cover bubblewrap's first milliseconds, so a shell in its process group kills the group when the agent ends. */
-const GUARD = `(read -r _ <&${LIFELINE}; kill -s KILL 0) </dev/null >/dev/null 2>&1 ${FILTER}<&- 5<&- 6<&- 7<&- &`;
+const GUARD = `(read -r _ <&${LIFELINE}; kill -s KILL 0) </dev/null >/dev/null 2>&1 ${FILTER}<&- 5<&- 6<&- 7<&- ${CHANNEL}<&- &`;
 /** The guard stays outside the cgroup, where it cannot be frozen. */
 const JOIN_CGROUP = '[ -z "$1" ] || echo 0 >"$1" || exit; shift;';
 const SCRIPT = `${GUARD} ${JOIN_CGROUP} exec "$@" ${LIFELINE}<&-`;
@@ -30,6 +32,8 @@ export interface Launch {
   readonly cgroup: Cgroup | undefined;
   /** At most 3. */
   readonly extraPipes?: number;
+  /** Adds Node's IPC channel, over which the program can pass a descriptor. */
+  readonly hasChannel?: boolean | undefined;
 }
 
 /** Starts bubblewrap at low priority as the leader of a new session. */
@@ -39,10 +43,11 @@ export function createLauncher(bubblewrap: string): Launcher {
   const inherited = inheritedDescriptors();
   // Node cannot close a descriptor for a child, only replace it. This one stays open as long as the agent runs.
   const nothing = inherited.length === 0 ? 'ignore' : openSync('/dev/null', 'r');
-  return ({ args, filter, cgroup, extraPipes = 0 }) => {
+  return ({ args, filter, cgroup, extraPipes = 0, hasChannel = false }) => {
     const pipes = FIRST_EXTRA_PIPE + extraPipes;
-    const stdio = Array.from({ length: Math.max(pipes - 1, ...inherited) + 1 }, (_, n) => {
+    const stdio = Array.from({ length: Math.max(hasChannel ? CHANNEL : pipes - 1, ...inherited) + 1 }, (_, n) => {
       if (n < pipes) return 'pipe';
+      if (n === CHANNEL && hasChannel) return 'ipc';
       return inherited.includes(n) ? nothing : 'ignore';
     });
     // The priority is set first, because bubblewrap may start the program before the agent could lower it.

@@ -12,9 +12,9 @@ use v5.14;
 $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
 
 my %SYSCALLS = (
-  x64 => { close => 3, sigprocmask => 14, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
+  x64 => { close => 3, sigprocmask => 14, sendmsg => 46, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
     clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332 },
-  arm64 => { close => 57, sigprocmask => 135, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
+  arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
     clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291 },
 );
 my $NUMBER = $SYSCALLS{ $ARGV[0] };
@@ -23,6 +23,7 @@ my ($PR_SET_PDEATHSIG, $PR_SET_DUMPABLE, $SIG_BLOCK, $SIG_UNBLOCK) = (1, 4, 0, 1
 my ($WNOHANG, $WALL, $O_CLOEXEC, $SIGKILL) = (1, 0x40000000, 0x80000, 9);
 my ($AT_FDCWD, $AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO) = (-100, 0x100, 0x180);
 my ($CLOCK_MONOTONIC, $CLOCK_REALTIME_COARSE) = (1, 5);
+my ($AF_INET, $NONBLOCKING_STREAM, $SOL_SOCKET, $SCM_RIGHTS) = (2, 0x801, 1, 1);
 my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
 my $GRACE_SECONDS = 1;
 my $TICK_SECONDS = 0.1;
@@ -270,13 +271,27 @@ sub run {
   report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
 }
 
+# Listens on the sandbox's loopback and passes the socket to the agent, in the format of Node's IPC channel (network-port.ts).
+sub pass_port {
+  my ($channel, $port) = @_;
+  socket my $listener, $AF_INET, $NONBLOCKING_STREAM, 0 or die "socket: $!\n";
+  bind $listener, pack 'S n C4 x8', $AF_INET, $port, 127, 0, 0, 1 or die "bind: $!\n";
+  listen $listener, 128 or die "listen: $!\n";
+  my $text = qq({"cmd":"NODE_HANDLE","type":"net.Native","msg":"port"}\n);
+  my $vector = pack 'P Q', $text, length $text;
+  my $control = pack 'Q i i i x4', 20, $SOL_SOCKET, $SCM_RIGHTS, fileno $listener;
+  call('sendmsg', $channel, pack('x16 P Q P Q x8', $vector, 1, $control, length $control), 0);
+  close $listener;
+}
+
 sub set_up {
   my (undef, @fields) = receive();
-  (my $user, $file_time) = map { 0 + $_ } splice @fields, 0, 2;
+  (my $user, $file_time, my $channel, my $port) = map { 0 + $_ } splice @fields, 0, 4;
   my @groups = take_list(\@fields);
   my %limits = take_list(\@fields);
   @shared_paths = take_entries(\@fields, \%shared);
 
+  pass_port($channel, $port) if $port;
   syscall $NUMBER->{close}, 0 + $_ for grep { $_ > 2 } names('/proc/self/fd');
   if ($< == 0) {
     call('setgroups', 0 + @groups, pack 'L*', @groups, 0);

@@ -1,7 +1,7 @@
-import { lstatSync, readdirSync, readlinkSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, readlinkSync } from 'node:fs';
 import path from 'node:path';
 
-import { GPU_LIBRARY_PATH, type GpuAccess } from '../process-tree.ts';
+import { GPU_LIBRARY_PATH, type GpuAccess, SHARED_FOLDERS_PATH, type TreeOptions } from '../process-tree.ts';
 
 /** The parts of the machine's own file system that sandboxes see, as arguments for bubblewrap. All of them are read-only. */
 
@@ -15,6 +15,17 @@ const LOADER_SETTINGS = ['/etc/ld.so.cache', '/etc/alternatives'];
 const PROGRAM_SETTINGS =
   /^(fonts|ghostscript|ImageMagick-\d+|java(-.+)?|libreoffice|magic|matplotlibrc|mime\.types|OpenCL|os-release|papersize|perl|protocols|python3[\d.]*|R|services|texmf|vulkan)$/;
 const PROGRAM_DATA = ['/etc/ssl/openssl.cnf', '/var/cache/fontconfig', '/var/lib/ghostscript', '/var/lib/texmf'];
+
+/** The certificate authorities of Debian, Red Hat, SUSE and Arch. The private keys that lie beside these folders are left out. */
+const AUTHORITIES = [
+  '/etc/ssl/certs',
+  '/etc/ssl/cert.pem',
+  '/etc/pki/tls/certs',
+  '/etc/pki/tls/cert.pem',
+  '/etc/pki/ca-trust/extracted',
+  '/var/lib/ca-certificates',
+  '/etc/ca-certificates/extracted',
+];
 
 /** Whether a sandbox with the system's libraries sees this file without being given it. */
 export function isOfSystem(file: string): boolean {
@@ -41,6 +52,19 @@ export function systemPrograms(): SystemView {
   const { first, last } = systemLibraries();
   const local = last.length === 0 ? [] : matching(LOCAL, LOCAL_SOFTWARE).flatMap(mirror);
   return { first: [...first, ...local, ...optional([...matching('/etc', PROGRAM_SETTINGS), ...PROGRAM_DATA])], last };
+}
+
+/** What programs need to verify a TLS server. */
+export function authorityMounts(): readonly string[] {
+  const present = AUTHORITIES.filter((file) => existsSync(file));
+  // Bubblewrap would create the folders above a mount with the mode 700.
+  const above = present.flatMap((file) => [path.dirname(path.dirname(file)), path.dirname(file)]).filter((folder) => folder !== '/');
+  return [...[...new Set(above)].flatMap((folder) => ['--dir', folder]), ...optional(present)];
+}
+
+export function sharedFolderMounts(folders: TreeOptions['sharedFolders'] = []): readonly string[] {
+  const mounts = folders.flatMap(({ name, path: source }) => ['--ro-bind', source, `${SHARED_FOLDERS_PATH}/${name}`]);
+  return mounts.length === 0 ? [] : ['--dir', SHARED_FOLDERS_PATH, ...mounts];
 }
 
 /** GPU drivers identify their devices through /sys. */

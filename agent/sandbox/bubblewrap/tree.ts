@@ -12,12 +12,21 @@ import { preferForOomKill } from '#runtime/os/process-memory.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
 import type { Cgroup, Cgroups } from '../cgroup.ts';
-import { CHECKPOINT_PATH, type CommandEnd, FILE_TIME, type ProcessTree, type TreeCommand, type TreeOptions } from '../process-tree.ts';
+import {
+  CHECKPOINT_PATH,
+  type CommandEnd,
+  FILE_TIME,
+  NETWORK_PORT,
+  type ProcessTree,
+  type TreeCommand,
+  type TreeOptions,
+} from '../process-tree.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
-import { FIRST_EXTRA_PIPE, type Launcher, pipeOf } from './launch.ts';
+import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf } from './launch.ts';
+import { type NetworkPort, receivePort } from './network-port.ts';
 import { encodeMessage, entryFields, listOf, readReports, type Report } from './supervisor-link.ts';
 import { type FilteredArch, processTreeFilter } from './system-calls.ts';
-import { gpuMounts, systemPrograms } from './system-view.ts';
+import { authorityMounts, gpuMounts, sharedFolderMounts, systemPrograms } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
 import {
   countTasks,
@@ -69,7 +78,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
   let cgroup: Cgroup | undefined;
   let child: ChildProcess | undefined;
   try {
-    const { memoryBytes, tasks, entries, gpus } = options;
+    const { memoryBytes, tasks, entries, gpus, hasNetwork = false } = options;
     const groups = asNobody ? groupsOf(gpus?.devices ?? []) : [];
     const args = optionsOf(options, folder, asNobody);
     const overhead = OVERHEAD_BYTES + entries.length * OVERHEAD_BYTES_PER_ENTRY;
@@ -81,6 +90,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       filter: processTreeFilter(tools.arch, { hasCgroup: cgroup !== undefined, hasGpus: gpus !== undefined }),
       cgroup,
       extraPipes: 3,
+      hasChannel: hasNetwork,
     });
     if (child.pid === undefined) await once(child, 'spawn');
     const ended = endOf(child);
@@ -92,10 +102,10 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     pipeOf(child, USERS_PIPE).end('x');
     const limits = { ...RESOURCE_LIMITS, ...(kernelLimitsTasks() && { nproc: tasks + 2 }) };
     const shared = entryFields(entries, (file) => folder.sourceOf(file));
-    pipeOf(child, 0).write(
-      encodeMessage(['setup', JOB_USER, FILE_TIME, ...listOf(groups), ...listOf(Object.entries(limits).flat()), ...shared]),
-    );
-    return control({ child, supervisor, ended, cgroup, folder }, options);
+    const port = hasNetwork ? receivePort(child) : undefined;
+    const settings = [JOB_USER, FILE_TIME, CHANNEL, hasNetwork ? NETWORK_PORT : 0];
+    pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...listOf(groups), ...listOf(Object.entries(limits).flat()), ...shared]));
+    return control({ child, supervisor, ended, cgroup, folder, port }, options);
   } catch (error) {
     if (child !== undefined) killSandbox(child);
     await Promise.all([cgroup?.remove(), folder.remove()]);
@@ -103,7 +113,11 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
   }
 }
 
-function optionsOf({ memoryBytes, gpus }: TreeOptions, folder: TreeFolder, asNobody: boolean): readonly string[] {
+function optionsOf(
+  { memoryBytes, gpus, hasNetwork, sharedFolders }: TreeOptions,
+  folder: TreeFolder,
+  asNobody: boolean,
+): readonly string[] {
   const system = systemPrograms();
   return [
     // For a root agent the supervisor starts as root, and gives up these capabilities when it changes its user.
@@ -113,10 +127,12 @@ function optionsOf({ memoryBytes, gpus }: TreeOptions, folder: TreeFolder, asNob
     ['--as-pid-1', '--info-fd', String(INFO_PIPE)],
     ['--dir', '/etc', '--dir', '/etc/ssl', '--dir', '/var/cache', '--dir', '/var/lib'],
     system.first,
+    hasNetwork === true ? authorityMounts() : [],
     ['--proc', '/proc', '--ro-bind', '/proc/sys', '/proc/sys', '--dev', '/dev'],
     ['--perms', '1777', '--size', String(memoryBytes + MIB), '--tmpfs', '/dev/shm'],
     gpus === undefined ? [] : ['--dir', '/dev/dri', ...gpuMounts(gpus)],
     folder.mounts,
+    sharedFolderMounts(sharedFolders),
     system.last,
     ['--remount-ro', '/dev', '--remount-ro', '/', '--chdir', '/'],
   ].flat();
@@ -153,9 +169,10 @@ interface Started {
   readonly ended: Promise<string>;
   readonly cgroup: Cgroup | undefined;
   readonly folder: TreeFolder;
+  readonly port: NetworkPort | undefined;
 }
 
-function control({ child, supervisor, ended, cgroup, folder }: Started, { scheduler, memoryBytes, tasks }: TreeOptions): ProcessTree {
+function control({ child, supervisor, ended, cgroup, folder, port }: Started, { scheduler, memoryBytes, tasks }: TreeOptions): ProcessTree {
   const root = `/proc/${supervisor}/root`;
   const lowering = lowerSessionPriority(scheduler, child.pid ?? supervisor);
   let state: 'idle' | 'preparing' | 'running' | 'ended' = 'idle';
@@ -185,6 +202,7 @@ function control({ child, supervisor, ended, cgroup, folder }: Started, { schedu
     const exceeded = exceededBy({ memoryBytes: sharedFileBytes(root), tasks: report.tasks });
     isClean &&= report.isReusable && exceeded === null;
     killing?.cancel();
+    port?.serve(undefined);
     hold(false);
     state = 'idle';
     current?.resolve({ ...report.exit, exceeded });
@@ -205,6 +223,7 @@ function control({ child, supervisor, ended, cgroup, folder }: Started, { schedu
       killSandbox(child);
     }
     state = 'ended';
+    port?.close();
     const reason = await ended;
     lowering.cancel();
     killing?.cancel();
@@ -234,6 +253,7 @@ function control({ child, supervisor, ended, cgroup, folder }: Started, { schedu
       state = 'preparing';
       const end = await new Promise<CommandEnd>((resolve) => {
         current = { command, resolve };
+        port?.serve(command.connection);
         const settings = [files.stdin, files.stdout, command.maxFileBytes];
         const own = entryFields(command.entries, (file) => files.sourceOf(file));
         send(['run', ...settings, ...listOf(command.argv), ...listOf(Object.entries(command.env).flat()), ...own]);

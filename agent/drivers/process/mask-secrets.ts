@@ -1,0 +1,83 @@
+import { MIN_SECRET_BYTES } from '#contract/api/secrets.ts';
+
+/** Replaces the values of secrets in a stream. It guards against accidents: a program can always encode a value in some other way. */
+
+const MASK = Buffer.from('***');
+/** Shorter lines of a value, such as the braces of a JSON file, are too common to mask. */
+const MIN_LINE_LENGTH = 8;
+const NOTHING = Buffer.alloc(0);
+
+/** A value as programs commonly print it: as it is, line by line, in JSON, in a URL and in base64. */
+function formsOf(value: string): string[] {
+  const lines = value.split('\n').map((line) => line.trim());
+  const base64 = Buffer.from(value).toString('base64');
+  // The last characters depend on what follows the value, such as the line break of `echo`.
+  const stable = base64.slice(0, Math.floor((Buffer.byteLength(value) * 4) / 3));
+  const encoded = [JSON.stringify(value).slice(1, -1), encodeURIComponent(value.toWellFormed()), stable];
+  return [value, ...lines.filter((line) => line.length >= MIN_LINE_LENGTH), ...encoded];
+}
+
+export interface Masker {
+  /** Returns what can be passed on. Bytes that may be the start of a value are held back until the next call. */
+  write(bytes: Uint8Array): Uint8Array;
+  /** Returns the rest at the end of the stream. */
+  end(): Uint8Array;
+  readonly hasMasked: boolean;
+}
+
+export function createMasker(values: readonly string[]): Masker {
+  const forms = [...new Set(values.flatMap(formsOf))].map((form) => Buffer.from(form)).filter(({ length }) => length >= MIN_SECRET_BYTES);
+  let held: Buffer = NOTHING;
+  /** This many of the held bytes belong to a value whose mask has been passed on. */
+  let covered = 0;
+  let hasMasked = false;
+
+  /** Masks and returns `text` up to `until`. Values that overlap share one mask. */
+  function release(text: Buffer, until: number): Buffer {
+    const parts: Buffer[] = [];
+    let at = covered;
+    for (const [start, end] of matchesIn(text, forms)) {
+      if (start >= until) break;
+      if (start >= at) parts.push(text.subarray(at, start), MASK);
+      at = Math.max(at, end);
+      hasMasked = true;
+    }
+    held = Buffer.from(text.subarray(until));
+    covered = Math.max(0, at - until);
+    return Buffer.concat([...parts, text.subarray(Math.min(at, until), until)]);
+  }
+
+  return {
+    write(bytes) {
+      if (forms.length === 0) return bytes;
+      const text = Buffer.concat([held, bytes]);
+      return release(text, Math.min(...forms.map((form) => unfinishedAt(text, form))));
+    },
+    end: () => release(held, held.length),
+    get hasMasked() {
+      return hasMasked;
+    },
+  };
+}
+
+function matchesIn(text: Buffer, forms: readonly Buffer[]): (readonly [start: number, end: number])[] {
+  const matches: [number, number][] = [];
+  for (const form of forms) {
+    for (let at = text.indexOf(form); at >= 0; at = text.indexOf(form, at + 1)) matches.push([at, at + form.length]);
+  }
+  return matches.sort(([a], [b]) => a - b);
+}
+
+/** Where the longest end of `text` starts that is only the beginning of `form`; the length of `text` if there is none. */
+function unfinishedAt(text: Buffer, form: Buffer): number {
+  const first = form.subarray(0, 1);
+  for (let at = text.indexOf(first, Math.max(0, text.length - form.length + 1)); at >= 0; at = text.indexOf(first, at + 1)) {
+    if (text.compare(form, 0, text.length - at, at) === 0) return at;
+  }
+  return text.length;
+}
+
+export function maskText(text: string, values: readonly string[]): string {
+  const masker = createMasker(values);
+  return Buffer.concat([masker.write(Buffer.from(text)), masker.end()]).toString();
+}

@@ -1,0 +1,38 @@
+import { once } from 'node:events';
+import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http';
+import { pipeline } from 'node:stream/promises';
+
+/** Headers that belong to one connection (RFC 9110, section 7.6.1), and `expect`, which Node has already answered. */
+const HOP_BY_HOP = ['connection', 'proxy-connection', 'keep-alive', 'te', 'trailer', 'transfer-encoding', 'upgrade', 'expect'];
+const OF_PROXIES = ['proxy-authorization', 'proxy-authenticate'];
+
+export function endToEndHeaders({ headers }: IncomingMessage): Record<string, string | string[]> {
+  const named = (headers.connection ?? '').split(',').map((name) => name.trim().toLowerCase());
+  const dropped = new Set([...HOP_BY_HOP, ...OF_PROXIES, ...named]);
+  return Object.fromEntries(
+    Object.entries(headers).flatMap(([name, value]) => (value === undefined || dropped.has(name) ? [] : [[name, value]])),
+  );
+}
+
+/** How the body of a request is delimited. Node would send the body of a GET without either header, and the server would take it for a request. */
+export function framingHeaders({ headers }: IncomingMessage): Record<string, string> {
+  if (headers['transfer-encoding'] !== undefined) return { 'transfer-encoding': 'chunked' };
+  return headers['content-length'] === undefined ? {} : { 'content-length': headers['content-length'] };
+}
+
+/**
+ * Streams a request's body to `outgoing`, and the response back as it arrives. A client that disconnects cancels `outgoing`.
+ *
+ * @throws if no response has begun
+ */
+export async function relayRequest(incoming: IncomingMessage, outgoing: ClientRequest, response: ServerResponse): Promise<void> {
+  response.once('close', () => outgoing.destroy());
+  // An error after the response has begun also ends the pipeline below.
+  outgoing.on('error', () => undefined);
+  // Node closes the request without an error if the server switches protocols.
+  const closed = once(outgoing, 'close').then(() => Promise.reject(new Error('the connection was closed')));
+  incoming.pipe(outgoing);
+  const [reply] = (await Promise.race([once(outgoing, 'response'), closed])) as [IncomingMessage];
+  response.writeHead(reply.statusCode ?? 502, endToEndHeaders(reply)).flushHeaders();
+  await pipeline(reply, response).catch(() => undefined);
+}

@@ -1,0 +1,42 @@
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+
+import { createMasker, maskText } from '#agent/drivers/process/mask-secrets.ts';
+
+function maskChunks(chunks: readonly (string | Uint8Array)[], values: readonly string[]): string[] {
+  const masker = createMasker(values);
+  return [...chunks.map((chunk) => masker.write(Buffer.from(chunk))), masker.end()].map((bytes) => Buffer.from(bytes).toString('latin1'));
+}
+
+describe('masking', () => {
+  it('holds back only what may become a secret, and releases it at the end', () => {
+    expect(maskChunks(['plain\n', 'a hun', 'ter2 b', ' hunt'], ['hunter2'])).toEqual(['plain\n', 'a ', '*** b', ' ', 'hunt']);
+  });
+
+  it('masks a value that is split inside a character', () => {
+    const bytes = [...Buffer.from('<pässwörd>')].map((byte) => Uint8Array.of(byte));
+    expect(maskChunks(bytes, ['pässwörd']).join('')).toBe('<***>');
+  });
+
+  it('leaves no part of values that overlap or contain each other', () => {
+    expect(maskText('1 abcdef 2 abcd-long 3 abcdabcd', ['abcd', 'cdef', 'abcd-long'])).toBe('1 *** 2 *** 3 ******');
+  });
+
+  it('masks a value in JSON, in a URL, in base64 and line by line', () => {
+    const value = 'first "line"\n}\nsecond/line';
+    const printed = [JSON.stringify(value), encodeURIComponent(value), btoa(`${value}\n`), '> second/line }'];
+    expect(printed.map((text) => maskText(text, [value]))).toEqual(['"***"', '***', '***UK', '> *** }']);
+  });
+
+  it('gives the same result however the stream is split', () => {
+    const word = (minLength: number) => fc.string({ unit: fc.constantFrom('a', 'b'), minLength, maxLength: 6 });
+    fc.assert(
+      fc.property(fc.array(word(4), { minLength: 1, maxLength: 3 }), fc.array(word(0), { maxLength: 10 }), (values, chunks) => {
+        const masked = maskChunks(chunks, values).join('');
+        expect(masked).toBe(maskText(chunks.join(''), values));
+        expect(values.filter((value) => masked.includes(value))).toEqual([]);
+      }),
+      { numRuns: 500 },
+    );
+  });
+});
