@@ -101,9 +101,13 @@ export function storeCommandsContract(open: OpenStore): void {
       const hash = commandHashOf(command) ?? '';
       await store.createJob({ id: JOB, tenant: 'acme', submittedBy: 'ann', spec: command, at: 1_000 }, scene.epoch());
       const output = object('large');
+      const common = { job: jobId(9), shardId: 1, device: 'a', output, signature: 's', refusal: null, at: 5 };
       const vote = (index: number, bytes: Uint8Array | null) => ({
-        ...{ job: jobId(9), fence: { epoch: 1, seq: index }, shardId: 1, index, device: 'a', output, bytes, signature: 's', refusal: null },
-        ...{ at: 5, signed: { shard: 8, inputDigest: hash } },
+        ...common,
+        fence: { epoch: 1, seq: index },
+        index,
+        bytes,
+        signed: { shard: 8, inputDigest: hash },
       });
       const shards = [vote(2, null), vote(0, Uint8Array.of(0, 255))].map((each) => ({ index: each.index, output, votes: [each] }));
       await store.recordObjects([output], 1);

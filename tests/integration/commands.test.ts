@@ -67,9 +67,9 @@ it('runs a script on each file, delivers the good shards of a failed job with re
 });
 
 it('runs only the new row of a CSV file with --cache', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'rows.csv': 'name\nb\n' });
   const run = () =>
     corpgrid('run', '--cache', '--csv', 'rows.csv', '--out', 'cached', '--', 'sh', '-c', 'echo {name} $(cat /proc/sys/kernel/random/uuid)');
-  await writeFile(path.join(folder, 'rows.csv'), 'name\nb\n');
   const first = await run();
   await writeFile(path.join(folder, 'rows.csv'), 'name\na\nb\n');
   const second = await run();

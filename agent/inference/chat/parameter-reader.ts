@@ -32,7 +32,7 @@ export class ParameterReader implements ArgumentReader {
   static forTags(pattern: string, end: string, typesOf: TypesOf): ParameterReader {
     const { head, before, after, close } = parameterTags(pattern);
     const expression = new RegExp(String.raw`^\s*${regExpOf(head, '.+?')}`);
-    return new ParameterReader(expression, end, (key) => rawValueReader({ before, after, close }, typesOf(key)));
+    return new ParameterReader(expression, end, (key) => taggedValueReader({ before, after, close }, typesOf(key)));
   }
 
   static forPython(): ParameterReader {
@@ -64,6 +64,37 @@ interface RawDelimiters {
   readonly before: string;
   readonly after: string;
   readonly close: string;
+}
+
+/** Streams an array or an object where the schema allows no string. The grammar then holds the value to JSON. */
+function taggedValueReader(delimiters: RawDelimiters, types: ReadonlySet<JsonType>): ArgumentReader {
+  if (types.has('string') || !(types.has('array') || types.has('object'))) return rawValueReader(delimiters, types);
+  let reader: ArgumentReader | undefined;
+  let held = '';
+  return {
+    push(text) {
+      if (reader !== undefined) return reader.push(text);
+      held += text;
+      const first = held.trimStart().charAt(0);
+      if (first === '') return { json: '' };
+      reader = '[{'.includes(first) ? containerReader(delimiters.close) : rawValueReader(delimiters, types);
+      return reader.push(held);
+    },
+  };
+}
+
+function containerReader(close: string): ArgumentReader {
+  const literal = new LiteralReader();
+  /** What follows the value; undefined until the value has ended. */
+  let tail: string | undefined;
+  return {
+    push(text) {
+      const { json, rest } = tail === undefined ? literal.push(text) : { json: '', rest: tail + text };
+      tail = rest;
+      const at = rest?.indexOf(close) ?? -1;
+      return rest === undefined || at < 0 ? { json } : { json, rest: rest.slice(at + close.length) };
+    },
+  };
 }
 
 /** A value that can only be a string is streamed. Any other is converted when it is complete. */

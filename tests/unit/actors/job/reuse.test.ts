@@ -38,7 +38,7 @@ async function sceneOf(stage: Stage) {
   const by = (tenant = 'default') => ({ tenant, name: 'test', role: 'submitter' }) as const;
   async function outcome(id: string) {
     await stage.host.advance(5_000);
-    const ran = commands.splice(0).map(({ process }) => process?.argv?.[1]);
+    const ran = commands.splice(0).map(({ process }) => process?.argv?.[1] ?? '');
     const receipts = (await Array.fromAsync(await jobService.receipts(id, null, null))).flat();
     for (const receipt of receipts) expect(verifyReceipt(receipt, { sha256, verify }).checks.filter(({ ok }) => !ok)).toEqual([]);
     const reports = await jobService.shardReports(id, { from: 0, to: 100 }, null);
