@@ -26,6 +26,7 @@ import { createDownlink } from './downlink.ts';
 import { Draining } from './draining.ts';
 import { generationHandlers } from './generation-commands.ts';
 import { OpenGenerations } from './open-generations.ts';
+import { featuresOf } from './shared-features.ts';
 import { takeBack } from './stray-leases.ts';
 import { throttle } from './throttle.ts';
 
@@ -86,7 +87,7 @@ export const deviceActor = defineActor({
       taken: (share) => void args.placement().taken({ device, sessionEpoch, share }),
       now: () => context.clock.now(),
     });
-    const features = new Set(hello.capabilities.features);
+    const features = featuresOf(hello.capabilities);
     const slots = hello.capabilities.kinds.some((kind) => kind !== 'inference') ? hello.capabilities.slots : 0;
     const update = new DeviceUpdate({ command, drainChanged });
     const mustDrain = (): boolean => row.state === 'draining' || update.drains || hello.capabilities.checkOnly === true;

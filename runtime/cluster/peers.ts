@@ -87,7 +87,7 @@ interface Dialled {
 export function createPeers(options: PeersOptions): Peers {
   const { host, id, key } = options;
   const dialled = new Map<string, Dialled>();
-  const sessions = new Map<string, LinkSession<NodeMessage, never>>();
+  const sessions = new Map<string, { readonly session: LinkSession<NodeMessage, never>; readonly hello: unknown }>();
   const hangUps = new Set<Promise<void>>();
   const decode = (raw: unknown): NodeMessage => NodeMessage.parse(raw);
   let closing = false;
@@ -102,12 +102,12 @@ export function createPeers(options: PeersOptions): Peers {
       return publicKey === undefined ? { refuse: 'no node of this cluster' } : { publicKey };
     },
     onFault: options.onFault,
-    onSession(session) {
+    onSession(session, hello) {
       const { peer } = session;
-      sessions.set(peer, session);
+      sessions.set(peer, { session, hello });
       session.onMessage((message) => options.onMessage(peer, message));
       session.onClosed(() => {
-        if (sessions.get(peer) === session) sessions.delete(peer);
+        if (sessions.get(peer)?.session === session) sessions.delete(peer);
         if (!closing) options.onBroken(peer);
       });
     },
@@ -163,7 +163,7 @@ export function createPeers(options: PeersOptions): Peers {
     dialled.delete(node.id);
     const done = link.close().then(() => void hangUps.delete(done));
     hangUps.add(done);
-    sessions.get(node.id)?.close('gone');
+    sessions.get(node.id)?.session.close('gone');
   }
 
   return {

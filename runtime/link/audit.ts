@@ -21,6 +21,7 @@ const MAX_BATCH_DEPTH = MAX_DEPTH + 1;
 /** Throws `LinkViolation` when the bytes are not exactly one well-formed value within the bounds. Keeps the record table of one connection. */
 export type Audit = (bytes: Uint8Array) => void;
 
+const FIRST_RECORD = 0x40;
 const NOTHING = new Uint8Array(0);
 
 // The state of the running audit. All connections share it, because an audit is synchronous.
@@ -92,17 +93,17 @@ function map(count: number, depth: number): void {
 
 function definition(depth: number): void {
   const id = unsigned(1);
-  if (id < 0x40 || id > 0x7f) throw new LinkViolation(`A record has the id ${id}.`);
+  if (id < FIRST_RECORD || id > 0x7f) throw new LinkViolation(`A record has the id ${id}.`);
   const token = unsigned(1);
   const count = token >= 0x90 && token <= 0x9f ? token - 0x90 : token === 0xdc ? unsigned(2) : MAX_RECORD_KEYS + 1;
   if (count > MAX_RECORD_KEYS) throw new LinkViolation('A record has too many keys.');
   for (let i = 0; i < count; i++) if (key() > MAX_RECORD_KEY_BYTES) throw new LinkViolation('A record has a key that is too long.');
-  keyCounts[id] = count;
+  keyCounts[id - FIRST_RECORD] = count;
   many(count, depth);
 }
 
 function record(id: number, depth: number): void {
-  const count = keyCounts[id];
+  const count = keyCounts[id - FIRST_RECORD];
   if (count === undefined) throw new LinkViolation(`Record ${id} was never defined.`);
   many(count, depth);
 }

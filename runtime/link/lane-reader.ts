@@ -1,5 +1,5 @@
 import { Assembly } from './assembly.ts';
-import { createCodec } from './codec.ts';
+import { type Codec, createCodec } from './codec.ts';
 import { KIND, type FrameKind } from './frame.ts';
 import type { Inbox } from './inbox.ts';
 import { BATCH_SLACK } from './lane-writer.ts';
@@ -69,7 +69,8 @@ function partsReader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
 
 class PiecesReader implements LaneReader {
   readonly #inbox: Inbox;
-  readonly #codec = createCodec();
+  /** Created with the first message: an idle agent never uses its data lane. */
+  #codec: Codec | undefined;
   /** The maximum size of one message. */
   readonly #maxBytes: number;
 
@@ -83,7 +84,7 @@ class PiecesReader implements LaneReader {
     if (kind === KIND.part) return this.#piece(first, body);
     const inbox = this.#inbox;
     if (inbox.assembly !== undefined) throw new LinkViolation(`Message ${first} came in the middle of message ${inbox.assembly.number}.`);
-    const messages = listOf(this.#codec.decode(body));
+    const messages = listOf((this.#codec ??= createCodec()).decode(body));
     inbox.admit(messages.length - inbox.repeated(first, messages.length), body.length);
     return { first, messages, bytes: body.length };
   }

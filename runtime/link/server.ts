@@ -13,7 +13,7 @@ import {
   type Receiver,
 } from './server-handshake.ts';
 import { freshId, type Entropy } from './handshake.ts';
-import { encodeWelcome } from './hello.ts';
+import { encodeWelcome, type HelloFields } from './hello.ts';
 import { BEGINNING, type Lane } from './lane.ts';
 import { linkLimits, type LinkLimits } from './limits.ts';
 import { createSession, type LinkSession, type ServerSession } from './session.ts';
@@ -44,8 +44,8 @@ export interface LinkServerOptions<In, Out> {
   /** Selects a message's lane (lane.ts). The default is `data`. */
   readonly lane?: (message: Out) => Lane;
   readonly authenticate: Authenticate;
-  /** A new session. It must get its `onMessage` before this returns. */
-  readonly onSession: (session: LinkSession<In, Out>) => void;
+  /** A new session, with the owner's payload in the peer's hello. The session must get its `onMessage` before this returns. */
+  readonly onSession: (session: LinkSession<In, Out>, hello: unknown) => void;
   /** A peer's session broke the protocol, or a callback of this side threw: for the log. */
   readonly onFault?: (peer: string, error: unknown) => void;
   /** A socket did not become a session. `peer` is only what it claimed to be: for the log. */
@@ -73,6 +73,17 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     if (closing !== undefined) return socket.close(CLOSE.goingAway, 'shutdown');
     if (!canAccept()) return socket.close(CLOSE.tryLater, 'too many handshakes');
     sockets.add(socket);
+    // The socket's listeners live as long as it does, and must not keep the finished handshake in memory.
+    let receiver: Receiver = beginHandshake(socket, (channel) => (receiver = channel));
+    socket.onMessage((data) => receiver.receive(data));
+    socket.onClose((_code, reason) => {
+      sockets.delete(socket);
+      receiver.socketClosed(reason);
+      if (sockets.size === 0) onQuiet?.();
+    });
+  }
+
+  function beginHandshake(socket: SocketLike, onAdmitted: (channel: Receiver) => void): ServerHandshake {
     const handshake = createServerHandshake({
       host,
       limits,
@@ -84,7 +95,8 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
       nextGeneration: () => ++generation,
       onAuthenticated(authenticated) {
         handshakes.delete(handshake);
-        receiver = admit(authenticated, socket) ?? receiver;
+        const channel = admit(authenticated, socket);
+        if (channel !== undefined) onAdmitted(channel);
       },
       onFailed(peer, why) {
         handshakes.delete(handshake);
@@ -92,13 +104,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
       },
     });
     handshakes.add(handshake);
-    let receiver: Receiver = handshake;
-    socket.onMessage((data) => receiver.receive(data));
-    socket.onClose((_code, reason) => {
-      sockets.delete(socket);
-      receiver.socketClosed(reason);
-      if (sockets.size === 0) onQuiet?.();
-    });
+    return handshake;
   }
 
   function canAccept(): boolean {
@@ -129,26 +135,24 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
       return undefined;
     }
     const resumed = existing?.canResume(fields) === true;
-    const session = resumed ? existing : open(authenticated);
+    const session = resumed ? existing : open(fields);
     const { generation } = authenticated;
     const welcomeFields = { sessionId: session.facade.id, generation, resumed, position: session.position(), window: windowsOf(limits) };
     socket.send(encodeWelcome(version, welcomeFields, asked, key));
     const channel = session.attach(socket, { version, generation, position: resumed ? position : BEGINNING, window });
     if (resumed) session.resumed(authenticated.payload);
-    else announce(session);
+    else announce(session, authenticated.payload);
     return channel;
   }
 
-  function open({ fields, payload }: AuthenticatedPeer): ServerSession<In, Out> {
-    const { peer, bootId } = fields;
-    sessions.get(peer)?.end('superseded');
+  function open({ peer, bootId }: HelloFields): ServerSession<In, Out> {
+    sessions.get(peer)?.close('superseded');
     const session = createSession<In, Out>({
       host,
       limits,
       id: freshId(entropy),
       peer,
       bootId,
-      payload,
       decode,
       lane,
       onFault,
@@ -160,18 +164,18 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     return session;
   }
 
-  function announce(session: ServerSession<In, Out>): void {
+  function announce(session: ServerSession<In, Out>, hello: unknown): void {
     try {
-      onSession(session.facade);
+      onSession(session.facade, hello);
     } catch (error) {
       onFault(session.facade.peer, error);
-      session.end('crashed');
+      session.close('crashed');
     }
   }
 
   async function closeAll(): Promise<void> {
     for (const handshake of handshakes) handshake.cancel();
-    for (const session of sessions.values()) session.end('shutdown');
+    for (const session of sessions.values()) session.close('shutdown');
     if (sockets.size === 0) return;
     await new Promise<void>((resolve) => {
       const deadline = host.scheduler.after(limits.closeTimeoutMs, () => {

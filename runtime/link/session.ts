@@ -1,12 +1,12 @@
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
 
-import type { Channel } from './channel.ts';
-import { createConversation, type Terms } from './conversation.ts';
+import type { Channel, Down } from './channel.ts';
+import { type Conversation, createConversation, type Terms } from './conversation.ts';
 import type { HelloFields } from './hello.ts';
 import type { Lane, LanePosition, PerLane } from './lane.ts';
 import type { LinkLimits } from './limits.ts';
-import { createSignal } from './signal.ts';
+import { Signal } from './signal.ts';
 import type { SocketLike } from './socket.ts';
 
 /**
@@ -25,8 +25,6 @@ export interface LinkSession<In, Out> {
   /** 32 hex digits. */
   readonly id: string;
   readonly peer: string;
-  /** The owner's payload of the peer's latest hello. */
-  readonly hello: unknown;
   /**
    * Returns 'accepted' if the message will arrive once, after all earlier ones of its lane, unless the session closes first; the caller
    * must not change it afterwards. Returns 'full' if the window is full and the message was not taken; `onRoom` signals when to retry.
@@ -41,7 +39,8 @@ export interface LinkSession<In, Out> {
    */
   onMessage(callback: (message: In) => void | Promise<void>): void;
   onSuspended(callback: () => void): void;
-  onResumed(callback: () => void): void;
+  /** `hello` is the owner's payload in the hello that resumed the session. */
+  onResumed(callback: (hello: unknown) => void): void;
   /** Called once. `undelivered` are the messages that the peer is not known to have; they may or may not have arrived. */
   onClosed(callback: (reason: string, undelivered: readonly Out[]) => void): void;
   /** The window has free capacity again after `send` returned 'full'. */
@@ -64,7 +63,7 @@ export interface ServerSession<In, Out> {
   attach(socket: SocketLike, terms: Terms): Channel;
   /** Called after `attach` when the peer has resumed. */
   resumed(payload: unknown): void;
-  end(reason: string): void;
+  close(reason: string): void;
 }
 
 export interface SessionOptions<In, Out> {
@@ -73,7 +72,6 @@ export interface SessionOptions<In, Out> {
   readonly id: string;
   readonly peer: string;
   readonly bootId: string;
-  readonly payload: unknown;
   readonly decode: (raw: unknown) => In;
   readonly lane: (message: Out) => Lane;
   /** The peer's fault or a callback's: for the log. */
@@ -81,89 +79,117 @@ export interface SessionOptions<In, Out> {
   readonly onEnded: () => void;
 }
 
-export function createSession<In, Out>({
-  host,
-  limits,
-  id,
-  peer,
-  bootId,
-  payload,
-  decode,
-  lane,
-  onFault,
-  onEnded,
-}: SessionOptions<In, Out>): ServerSession<In, Out> {
-  const fault = (error: unknown): void => onFault(peer, error);
-  const suspended = createSignal<[]>(fault);
-  const resumed = createSignal<[]>(fault);
-  const room = createSignal<[]>(fault);
-  const closed = createSignal<[reason: string, undelivered: readonly Out[]]>(fault);
-  let deliver = (_message: In): void | Promise<void> => {
-    throw new Error('The session has no onMessage: set it in the turn of onSession.');
-  };
-  let generation = 0;
-  let over = false;
-  let expiry: Cancellable | undefined;
+export function createSession<In, Out>(options: SessionOptions<In, Out>): ServerSession<In, Out> {
+  return new Session(options);
+}
 
-  const conversation = createConversation<In, Out>({
-    host,
-    limits,
-    decode,
-    lane,
-    deliver: (message) => deliver(message),
-    onRoom: () => room.emit(),
-    onDown(cause) {
-      if (cause.kind === 'closed') return end(`peer: ${cause.reason}`);
-      if (cause.kind === 'failed') {
-        fault(cause.error);
-        return end(cause.reason);
-      }
-      expiry = host.scheduler.after(limits.keepSessionMs, () => end('expired'));
-      suspended.emit();
-    },
-  });
+function noHandler(): never {
+  throw new Error('The session has no onMessage: set it in the turn of onSession.');
+}
 
-  function end(reason: string): void {
-    if (over) return;
-    over = true;
-    expiry?.cancel();
-    conversation.close(reason);
-    onEnded();
-    closed.emit(reason, conversation.restart());
+/** A class, because a coordinator has thousands of sessions, and each would have its own copy of every closure. */
+class Session<In, Out> implements ServerSession<In, Out>, LinkSession<In, Out> {
+  readonly #options: SessionOptions<In, Out>;
+  readonly #conversation: Conversation<Out>;
+  readonly #suspended: Signal<[]>;
+  readonly #resumed: Signal<[hello: unknown]>;
+  readonly #room: Signal<[]>;
+  readonly #closed: Signal<[reason: string, undelivered: readonly Out[]]>;
+  #deliver: (message: In) => void | Promise<void> = noHandler;
+  #isOver = false;
+  #expiry: Cancellable | undefined;
+  readonly id: string;
+  readonly peer: string;
+  generation = 0;
+
+  constructor(options: SessionOptions<In, Out>) {
+    const { host, limits, decode, lane } = options;
+    const fault = (error: unknown): void => options.onFault(this.peer, error);
+    this.#options = options;
+    this.id = options.id;
+    this.peer = options.peer;
+    this.#suspended = new Signal(fault);
+    this.#resumed = new Signal(fault);
+    this.#room = new Signal(fault);
+    this.#closed = new Signal(fault);
+    this.#conversation = createConversation<In, Out>({
+      host,
+      limits,
+      decode,
+      lane,
+      deliver: (message) => this.#deliver(message),
+      onRoom: () => this.#room.emit(),
+      onDown: (cause) => this.#down(cause),
+    });
   }
 
-  const facade: LinkSession<In, Out> & { hello: unknown } = {
-    id,
-    peer,
-    hello: payload,
-    send: (message) => (over ? 'closed' : conversation.send(message)),
-    onMessage(callback) {
-      deliver = callback;
-    },
-    onSuspended: (callback) => suspended.listen(callback),
-    onResumed: (callback) => resumed.listen(callback),
-    onClosed: (callback) => closed.listen(callback),
-    onRoom: (callback) => room.listen(callback),
-    rest: (on) => conversation.rest(on),
-    close: end,
-  };
+  get facade(): LinkSession<In, Out> {
+    return this;
+  }
 
-  return {
-    facade,
-    get generation() {
-      return generation;
-    },
-    position: () => conversation.position(),
-    canResume: (again) => again.sessionId === id && again.bootId === bootId && conversation.canResume(again.version, again.position),
-    attach(socket, terms) {
-      expiry?.cancel();
-      generation = terms.generation;
-      return conversation.attach(socket, terms);
-    },
-    resumed(again) {
-      facade.hello = again;
-      resumed.emit();
-    },
-    end,
-  };
+  send(message: Out): Admission {
+    return this.#isOver ? 'closed' : this.#conversation.send(message);
+  }
+
+  onMessage(callback: (message: In) => void | Promise<void>): void {
+    this.#deliver = callback;
+  }
+
+  onSuspended(callback: () => void): void {
+    this.#suspended.listen(callback);
+  }
+
+  onResumed(callback: (hello: unknown) => void): void {
+    this.#resumed.listen(callback);
+  }
+
+  onClosed(callback: (reason: string, undelivered: readonly Out[]) => void): void {
+    this.#closed.listen(callback);
+  }
+
+  onRoom(callback: () => void): void {
+    this.#room.listen(callback);
+  }
+
+  rest(on: boolean): void {
+    this.#conversation.rest(on);
+  }
+
+  close(reason: string): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#expiry?.cancel();
+    this.#conversation.close(reason);
+    this.#options.onEnded();
+    this.#closed.emit(reason, this.#conversation.restart());
+  }
+
+  position(): PerLane<LanePosition> {
+    return this.#conversation.position();
+  }
+
+  canResume({ sessionId, bootId, version, position }: HelloFields): boolean {
+    return sessionId === this.id && bootId === this.#options.bootId && this.#conversation.canResume(version, position);
+  }
+
+  attach(socket: SocketLike, terms: Terms): Channel {
+    this.#expiry?.cancel();
+    this.generation = terms.generation;
+    return this.#conversation.attach(socket, terms);
+  }
+
+  resumed(payload: unknown): void {
+    this.#resumed.emit(payload);
+  }
+
+  #down(cause: Down): void {
+    const { host, limits, onFault } = this.#options;
+    if (cause.kind === 'closed') return this.close(`peer: ${cause.reason}`);
+    if (cause.kind === 'failed') {
+      onFault(this.peer, cause.error);
+      return this.close(cause.reason);
+    }
+    this.#expiry = host.scheduler.after(limits.keepSessionMs, () => this.close('expired'));
+    this.#suspended.emit();
+  }
 }

@@ -1,23 +1,24 @@
 /** Listeners for one kind of event. A listener that throws does not prevent the others from being called. */
-export interface Signal<Arguments extends readonly unknown[]> {
-  listen(listener: (...args: Arguments) => void): void;
-  emit(...args: Arguments): void;
-}
+export class Signal<Arguments extends readonly unknown[]> {
+  readonly #onError: (error: unknown) => void;
+  #listeners: readonly ((...args: Arguments) => void)[] = [];
 
-export function createSignal<Arguments extends readonly unknown[]>(onError: (error: unknown) => void): Signal<Arguments> {
-  const listeners: ((...args: Arguments) => void)[] = [];
-  return {
-    listen(listener) {
-      listeners.push(listener);
-    },
-    emit(...args) {
-      for (const listener of listeners) {
-        try {
-          listener(...args);
-        } catch (error) {
-          onError(error);
-        }
+  constructor(onError: (error: unknown) => void) {
+    this.#onError = onError;
+  }
+
+  listen(listener: (...args: Arguments) => void): void {
+    // `push` would reserve space for 17 listeners, and there is usually one.
+    this.#listeners = this.#listeners.concat(listener);
+  }
+
+  emit(...args: Arguments): void {
+    for (const listener of this.#listeners) {
+      try {
+        listener(...args);
+      } catch (error) {
+        this.#onError(error);
       }
-    },
-  };
+    }
+  }
 }

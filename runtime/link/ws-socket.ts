@@ -8,25 +8,47 @@ import type { SocketLike } from './socket.ts';
  * costs more than it saves.
  */
 export function wsSocket(ws: WebSocket): SocketLike {
-  ws.binaryType = 'nodebuffer';
-  let failure = '';
-  // An error is always followed by 'close', which does not include it. Without a listener it would end the process.
-  ws.on('error', (error: NodeJS.ErrnoException) => {
-    failure = error.message || (error.code ?? '');
-  });
-  return {
-    send(data, sent) {
-      // A failed send needs no report: the socket closes, and the link sends the message again.
-      if (ws.readyState === ws.OPEN) ws.send(data, () => sent?.());
-    },
-    close: (code = 1000, reason = '') => ws.close(code, Buffer.from(reason).subarray(0, 120)),
-    abort: () => ws.terminate(),
-    onMessage: (callback) => void ws.on('message', (data: RawData) => callback(bytesOf(data))),
-    onClose: (callback) => void ws.on('close', (code: number, reason: Buffer) => callback(code, reason.toString() || failure)),
-    get bufferedBytes() {
-      return ws.bufferedAmount;
-    },
-  };
+  return new WsSocket(ws);
+}
+
+/** A class, because a coordinator has thousands of sockets. */
+class WsSocket implements SocketLike {
+  readonly #ws: WebSocket;
+  #failure = '';
+
+  constructor(ws: WebSocket) {
+    this.#ws = ws;
+    ws.binaryType = 'nodebuffer';
+    // An error is always followed by 'close', which does not include it. Without a listener it would end the process.
+    ws.on('error', (error: NodeJS.ErrnoException) => {
+      this.#failure = error.message || (error.code ?? '');
+    });
+  }
+
+  get bufferedBytes(): number {
+    return this.#ws.bufferedAmount;
+  }
+
+  send(data: Uint8Array, sent?: () => void): void {
+    // A failed send needs no report: the socket closes, and the link sends the message again.
+    if (this.#ws.readyState === this.#ws.OPEN) this.#ws.send(data, () => sent?.());
+  }
+
+  close(code = 1000, reason = ''): void {
+    this.#ws.close(code, Buffer.from(reason).subarray(0, 120));
+  }
+
+  abort(): void {
+    this.#ws.terminate();
+  }
+
+  onMessage(callback: (data: Uint8Array) => void): void {
+    this.#ws.on('message', (data: RawData) => callback(bytesOf(data)));
+  }
+
+  onClose(callback: (code: number, reason: string) => void): void {
+    this.#ws.on('close', (code: number, reason: Buffer) => callback(code, reason.toString() || this.#failure));
+  }
 }
 
 function bytesOf(data: RawData): Uint8Array {

@@ -86,9 +86,11 @@ async function openSessions(db: Database, openings: readonly Opening[]): Promise
       order by seq
     `.execute(tx);
     const attempts = Map.groupBy(rows.map(attemptRow), ({ device }) => device);
+    // The session keeps the caller's capabilities in memory anyway, so its row refers to those instead of a copy.
+    const capabilities = new Map(openings.map((opening) => [opening.device, opening.capabilities]));
     return new Map(
       opened.rows.map((record) => {
-        const device = deviceRow(record);
+        const device = deviceRow({ ...record, capabilities: capabilities.get(record.id) ?? null });
         return [device.id, { sessionEpoch: record.session_epoch, device, attempts: attempts.get(device.id) ?? [] }];
       }),
     );

@@ -29,6 +29,8 @@ export function seededEntropy(seed: number): (count: number) => Uint8Array {
 /** A server's session, with the messages and events that it delivered. */
 export interface Seen {
   readonly session: LinkSession<Note, Note>;
+  /** The payloads of the hello that opened the session, and of those that resumed it. */
+  readonly hellos: unknown[];
   readonly received: Note[];
   readonly events: string[];
   readonly undelivered: Note[];
@@ -98,15 +100,18 @@ export function openPair(options: PairOptions = {}): LinkPair {
     key: serverKey,
     decode: decodeNote,
     authenticate: async (peer) => (peer === 'agent' ? { publicKey: clientKey.publicKey } : { refuse: 'nobody of that name' }),
-    onSession(session) {
-      const seen: Seen = { session, received: [], events: [], undelivered: [] };
+    onSession(session, hello) {
+      const seen: Seen = { session, hellos: [hello], received: [], events: [], undelivered: [] };
       sessions.push(seen);
       session.onMessage((note) => {
         if (remembers) seen.received.push(note);
         return onServerMessage?.(note, session);
       });
       session.onSuspended(() => seen.events.push('suspended'));
-      session.onResumed(() => seen.events.push('resumed'));
+      session.onResumed((again) => {
+        seen.hellos.push(again);
+        seen.events.push('resumed');
+      });
       session.onRoom(() => seen.events.push('room'));
       session.onClosed((reason, undelivered) => {
         seen.events.push(`closed ${reason}`);

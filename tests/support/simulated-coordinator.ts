@@ -131,8 +131,8 @@ export class SimulatedCoordinator {
         return { publicKey: device.publicKey };
       },
       entropy: random,
-      onSession(session) {
-        refs.devices.opened({ session: holdSession(session), hello: AgentHello.parse(session.hello) });
+      onSession(session, hello) {
+        refs.devices.opened({ session: holdSession(session), hello: AgentHello.parse(hello) });
       },
     });
     network.listen(this.address, this.process, (socket) => link.accept(socket));

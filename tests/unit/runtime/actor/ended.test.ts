@@ -1,6 +1,3 @@
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
-
 import { expect, it } from 'vitest';
 
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -8,6 +5,7 @@ import { Cell } from '#runtime/actor/cell.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
 import { Watch } from '#runtime/actor/watch.ts';
 import { withSystem } from '#tests/support/actors.ts';
+import { isCollected } from '#tests/support/is-collected.ts';
 
 const holder = defineActor({
   protocol: protocol('holder', { end: tell() }),
@@ -18,14 +16,6 @@ const holder = defineActor({
 function lend<T>(use: (held: object) => T): { readonly user: T; readonly held: WeakRef<object> } {
   const held = {};
   return { user: use(held), held: new WeakRef(held) };
-}
-
-async function isCollected(held: WeakRef<object>): Promise<boolean> {
-  // A WeakRef keeps its target alive until the end of the event-loop turn in which it was created or read.
-  await new Promise((resolve) => setImmediate(resolve));
-  setFlagsFromString('--expose-gc');
-  (runInNewContext('gc') as () => void)();
-  return held.deref() === undefined;
 }
 
 it('the ref of an ended actor does not retain its arguments', async () => {

@@ -40,7 +40,7 @@ describe('the handshake of the server', () => {
     const answer = readWelcome(client.heard[1] ?? new Uint8Array(0));
     expect(answer).toMatchObject({ generation: 1, lastSeqSeen: 0, resumed: false });
     expect(verifyWelcome(answer, { challenge: client.challenge, helloFrame: frame }, pair.serverKey.publicKey)).toBe(true);
-    expect(pair.session().session.hello).toEqual({ who: 'stranger' });
+    expect(pair.session().hellos).toEqual([{ who: 'stranger' }]);
   });
 
   it('gives the same refusal for an unknown peer, a wrong key and a changed hello', async () => {

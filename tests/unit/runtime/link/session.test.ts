@@ -34,7 +34,7 @@ describe('an open session', () => {
     expect(pair.events).toEqual(['open']);
     expect(pair.client.state()).toBe('open');
     expect(pair.session().session.peer).toBe('agent');
-    expect(pair.session().session.hello).toEqual({ greeting: 0 });
+    expect(pair.session().hellos).toEqual([{ greeting: 0 }]);
     for (const note of notes(1, 500)) {
       expect(pair.client.send(note)).toBe('accepted');
       expect(pair.session().session.send(note)).toBe('accepted');
@@ -171,7 +171,7 @@ describe('a lost socket', () => {
     await pair.host.advance(1_000);
     expect(pair.events).toEqual(['open', 'suspended disconnected', 'resumed']);
     expect(pair.session().events).toEqual(['suspended', 'resumed']);
-    expect(pair.session().session.hello).toEqual({ greeting: 2 });
+    expect(pair.session().hellos).toEqual([{ greeting: 0 }, { greeting: 2 }]);
     expect(pair.sessions).toHaveLength(1);
     expect([numbers(pair.received), numbers(pair.session().received)]).toEqual([
       [1, 2],
