@@ -23,15 +23,12 @@ export function addUsage(usage: Usage, demand: Demand, times: 1 | -1): void {
   usage.gpus += times * demand.gpus;
 }
 
-export function fleetTotals(nodes: Iterable<FleetNode>): Usage {
-  const total = noUsage();
-  for (const node of nodes) {
-    total.slots += node.slots;
-    total.cores += node.cores;
-    total.memoryMiB += node.memoryMiB;
-    total.gpus += node.gpus.length;
-  }
-  return total;
+/** Adds a machine's resources to the fleet's total, or subtracts them. */
+export function addCapacity(total: Usage, node: FleetNode, times: 1 | -1): void {
+  total.slots += times * node.slots;
+  total.cores += times * node.cores;
+  total.memoryMiB += times * node.memoryMiB;
+  total.gpus += times * node.gpus.length;
 }
 
 export function dominantShare(usage: Usage, total: Usage): number {

@@ -103,7 +103,7 @@ export const placementActor = defineActor({
       }
       // Slots become free one by one; waiting briefly fills them in one transaction.
       const wait = gatherUntil - context.clock.now();
-      if (wait > 0 && !hurries && book.freeSlots() < WORTH_A_CLAIM) {
+      if (wait > 0 && !hurries && book.freeSlots(WORTH_A_CLAIM) < WORTH_A_CLAIM) {
         if (gathering) return;
         gathering = true;
         context.after(wait, () => {

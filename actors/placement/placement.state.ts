@@ -8,7 +8,7 @@ import { AppStandings } from './app-standings.ts';
 import { anyMachine, bestMachine } from './choose-machine.ts';
 import { DeviceRecord } from './device-record.ts';
 import { FailedShards } from './failed-shards.ts';
-import { divide, fleetTotals, least, noUsage, type Usage } from './fair-share.ts';
+import { addCapacity, divide, least, noUsage, type Usage } from './fair-share.ts';
 import { charge, refund, type Claim, type FleetNode } from './fleet-node.ts';
 import { hasRoomAlone, roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
 import { HeldRoom, type Attempt, type Provisional } from './held-room.ts';
@@ -41,7 +41,7 @@ export class PlacementBook {
   readonly #held = new HeldRoom(this.tenants);
   readonly #aside = new SetAside();
   readonly #reservation = new Reservation();
-  #total: Usage = noUsage();
+  readonly #total: Usage = noUsage();
   #provisional: Provisional[] = [];
   /** The node on which the job last found capacity. */
   readonly #roomy = new Map<string, FleetNode>();
@@ -59,7 +59,7 @@ export class PlacementBook {
     // Negative if `held` includes unrecorded votes; each frees its slot when the agent sends it again.
     node.freeSlots = node.slots - held.length;
     this.nodes.set(node.device, node);
-    this.#total = fleetTotals(this.nodes.values());
+    addCapacity(this.#total, node, 1);
     for (const attempt of held) this.#held.add(attempt, node, this.jobs.get(attempt.job));
     this.doubt();
     this.#unstick(node);
@@ -70,7 +70,7 @@ export class PlacementBook {
     if (node === undefined) return;
     this.#held.forgetDevice(device);
     this.nodes.delete(device);
-    this.#total = fleetTotals(this.nodes.values());
+    addCapacity(this.#total, node, -1);
   }
 
   /** Returns the devices that already held attempts of the job and are charged for them now. */
@@ -155,10 +155,13 @@ export class PlacementBook {
     return this.#filling !== null;
   }
 
-  /** The slots that may be filled now. As backpressure, each unrecorded vote beyond MAX_VACATED blocks one slot. */
-  freeSlots(): number {
+  /** The slots that may be filled now, counted up to `limit`. As backpressure, each unrecorded vote beyond MAX_VACATED blocks one slot. */
+  freeSlots(limit = Number.POSITIVE_INFINITY): number {
     let free = -Math.max(0, this.#held.vacated - MAX_VACATED);
-    for (const node of this.nodes.values()) if (this.#isOpen(node)) free += Math.max(0, node.freeSlots);
+    for (const node of this.nodes.values()) {
+      if (this.#isOpen(node)) free += Math.max(0, node.freeSlots);
+      if (free >= limit) return limit;
+    }
     return Math.max(0, free);
   }
 
@@ -174,7 +177,7 @@ export class PlacementBook {
     const isOf = (job: OpenJob, node: FleetNode): boolean =>
       this.nodes.get(node.device) === node && this.tenants.isWorthAsking(job) && this.standings.block(node, job, at) === null;
     this.#reservation.review(at, isOf);
-    const room = Math.min(limit, this.freeSlots());
+    const room = this.freeSlots(limit);
     this.#drawnFor = room;
     if (room <= 0) return [];
     const queues = new Map<string, OpenJob[]>();

@@ -15,9 +15,11 @@ function onChange(isConnected: boolean): void {
 }
 
 process.on('disconnect', () => process.exit(0));
-process.once('message', ({ count, ...options }: FleetOrder) => {
+process.once('message', ({ count, tokens, ...options }: FleetOrder) => {
   setInterval(() => process.send?.(status), REPORT_MS);
   const indices = Array.from({ length: count }, (_, index) => index);
   // A failure ends the process, which the parent reports.
-  void mapBounded(indices, MAX_PARALLEL_ENROLMENTS, (index) => startIdleAgent({ ...options, index, onChange }));
+  void mapBounded(indices, MAX_PARALLEL_ENROLMENTS, (index) =>
+    startIdleAgent({ ...options, token: tokens[index % tokens.length] ?? '', index, onChange }),
+  );
 });

@@ -8,6 +8,8 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 /** The interval of a real agent without work. */
 const IDLE_HEARTBEAT_MS = 15_000;
 const START_TIMEOUT_MS = 600_000;
+/** The enrolments with one token wait for each other. */
+const TOKENS = 8;
 
 export interface FleetOptions {
   /** At most 10,000. The coordinator and the fleet's process each need as many open files. */
@@ -18,7 +20,7 @@ export interface FleetOptions {
 
 export interface FleetOrder extends Required<FleetOptions> {
   readonly url: string;
-  readonly token: string;
+  readonly tokens: readonly string[];
 }
 
 export interface FleetStatus {
@@ -39,14 +41,16 @@ export async function startFleet(
   { url, client }: Pick<Grid, 'url' | 'client'>,
   { count, heartbeatMs = IDLE_HEARTBEAT_MS }: FleetOptions,
 ): Promise<Fleet> {
-  const { token } = (await client.post('/api/tokens', { name: 'simulated fleet', uses: count })) as { token: string };
+  const createToken = async (): Promise<string> =>
+    ((await client.post('/api/tokens', { name: 'simulated fleet', uses: count })) as { token: string }).token;
+  const tokens = await Promise.all(Array.from({ length: TOKENS }, createToken));
   // With a young space of the default size, a fleet that reconnects spends a large part of its time on collections.
   const execArgv = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
   const child = fork(path.join(import.meta.dirname, 'fleet-process.ts'), { execArgv, stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
   const exited = once(child, 'exit');
   let latest: FleetStatus = { connected: 0, disconnects: 0 };
   child.on('message', (status: FleetStatus) => (latest = status));
-  child.send({ url, token, count, heartbeatMs } satisfies FleetOrder);
+  child.send({ url, tokens, count, heartbeatMs } satisfies FleetOrder);
 
   const fleet: Fleet = {
     status() {

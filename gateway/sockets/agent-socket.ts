@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream';
 import { WebSocketServer } from 'ws';
 
 import { holdSession } from '#actors/device/held-session.ts';
+import { withSharedFeatures } from '#actors/device/shared-features.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
@@ -14,6 +15,7 @@ import { createLinkServer } from '#runtime/link/server.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 
 import type { GatewayArgs } from '../context.ts';
+import { burstGate } from './burst-gate.ts';
 
 const AGENT_PATH = '/agent';
 /** Other coordinators; see runtime/cluster. */
@@ -21,11 +23,17 @@ const PEER_PATH = '/peer';
 /** socket.io handles its own upgrades. */
 const SOCKET_IO_PATH = '/socket.io/';
 const MAX_PAYLOAD = largestFrame();
+/**
+ * Node accepts one connection per turn of the event loop, so a reconnecting fleet arrives one agent at a time. Handshakes within this time
+ * continue together, and share the store's statements that look devices up and open their sessions.
+ */
+const HANDSHAKE_BATCH_MS = 50;
 const BUSY = 'HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n';
 
 /** The agent endpoint: a WebSocket that starts with a mutual challenge and then carries the link. */
 export function openAgentSocket(server: Server, { services, host, devices, acceptPeer }: GatewayArgs): { close(): Promise<void> } {
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_PAYLOAD, perMessageDeflate: false });
+  const nextBatch = burstGate(host, HANDSHAKE_BATCH_MS);
   const link = createLinkServer<FromAgent, ToAgent>({
     host,
     key: services.key,
@@ -33,14 +41,15 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
     lane: laneOfCommand,
     limits: GRID_LINK_LIMITS,
     async authenticate(peer) {
+      await nextBatch();
       const device = await services.store.findDevice(peer);
       if (device === null || device.state === 'revoked') return { refuse: 'the device is unknown or revoked' };
       return { publicKey: device.publicKey };
     },
     onFault: (device, error) => services.log.warn({ device, error }, 'agent session broke the protocol'),
     onRefused: (device, reason) => services.log.info({ device, reason }, 'agent refused'),
-    onSession(session) {
-      const hello = AgentHello.safeParse(session.hello);
+    onSession(session, payload) {
+      const hello = AgentHello.safeParse(payload);
       if (!hello.success) {
         services.log.warn({ device: session.peer, error: hello.error }, 'hello refused');
         return session.close("the agent's handshake is incompatible with this coordinator: run the same version of CorpGrid on both");
@@ -51,7 +60,7 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
         services.log.warn({ device: session.peer, field }, 'hello refused');
         return session.close('the hello contains U+0000 or invalid Unicode');
       }
-      devices.opened({ session: holdSession(session), hello: hello.data });
+      devices.opened({ session: holdSession(session), hello: withSharedFeatures(hello.data) });
     },
   });
 

@@ -3,10 +3,7 @@ import { createPublicKey, type KeyObject, verify as nativeVerify } from 'node:cr
 import { admissible } from './signature-rules.ts';
 import { verifyPure } from './verify-pure.ts';
 
-/** DER of a SubjectPublicKeyInfo for Ed25519 up to the key's 32 bytes (RFC 8410). */
-const SPKI_PREFIX = Buffer.from('302a300506032b6570032100', 'hex');
-
-/** Importing a key costs a quarter of a verification, and a fleet reuses the same few thousand keys. */
+/** A fleet reuses the same few thousand keys, so they are imported once. */
 const KEYS_KEPT = 4_096;
 const keys = new Map<string, KeyObject>();
 
@@ -33,7 +30,8 @@ export function verify(signature: string | Uint8Array, message: Uint8Array, publ
 function keyObject(hex: string, bytes: Uint8Array): KeyObject {
   let key = keys.get(hex);
   if (key === undefined) {
-    key = createPublicKey({ key: Buffer.concat([SPKI_PREFIX, bytes]), format: 'der', type: 'spki' });
+    // As a JWK (RFC 8037), which Node imports in less than half the time of DER.
+    key = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x: Buffer.from(bytes).toString('base64url') }, format: 'jwk' });
     // Keys that were never enrolled arrive here too (receipts, enrolment), so the cache is bounded.
     if (keys.size >= KEYS_KEPT) keys.clear();
     keys.set(hex, key);
