@@ -29,7 +29,9 @@ interface Started {
 }
 
 async function startByNpm(through: (npm: readonly string[]) => readonly string[]): Promise<Started> {
-  const [program = '', ...args] = through(['npm', 'start', '--', '--no-ui', '--port', '0', '--log', 'info', '--data', folder]);
+  // The output must have no warning, and npm would warn about unknown settings in the user's npmrc.
+  const npm = ['npm', '--loglevel=error', 'start'];
+  const [program = '', ...args] = through([...npm, '--', '--no-ui', '--port', '0', '--log', 'info', '--data', folder]);
   const child = spawn(program, args, { cwd: ROOT, stdio: ['pipe', 'pipe', 'pipe'] });
   let said = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => void (said += chunk.toString()));
