@@ -76,6 +76,7 @@ const rules = [
         // Helpers that two actors share are kept beside their main user.
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
         '^actors/ownership/',
+        '^actors/model-download/range-hashes\\.ts$',
         '^actors/retention/(sweep|want-object)\\.ts$',
       ],
       dependencyTypesNot: ['type-only'],

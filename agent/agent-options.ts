@@ -41,6 +41,8 @@ export interface AgentOptions {
   readonly upstreamKey?: string | undefined;
   /** Disk space for model files from the grid; with 0, none are downloaded. */
   readonly modelsDiskBytes: number;
+  /** The most main memory to offer; undefined for all of it. */
+  readonly maxMemoryBytes?: number | undefined;
   /** Disk space for cached bundles of jobs. */
   readonly bundlesDiskBytes?: number | undefined;
   /** The context size of `models`; undefined to fit it to this machine. */

@@ -118,6 +118,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       models,
       takesModels: options.modelsDiskBytes > 0,
       loadsProjectors,
+      maxMemoryBytes: options.maxMemoryBytes,
       sequences,
       gpus: usableGpus,
       site: options.site,

@@ -20,10 +20,17 @@ import type { AgentOptions } from './agent-options.ts';
 type UnsizedModel = Omit<OfferedModel, 'contextSize' | 'sequences'>;
 
 /** Gives a model of this machine the context of the options, or one that fits the machine. */
-export function sized(model: UnsizedModel, gpus: Capabilities['gpus'], { contextSize, sequences }: AgentOptions): OfferedModel {
+export function sized(
+  model: UnsizedModel,
+  gpus: Capabilities['gpus'],
+  { contextSize, sequences, maxMemoryBytes = Infinity }: AgentOptions,
+): OfferedModel {
   if (contextSize !== undefined) return { ...model, contextSize };
   const gpuBytes = gpus.reduce((sum, gpu) => sum + (gpu.engine === undefined || gpu.unified === true ? 0 : gpu.memoryBytes), 0);
-  return { ...model, ...defaultUseOf(model.file.header, [{ memoryBytes: memoryBytes(), gpuBytes }], { sequences }) };
+  return {
+    ...model,
+    ...defaultUseOf(model.file.header, [{ memoryBytes: Math.min(memoryBytes(), maxMemoryBytes), gpuBytes }], { sequences }),
+  };
 }
 
 export async function readModels({ models, llamaServer: program, log }: AgentOptions): Promise<UnsizedModel[]> {

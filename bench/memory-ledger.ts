@@ -132,7 +132,7 @@ class World {
         size: Math.round((1 + this.#random() * 9) * GIB),
         contextSize: 512,
       };
-      const args = { services, model, known: () => ({ stored: null, offers: [] }), serving: new Map() };
+      const args = { services, model, known: () => ({ stored: null, offers: [] }), serving: new Map(), allModels: noSplits };
       return {
         name: model.name,
         size: model.size,
@@ -428,4 +428,8 @@ function freeIn(machine: Machine): number[] {
     for (const model of machine.loading) free += machine.resident.get(model)?.[at] ?? 0;
     return Math.max(0, free);
   });
+}
+
+function noSplits(): never {
+  throw new Error('models that agents offer are never split');
 }

@@ -83,12 +83,18 @@ export function spawnGrid(
   // Placement, jobs and devices refer to each other, so each is reached through a thunk.
   let allJobs: JobsRef;
   let allDevices: DevicesRef;
+  let allModels: ModelsRef;
   const knownKeys = new KnownKeys();
   const foundModels = new FoundModels();
   const tenants = system.spawn({ id: 'tenants', actor: tenantActor, restart: 'permanent', args: { services, knownKeys, randomBytes } });
   const feed = system.spawn({ id: 'feed', actor: feedActor, restart: 'permanent', args: { audience } });
   const usageLog = system.spawn({ id: 'usage', actor: usageActor, restart: 'permanent', args: { services, journal: usageJournal } });
-  const models = system.spawn({ id: 'models', actor: modelsActor, restart: 'permanent', args: { services, pool: modelPoolActor } });
+  const models = system.spawn({
+    id: 'models',
+    actor: modelsActor,
+    restart: 'permanent',
+    args: { services, pool: modelPoolActor, allModels: () => allModels },
+  });
   const isAlone = (): boolean => (peers?.others('placement', PlacementProtocol).size ?? 0) === 0;
   const placement = system.spawn({
     id: 'placement',
@@ -129,7 +135,7 @@ export function spawnGrid(
   });
   allJobs = jobs;
   allDevices = devices;
-  let allModels: ModelsRef = models;
+  allModels = models;
   if (peers !== undefined) {
     peers.publish('devices', devices, DevicesProtocol);
     peers.publish('models', models, ModelsProtocol);

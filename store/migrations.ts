@@ -27,6 +27,7 @@ import { PartitionsOfIds } from './migrations/2026-12-22-partitions-of-ids.ts';
 import { SharedUsage } from './migrations/2026-12-22-shared-usage.ts';
 import { ListedJobs } from './migrations/2026-12-22-listed-jobs.ts';
 import { CommandJobs } from './migrations/2026-12-26-command-jobs.ts';
+import { RangeTables } from './migrations/2026-12-26-range-tables.ts';
 import { ReusedShards } from './migrations/2026-12-26-reused-shards.ts';
 import { SealedAttempts } from './migrations/2026-12-26-sealed-attempts.ts';
 import { ObjectOwners } from './migrations/2026-12-26-object-owners.ts';
@@ -71,4 +72,5 @@ export const migrations = [
   { name: '2026-12-26-audited-completions', class: AuditedCompletions },
   { name: '2026-12-26-grid-history', class: GridHistory },
   { name: '2026-12-26-reused-shards', class: ReusedShards },
+  { name: '2026-12-26-range-tables', class: RangeTables },
 ];

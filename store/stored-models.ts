@@ -26,6 +26,8 @@ export interface StoredModelRow {
   readonly adapter: StoredAdapter | null;
   /** It does not change the model's text completions, so it is no part of its identity. Storing a row without one keeps the old one. */
   readonly projector?: StoredProjector | undefined;
+  /** The object with the hashes of the file's ranges, once the model has been split. Only `updateStoredModel` sets it. */
+  readonly rangeTable?: string | undefined;
   /** The context length, as given or chosen at the pull. Null in rows of older versions: 4,096, or the trained length if shorter. */
   readonly contextSize: number | null;
   /** Where the model came from, for display. */
@@ -49,7 +51,7 @@ export interface StoredModelMethods {
   /** Returns the changed row, or null if the name no longer belongs to this file. */
   updateStoredModel(
     model: Pick<StoredModelRow, 'name' | 'sha256'>,
-    change: { readonly header?: GgufHeader; readonly contextSize?: number },
+    change: { readonly header?: GgufHeader; readonly contextSize?: number; readonly rangeTable?: string },
   ): Promise<StoredModelRow | null>;
   listModelSettings(): Promise<readonly ModelSettingsRow[]>;
   /** Stores what `change` returns for the current settings of all models. Changes are serialized; if `change` throws, nothing is written. */

@@ -6,6 +6,8 @@ import { answerBytes, type SignedAnswer, textDigestOf, tokensDigestOf } from '#c
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 
+import { namesItsStages, type Routes } from './split-audit.ts';
+
 /** A completion as the coordinator received it. */
 export interface SeenAnswer {
   /** The id of its last attempt. */
@@ -29,6 +31,8 @@ export interface SeenAnswer {
   /** The context size for prompt and completion together; undefined if unknown. */
   readonly contextSize: number | undefined;
   readonly outcome: 'stop' | 'length';
+  /** Only for a split model. */
+  readonly routes?: Routes | undefined;
 }
 
 /** The difference between a device's signed statement and what it sent, or null. The signature is checked separately. */
@@ -52,6 +56,7 @@ export function falsehoodOf({ statement }: SignedAnswer, seen: SeenAnswer): stri
     'first text': [statement.textFrom, seen.textFrom],
     outcome: [statement.outcome, seen.outcome],
   };
+  if (!namesItsStages(statement.stages, seen.routes)) return 'it signed other stages than those of its routes';
   const wrong = Object.entries(said).find(([, [signed, was]]) => signed !== was);
   return wrong === undefined ? null : `it signed another ${wrong[0]} than it sent`;
 }

@@ -1,3 +1,4 @@
+import type { GenerationResult } from '#actors/generation/generation-sink.ts';
 import { traitsOf } from '#contract/inference/model-settings.ts';
 import type { GenerationArgs } from '#actors/generation/generation-args.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
@@ -15,6 +16,7 @@ import { falsehoodOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';
 import { disputed, engineOf, judge, toleranceBetween, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
 import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
+import { attribute, devicesOf } from './split-audit.ts';
 
 /**
  * What devices signed about their answers, behind the answers' backs: a client waits for none of this.
@@ -198,16 +200,28 @@ export const answersActor = defineActor({
       const opinions: Opinion[] = [];
       const confirmations = (): number => opinions.filter(({ right }) => right).length;
       const wanted = (quorum?.devices ?? 1) - 1;
+      const authors = devicesOf(seen.device, answer.receipt.statement.stages, seen.routes?.flat());
       let judgement: Judgement | null = null;
       while (opinions.length < MAX_OPINIONS) {
-        const opinion = await ask(answer, await withOwners(answer, [seen.device, ...opinions.map((o) => o.auditor)]));
+        const opinion = await ask(
+          answer,
+          await withOwners(answer, [...authors, ...opinions.flatMap(({ auditor, team }) => team ?? auditor)]),
+        );
         if (opinion === null) break;
         opinions.push(opinion);
         judgement = judge(seen.device, opinions);
         if (judgement !== null && (judgement.verdict !== 'right' || confirmations() >= wanted)) break;
       }
       if (opinions.length === 0) return null;
-      const { verdict, why, reputationUpdates } = judgement ?? disputed(opinions);
+      const { verdict, why, ...found } = judgement ?? disputed(opinions);
+      const teams = new Map(opinions.flatMap(({ auditor, team }) => (team === undefined ? [] : [[auditor, team] as const])));
+      if (authors.length > 1) teams.set(seen.device, authors);
+      const trusted = await trustedAmong([...teams.values()].flat());
+      const { updates: reputationUpdates, suspects } = attribute(found.reputationUpdates, teams, (device) => trusted.includes(device));
+      if (suspects.length > 0) {
+        services.log.warn({ answer: id, suspects }, 'a split replica computed a wrong result, and the stage is unknown');
+        answer.pool.suspect(suspects);
+      }
       const auditors = opinions.map((opinion) => opinion.auditor);
       if (verdict !== 'right') services.log.warn({ answer: id, device: seen.device, auditors, why }, 'audit of an answer');
       const finding: AuditFinding = { verdict, why: why.slice(0, 2000), auditors, at: context.clock.wall() };
@@ -216,6 +230,11 @@ export const answersActor = defineActor({
       if (verdict !== 'right') return { agree: 1, why };
       const agree = 1 + confirmations();
       return { agree, why: agree > wanted ? why : whyNotMore(opinions) };
+    }
+
+    async function trustedAmong(ids: readonly string[]): Promise<string[]> {
+      const found = await Promise.all(ids.map((device) => deviceOf(device)));
+      return found.flatMap((row) => (row?.trusted === true ? [row.id] : []));
     }
 
     /**
@@ -240,11 +259,14 @@ export const answersActor = defineActor({
         .filter((replica) => replica.state !== 'ready' || replica.engine !== engine || replica.cpuBytes !== undefined)
         .map(({ device }) => device);
       // The tolerance depends on the auditor's replica, which may have been loaded for this audit.
-      const tolerance = async (auditor: string): Promise<Tolerance> => {
+      const tolerance = async ({ device: auditor, stages }: GenerationResult): Promise<Tolerance> => {
         const now = await pool.report(undefined, ASK);
         const replica = now.replicas.find(({ device, state }) => device === auditor && state === 'ready');
         const isOffloaded = replica?.cpuBytes !== undefined || (engine !== null && traitsOf(receipt.statement.engine).isOffloaded);
-        return toleranceBetween(engine, replica?.engine, isOffloaded);
+        // The engines of stages from before a coordinator's restart are unknown.
+        const isMixed =
+          seen.routes?.[0]?.length === 0 || [...(seen.routes?.flat() ?? []), ...(stages ?? [])].some((one) => one.engine !== engine);
+        return toleranceBetween(engine, replica?.engine, isOffloaded || isMixed);
       };
       const closely = unlike.length === 0 ? null : await compute(answer, { notOn: [...notOn, ...unlike], readyOnly: true }, tolerance);
       return closely ?? compute(answer, { notOn, readyOnly: answer.quorum === undefined }, tolerance);
@@ -253,9 +275,9 @@ export const answersActor = defineActor({
     async function compute(
       { receipt, seen, modelName, pool, tenant, quorum }: FinishedAnswer,
       { notOn, readyOnly }: { readonly notOn: readonly string[]; readonly readyOnly: boolean },
-      toleranceOf: (auditor: string) => Promise<Tolerance>,
+      toleranceOf: (audit: GenerationResult) => Promise<Tolerance>,
     ): Promise<Opinion | null> {
-      const { promise, resolve } = Promise.withResolvers<{ readonly device: string; readonly promptTokens: number } | null>();
+      const { promise, resolve } = Promise.withResolvers<GenerationResult | null>();
       let gaps: number[] = [];
       let prompt: string | undefined;
       let texts: Recomputed['texts'];
@@ -295,8 +317,9 @@ export const answersActor = defineActor({
       // Some chat templates include the date, so a different prompt for a completion from another day proves nothing.
       if (receipt.statement.prompt !== prompt && dayOf(seen.began) !== dayOf(context.clock.wall())) return null;
       const contextSize = contextSizeAt(await deviceOf(seen.device), seen);
-      const found = compareAnswer({ ...seen, contextSize }, receipt.statement, { gaps, prompt, texts, tokens }, await toleranceOf(auditor));
-      return { auditor, trusted: (await deviceOf(auditor))?.trusted === true, ...found };
+      const found = compareAnswer({ ...seen, contextSize }, receipt.statement, { gaps, prompt, texts, tokens }, await toleranceOf(end));
+      const team = devicesOf(auditor, end.stages);
+      return { auditor, ...(team.length > 1 && { team }), trusted: (await trustedAmong(team)).length === team.length, ...found };
     }
 
     context.every(FLUSH_MS, writeSoon);

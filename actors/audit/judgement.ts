@@ -48,7 +48,7 @@ export function engineOf(signed: string, gpus: Capabilities['gpus']): ModelEngin
 
 /**
  * @param auditor the engine of the auditor's GPUs; null: it computes on its CPU; undefined: no longer known
- * @param isOffloaded one of the two has a part of the model in main memory, and so computes like no other replica
+ * @param isOffloaded one of the two has a part of the model on another engine, and so computes like no other replica
  */
 export function toleranceBetween(engine: ModelEngine | null, auditor: ModelEngine | null | undefined, isOffloaded = false): Tolerance {
   return engine === auditor && !isOffloaded ? ALIKE : UNLIKE;
@@ -57,6 +57,8 @@ export function toleranceBetween(engine: ModelEngine | null, auditor: ModelEngin
 /** What one auditor found. */
 export interface Opinion extends Found {
   readonly auditor: string;
+  /** For a split replica: the devices of all its stages. It is trusted only if all of them are. */
+  readonly team?: readonly string[];
   readonly trusted: boolean;
 }
 

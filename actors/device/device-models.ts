@@ -10,10 +10,14 @@ import type { LoadOrder } from './device.protocol.ts';
 import { type Grant, MIN_GPU_SHARE } from './load-choices.ts';
 import { type PlannedLoad, planLoad } from './load-plan.ts';
 import { freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
-import { ModelMemory } from './model-memory.ts';
+import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
 import { ADAPTERS } from './agent-features.ts';
+import { modelOfStageKey } from './stage-claim.ts';
 
 type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;
+
+/** The ledger's events for the stages of split models, by the model's name. */
+type StageEvents = Omit<ModelMemoryEvents, 'taken'>;
 
 interface Served {
   readonly pool: ModelPoolRef;
@@ -58,6 +62,7 @@ export class DeviceModels {
   readonly #keepsAccounts: boolean;
   /** The latest telemetry. Heartbeats include it only when it has changed. */
   #vitals: Vitals;
+  #stages: StageEvents | undefined;
 
   constructor({ device, capabilities, vitals, command, found, taken, now }: DeviceModelsArgs) {
     this.#vitals = vitals;
@@ -73,13 +78,23 @@ export class DeviceModels {
     this.#memory = new ModelMemory(
       this.#memories,
       {
-        load: (model, gpus, grant) => this.#order(model, gpus, grant),
-        askToGo: (model) => {
-          const pool = this.#served.get(model)?.pool;
-          // Loaded for an earlier session and not requested since, or no requester is left.
-          if (pool === undefined || pool.makeRoom(device) === 'closed') this.unload(model);
+        load: (key, gpus, grant) => {
+          const stage = modelOfStageKey(key);
+          if (stage === undefined) this.#order(key, gpus, grant);
+          else this.#stages?.load(stage, gpus, grant);
         },
-        refuse: (model, reason) => this.notLoaded(model, reason),
+        askToGo: (key) => {
+          const stage = modelOfStageKey(key);
+          if (stage !== undefined) return this.#stages?.askToGo(stage);
+          const pool = this.#served.get(key)?.pool;
+          // Loaded for an earlier session and not requested since, or no requester is left.
+          if (pool === undefined || pool.makeRoom(device) === 'closed') this.unload(key);
+        },
+        refuse: (key, reason) => {
+          const stage = modelOfStageKey(key);
+          if (stage === undefined) this.notLoaded(key, reason);
+          else this.#stages?.refuse(stage, reason);
+        },
         taken: (bytes) => {
           const mib = (gpu: number | null): number => Math.ceil((bytes[this.#memories.findIndex((pool) => pool.gpu === gpu)] ?? 0) / MIB);
           taken({ memoryMiB: mib(null), vramMiB: this.#gpus.map((_, gpu) => mib(gpu)) });
@@ -87,6 +102,12 @@ export class DeviceModels {
       },
       now,
     );
+  }
+
+  /** Stages are accounted in the same ledger, under `stageKeyOf`. */
+  shareLedger(events: StageEvents): { readonly memory: ModelMemory; readonly pools: readonly MemoryPool[] } {
+    this.#stages = events;
+    return { memory: this.#memory, pools: this.#memories };
   }
 
   get summaries(): DeviceSummary['models'] {

@@ -5,6 +5,7 @@ import type { ModelsRef, ServingDevice } from '#actors/model-pool/model-pool.pro
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
@@ -17,6 +18,7 @@ import { endForTenant } from './agent-features.ts';
 import { Condition } from './condition.ts';
 import { DeviceAttempts } from './device-attempts.ts';
 import { DeviceModels } from './device-models.ts';
+import { DeviceStages } from './device-stages.ts';
 import { DeviceUpdate } from './device-update.ts';
 import { deviceSummary, showsOtherVitals } from './device-view.ts';
 import { DeviceProtocol } from './device.protocol.ts';
@@ -50,7 +52,8 @@ const COMPLETIONS_MS = 1_000;
 
 /**
  * One device session; device.state.ts describes its states. The actor owns the session's lease, drain and published summary, and stops when the
- * session ends. It delegates shard attempts to DeviceAttempts, models to DeviceModels and completions to OpenGenerations.
+ * session ends. It delegates shard attempts to DeviceAttempts, models to DeviceModels, stages of split models to DeviceStages and
+ * completions to OpenGenerations.
  */
 export const deviceActor = defineActor({
   protocol: DeviceProtocol,
@@ -65,7 +68,7 @@ export const deviceActor = defineActor({
     /** The feed has the current summary. */
     let isPublished = true;
     const publishSoon = throttle((run) => context.after(COMPLETIONS_MS, run), changed);
-    const generations = new OpenGenerations({
+    const generations: OpenGenerations = new OpenGenerations({
       onUse(model, by) {
         models.use(model, by);
         // A gap between two completions does not mean that the device is idle: the next heartbeat decides.
@@ -75,6 +78,7 @@ export const deviceActor = defineActor({
       },
       // A termination overtakes queued messages, so it is queued behind them.
       watch: (ref, generation) => context.watch(ref, () => void context.self.orphaned(generation)),
+      routeOf: (model, isRevived) => stages.routeOf(model, isRevived),
       after: (ms, run) => context.after(ms, run),
       now: () => context.clock.now(),
     });
@@ -95,6 +99,20 @@ export const deviceActor = defineActor({
     let load: number | null = null;
     const condition = new Condition(hello.vitals, draining, () => context.clock.now());
     const downlink = createDownlink({ link, after: (ms, run) => context.after(ms, run), isSuspended: () => condition.isDisconnected });
+    const stages: DeviceStages = new DeviceStages({
+      context,
+      device,
+      hello,
+      models,
+      command,
+      condition: () => ({ avoided: condition.wantedBack, draining: condition.takesNothing, isDisconnected: condition.isDisconnected }),
+      rerouted: (model, route) => generations.rerouted(model, route, command),
+      changed() {
+        if (stages.isBusy) link.rest(false);
+        changed();
+      },
+      announce: announceServing,
+    });
     const attempts = new DeviceAttempts({
       self: context.self,
       sessionEpoch,
@@ -133,6 +151,7 @@ export const deviceActor = defineActor({
     announceServing();
     generations.turn(condition.stay);
     if (hello.capabilities.models.length > 0) args.models().offered({ device, ref: context.self, models: hello.capabilities.models });
+    for (const { model, isHead } of stages.held) if (isHead) args.models().foundHead({ device, ref: context.self, model });
     // The drain may have started or ended while the agent was disconnected.
     command(draining.turn(draining.on, args.graceSeconds));
     for (const generation of hello.generations ?? []) command({ type: 'reattach', generation });
@@ -142,7 +161,7 @@ export const deviceActor = defineActor({
     context.showState(() => ({ ...summary(), suspended: condition.isDisconnected, attempts: held.fences, sessionEpoch }));
 
     function servingDevice(): ServingDevice {
-      const { memoryBytes, sequences = 1 } = hello.capabilities;
+      const { memoryBytes, sequences = 1, site } = hello.capabilities;
       return {
         device,
         name: row.name,
@@ -155,6 +174,10 @@ export const deviceActor = defineActor({
         draining: condition.takesNothing,
         avoided: condition.wantedBack,
         coolsDown: condition.coolsDown,
+        site,
+        trusted: row.trusted,
+        backends: stages.backends,
+        stages: stages.held.map(({ model }) => model),
       };
     }
 
@@ -164,6 +187,7 @@ export const deviceActor = defineActor({
         pool.avoid({ device, on: condition.wantedBack });
         pool.draining({ device, on: condition.takesNothing, coolsDown: condition.coolsDown });
       }
+      stages.conditionChanged();
       announceServing();
       generations.turn(condition.stay);
     }
@@ -174,20 +198,20 @@ export const deviceActor = defineActor({
 
     function renewLease(): void {
       // A device with work is detected as lost within 3 s of silence, an idle one when work is assigned to it.
-      link.rest(held.size + generations.size === 0);
+      link.rest(held.size + generations.size === 0 && !stages.isBusy);
       const ttlMs = held.size > 0 ? BUSY_LEASE_MS : IDLE_LEASE_MS;
       void services.presence.set(device, token, ttlMs);
     }
 
     function summary(): DeviceSummary {
-      const drained = draining.isDrained(held.size + generations.size);
+      const drained = draining.isDrained(held.size + generations.size + stages.owned);
       const modelsOnGpu = (gpu: number): number => models.onGpu(gpu);
       return deviceSummary(row, {
         running: held.working,
         completions: generations.size,
         tooHot: condition.tooHot,
         load,
-        models: models.summaries,
+        models: [...models.summaries, ...stages.summaries],
         drained,
         vitals: condition.vitals,
         modelsOnGpu,
@@ -216,7 +240,7 @@ export const deviceActor = defineActor({
       return downlink.send(message);
     }
 
-    function fromAgent(message: FromAgent): void {
+    function fromAgent(message: Exclude<FromAgent, StageMessage>): void {
       switch (message.type) {
         case 'beat':
           if (load !== message.load || (message.vitals && showsOtherVitals(condition.vitals, message.vitals))) changed();
@@ -283,6 +307,7 @@ export const deviceActor = defineActor({
 
     return {
       ...generationHandlers(generations, downlink, features),
+      ...stages.handlers(),
       leased: ({ job, fences, grants }) => attempts.leased(job, fences, grants),
       promised: (share) => models.jobs(share),
       jobEnded: (job) => attempts.jobEnded(job),
@@ -294,7 +319,7 @@ export const deviceActor = defineActor({
       turnEnded() {
         isTurnEndQueued = false;
         attempts.flush();
-        if (draining.isDrained(held.size + generations.size)) update.drained();
+        if (draining.isDrained(held.size + generations.size + stages.owned)) update.drained();
         if (!isPublished) args.feed.device(summary());
         isPublished = true;
       },
@@ -306,6 +331,7 @@ export const deviceActor = defineActor({
       },
       uploadCheckpoint: (permit) => void command({ type: 'uploadCheckpoint', ...permit }),
       fromAgent({ message, consumed }) {
+        if (isStageMessage(message)) return stages.fromAgent(message, consumed);
         try {
           fromAgent(message);
         } finally {
@@ -315,6 +341,7 @@ export const deviceActor = defineActor({
       suspended() {
         args.placement().hold({ device, sessionEpoch, why: 'suspended', on: true });
         condition.isDisconnected = true;
+        stages.conditionChanged();
         generations.turn(condition.stay);
         context.after(SUSPECT_MS, () => {
           if (condition.isDisconnected) attempts.notifyJobs('suspect', 'the socket was lost and not resumed at once');
@@ -322,6 +349,7 @@ export const deviceActor = defineActor({
       },
       resumed() {
         condition.isDisconnected = false;
+        stages.conditionChanged();
         args.placement().hold({ device, sessionEpoch, why: 'suspended', on: false });
         renewLease();
         generations.turn(condition.stay);

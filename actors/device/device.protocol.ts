@@ -3,7 +3,9 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 import type { FromAgent, ModelDelivery, RunCommand } from '#contract/agent/agent-link.ts';
+import type { StageSpec } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
+import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import type { Fence, SignedRequest } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
@@ -12,6 +14,7 @@ import type { LeasedAttempt } from '#store/open-work.ts';
 
 import type { GrantedGpus } from './awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
+import type { RouteStage, StageClaim, StageRoom, StageStatus } from './stage-claim.ts';
 
 export interface LoadOrder {
   readonly model: string;
@@ -78,6 +81,23 @@ export const DeviceProtocol = protocol('device', {
   keepModel: tell<string>(),
   /** Does nothing if the model's name now belongs to another pool. `pool` is absent if the model has none. */
   unloadModel: tell<{ model: string; pool?: ModelPoolRef | undefined }>(),
+  /** `table`: the hash of the model's range table, if it has one. */
+  stageRoom: ask<{ model: string; table: string | undefined }, StageRoom>(),
+  /** Reserves memory for a stage, or claims an equal orphan. Nothing is loaded yet. Refused with CONFLICT. */
+  reserveStage: ask<{ spec: StageSpec; pool: ModelPoolRef; pipeline: string; bytes: number }, StageStatus>(),
+  loadStage: tell<StageClaim & { slice: SliceDelivery; readBytes: number }>(),
+  /** From now on the stage's frames go to `next`. False if the pipeline has no ready stage here. */
+  routeStage: ask<StageClaim & { route: number; next: DeviceRef; stages: readonly RouteStage[] }, boolean>(),
+  /** To the head: its route is broken, so its generations wait. */
+  holdStage: tell<StageClaim>(),
+  /** Ends the claim. It also applies to an orphan. */
+  releaseStage: tell<StageClaim & { keepsWeights: boolean }>(),
+  /** The reply to the event `evict`: the pipeline of this model is busy. */
+  keepStage: tell<string>(),
+  /** Renews the claim. Null if the pipeline has no stage here. */
+  stageStatus: ask<StageClaim, StageStatus | null>(),
+  /** From the device of the previous stage. */
+  stageFrame: tell<StageClaim & { route: number; frame: Uint8Array }>(),
   /** With a `note`, the agent keeps the token log, so that another coordinator can resume it when `home`'s coordinator is lost. */
   generate: tell<{
     generation: string;

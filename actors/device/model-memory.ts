@@ -75,6 +75,14 @@ export class ModelMemory {
     return this.#room().map((bytes) => Math.max(0, bytes));
   }
 
+  /** As `free`, after the eviction of all idle models and of those in `own`. */
+  reclaimable(own: readonly string[]): number[] {
+    const going = [...this.#held].filter(([model, { state, busy, stays }]) =>
+      state === 'ready' ? (busy === 0 && !stays) || own.includes(model) : state !== 'loading' || own.includes(model),
+    );
+    return this.#room().map((bytes, at) => Math.max(0, bytes + sum(going.map(([, held]) => this.#takenBy(held, at)))));
+  }
+
   /** As `free`, but negative for an overcommitted pool. */
   #room(): number[] {
     return this.#pools.map(

@@ -3,6 +3,8 @@ import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { GenerationFailure } from '#contract/inference/generation.ts';
 
+import type { RouteStage } from './stage-claim.ts';
+
 type Report = Extract<FromAgent, { type: 'tokens' | 'values' | 'generationEnded' }>;
 type Command = Extract<ToAgent, { type: 'generate' | 'compute' }>;
 
@@ -24,6 +26,9 @@ const MAX_WAIT_MS = 1_000;
 /** An agent keeps a finished completion for this long. */
 const KEPT_MS = 300_000;
 
+/** A request that breaks this many routes in a row may be the cause. */
+const MAX_BROKEN_ROUTES = 3;
+
 interface Open {
   readonly owner: GenerationRef;
   /** An actor that lives as long as its coordinator. */
@@ -37,6 +42,10 @@ interface Open {
   readMs: number | null;
   /** The number of reports relayed to the owner. */
   reports: number;
+  /** On the head of a split model: the stages of each route that the generation has had. The first is empty if it is unknown. */
+  readonly routes: (readonly RouteStage[])[] | undefined;
+  /** The number of new routes since its last output. */
+  brokenRoutes: number;
 }
 
 export interface OpenGenerationsEvents {
@@ -44,6 +53,8 @@ export interface OpenGenerationsEvents {
   readonly onUse: (model: string, by: 1 | -1) => void;
   /** Arranges a call of `orphaned` when that actor has ended. Returns a function that cancels the watch. */
   readonly watch: (ref: GenerationRef | ModelPoolRef, generation: string) => () => void;
+  /** The current stages, if the device is the head of this model. */
+  readonly routeOf: (model: string, isRevived: boolean) => readonly RouteStage[] | undefined;
   readonly after: (ms: number, run: () => void) => unknown;
   /** Monotonic, ms. */
   readonly now: () => number;
@@ -70,7 +81,7 @@ export class OpenGenerations {
   /** @param command sends the message, and returns false if the device is unreachable */
   begin(owner: GenerationRef, message: Command, command: (message: Command) => boolean, home?: ModelPoolRef): void {
     const { generation, model } = message;
-    this.#enter(generation, { owner, home, model, isLogged: message.type === 'generate' && message.note !== undefined });
+    this.#enter(generation, { owner, home, model, isLogged: message.type === 'generate' && message.note !== undefined }, false);
     if (command(message)) return this.#notifyNew(generation);
     this.close(generation);
     refuse(generation, owner, 'DEVICE_LOST', 'the device is not reachable');
@@ -78,7 +89,7 @@ export class OpenGenerations {
 
   /** Registers a generation that is already running on the device. */
   add(generation: string, owner: GenerationRef, model: string): void {
-    this.#enter(generation, { owner, home: undefined, model, isLogged: true });
+    this.#enter(generation, { owner, home: undefined, model, isLogged: true }, true);
     this.#notifyNew(generation);
   }
 
@@ -106,14 +117,27 @@ export class OpenGenerations {
     const open = this.#open.get(generation);
     if (open === undefined) return;
     const sequence = open.reports++;
+    if (message.type === 'tokens' && message.tokens.length > 0) open.brokenRoutes = 0;
     if (message.type === 'tokens') {
       open.readMs ??= this.#events.now() - open.began;
       open.owner.tokens({ ...message, sequence });
     } else if (message.type === 'values') open.owner.values({ ...message, sequence });
     else {
-      open.owner.ended({ ...message, sequence });
+      open.owner.ended({ ...message, sequence, ...(open.routes && { routes: open.routes }) });
       if (message.outcome === 'stop' || message.outcome === 'length') this.#keep(generation);
       this.close(generation);
+    }
+  }
+
+  /** The head of a split model has a new route. */
+  rerouted(model: string, stages: readonly RouteStage[], command: (message: ToAgent) => boolean): void {
+    for (const [generation, open] of this.#open) {
+      if (open.model !== model || open.routes === undefined) continue;
+      open.routes.push(stages);
+      if (++open.brokenRoutes <= MAX_BROKEN_ROUTES) continue;
+      this.close(generation);
+      command({ type: 'cancelGeneration', generation });
+      refuse(generation, open.owner, 'HOST_LOST', `the stages of the model failed ${open.brokenRoutes} times in a row`);
     }
   }
 
@@ -129,9 +153,22 @@ export class OpenGenerations {
     for (const [generation, { owner }] of this.#open) refuse(generation, owner, 'DEVICE_LOST', 'the device was lost');
   }
 
-  #enter(generation: string, open: Omit<Open, 'unwatch' | 'began' | 'readMs' | 'reports'>): void {
+  #enter(
+    generation: string,
+    open: Omit<Open, 'unwatch' | 'began' | 'readMs' | 'reports' | 'routes' | 'brokenRoutes'>,
+    isRevived: boolean,
+  ): void {
+    const route = this.#events.routeOf(open.model, isRevived);
     const unwatch = this.#events.watch(open.owner, generation);
-    this.#open.set(generation, { ...open, unwatch, began: this.#events.now(), readMs: null, reports: 0 });
+    this.#open.set(generation, {
+      ...open,
+      unwatch,
+      began: this.#events.now(),
+      readMs: null,
+      reports: 0,
+      routes: route && [route],
+      brokenRoutes: 0,
+    });
     this.#events.onUse(open.model, 1);
   }
 

@@ -1,3 +1,4 @@
+import type { RouteStage } from '#actors/device/stage-claim.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { GridError } from '#runtime/errors.ts';
 
@@ -6,6 +7,8 @@ import type { Failure, Used } from './generation-work.ts';
 export interface GenerationResult extends Used {
   readonly finish: 'stop' | 'length' | 'cancelled';
   readonly device: string;
+  /** For a split model: the stages of the last attempt. */
+  readonly stages?: readonly RouteStage[];
 }
 
 /**

@@ -1,5 +1,7 @@
+import type { SeenAnswer } from '#actors/audit/answer-check.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { stagesOf } from '#contract/inference/split-plan.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { AnyRef } from '#runtime/actor/ref.ts';
@@ -265,12 +267,12 @@ export const generationActor = defineActor({
     }
 
     /** Passes the device's signed statement to the AnswersActor. `promptTokens` is the number that the device reported. */
-    function submitReceipt(attempt: Attempt, receipt: SignedAnswer, outcome: 'stop' | 'length', promptTokens: number): void {
+    function submitReceipt(attempt: Attempt, receipt: SignedAnswer, end: Pick<SeenAnswer, 'outcome' | 'promptTokens' | 'routes'>): void {
       if (args.answers === null || !('request' in work)) return;
       const { id, began, device, tokensFrom, textFrom, output } = attempt;
       const seen = {
         attempt: id, began, device, model: modelFile, request: work.request, tokens: log.tokens, text: output.text, textBefore: log.earlierText,
-        tokensFrom, textFrom, promptTokens, contextSize: args.contextSize, outcome,
+        tokensFrom, textFrom, contextSize: args.contextSize, ...end,
       }; // prettier-ignore
       const confirmation = quorum === 1 ? {} : { quorum: { devices: quorum, apiKey: args.usage.apiKey, asker: context.self } };
       args.answers.finished({ id: generation, tenant: args.usage.tenant, modelName: model, pool, seen, receipt, ...confirmation });
@@ -405,14 +407,14 @@ export const generationActor = defineActor({
       ended({ generation: id, sequence, outcome, cachedTokens = 0, code = 'ENGINE', retryAfterMs, retryable, receipt, ...report }) {
         const attempt = attemptOf(id, sequence);
         if (attempt === undefined) return;
-        const { reason = 'the generation failed', promptTokens } = report;
+        const { reason = 'the generation failed', promptTokens, routes } = report;
         const failure: Failure = { code, reason, promptTokens, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) };
         if (outcome === 'failed') return onFailure(attempt, failure, retryable, report.tooOld === true);
         // This actor did not cancel the attempt, so the agent is releasing its work.
         if (outcome === 'cancelled') return lose({ ...failure, code: 'UNLOADED', reason: 'the device released it' }, 'stopped');
         const used = chargeable({ ...report, cachedTokens }, work, { tokens: log.tokens.length, output: attempt.output });
-        if (receipt !== undefined) submitReceipt(attempt, receipt, outcome, promptTokens);
-        const result = { finish: outcome, device: attempt.device, ...used };
+        if (receipt !== undefined) submitReceipt(attempt, receipt, { outcome, promptTokens, ...(routes && { routes }) });
+        const result = { finish: outcome, device: attempt.device, ...used, ...(routes && { stages: stagesOf(routes) }) };
         if (quorum === 1) return succeed(result);
         if (receipt === undefined)
           return fail('its engine does not report what it computed, so no quorum can confirm the completion', undefined, used.promptTokens);

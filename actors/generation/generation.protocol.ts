@@ -1,4 +1,5 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
+import type { RouteStage } from '#actors/device/stage-claim.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
@@ -25,8 +26,11 @@ export const GenerationProtocol = protocol('generation', {
   gone: tell<AnyRef>(),
   tokens: tell<Message<'tokens'>>(),
   values: tell<Message<'values'>>(),
-  /** `tooOld`: the DeviceActor refused the request without sending it, because its agent is too old. */
-  ended: tell<Message<'generationEnded'> & { tooOld?: true }>(),
+  /**
+   * `tooOld`: the DeviceActor refused the request without sending it, because its agent is too old. `routes`: on a split model, the stages of
+   * each route of the attempt; the first is empty if it is unknown.
+   */
+  ended: tell<Message<'generationEnded'> & { tooOld?: true; routes?: readonly (readonly RouteStage[])[] }>(),
   /** This attempt should move: its device is unreachable, drained or too hot. It continues until another replica is found. */
   leave: tell<string>(),
   /** As `leave`, but only to a machine that is not in use: this device's user has returned, or it is on battery. */

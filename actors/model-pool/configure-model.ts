@@ -10,6 +10,9 @@ import type { ModelsRef } from './model-pool.protocol.ts';
 
 const ASK = { timeoutMs: 10_000 };
 
+/** `split` is set by a load, and null ends it. */
+type SettingsChange = ConfigureModel & { readonly split?: number | null };
+
 /**
  * Changes the settings that `change` names, stores them and notifies the models of all coordinators.
  *
@@ -20,7 +23,7 @@ const ASK = { timeoutMs: 10_000 };
 export async function configureModel(
   { store, models }: { readonly store: Services['store']; readonly models: ModelsRef },
   given: string,
-  change: ConfigureModel,
+  change: SettingsChange,
 ): Promise<ModelSettingsRow> {
   const served = (await models.names(undefined, ASK)).map(({ model }) => model.name);
   const [rows, storedModels] = await refuseWhileUnavailable(() => Promise.all([store.listModelSettings(), store.listStoredModels()]));
@@ -50,10 +53,20 @@ export async function configureModel(
   return { name, settings };
 }
 
-function changed(before: ModelSettings, change: ConfigureModel): ModelSettings {
+function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
   const { sequences = before.sequences, kvCache = before.kvCache, aliases = before.aliases, keepLoaded = before.keepLoaded } = change;
   const values = Object.entries({ ...before.sampling, ...change.sampling }).filter(([, value]) => value !== null);
-  return { sequences, kvCache, sampling: SamplingDefaults.parse(Object.fromEntries(values)), aliases: [...new Set(aliases)], keepLoaded };
+  const { trustedOnly = before.trustedOnly, sites = before.sites ?? [], split = before.split } = change;
+  return {
+    sequences,
+    kvCache,
+    sampling: SamplingDefaults.parse(Object.fromEntries(values)),
+    aliases: [...new Set(aliases)],
+    keepLoaded,
+    ...(trustedOnly === true && { trustedOnly }),
+    ...(sites.length > 0 && { sites: [...new Set(sites)] }),
+    ...(split != null && { split }),
+  };
 }
 
 /** @throws GridError BAD_REQUEST for a context, a number of sequences or a cache type that the model cannot have */

@@ -4,7 +4,7 @@ import type { Objects } from '#runtime/objects/objects.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
 /** Long enough for a large file over an office network; a device that needs longer gets a new URL. */
-const DELIVERY_TTL_SECONDS = 6 * 3_600;
+export const DELIVERY_TTL_SECONDS = 6 * 3_600;
 
 /**
  * The download URLs and load parameters of a stored model's files.

@@ -2,11 +2,12 @@ import type { RemoteModel } from '#actors/model-download/model-download.protocol
 import { defaultUseOf } from '#contract/gguf/default-context.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { type DeviceFit, FIT_KINDS, type FitKind, type ModelFit, type ModelPreview } from '#contract/inference/model-fit.ts';
-import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
+import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import type { ModelFacts } from '#contract/inference/models.ts';
 
-import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
+import { minBytesOf, type ModelFiles, needOf } from './model-need.ts';
 import type { ServingMachine } from './model-pool.protocol.ts';
+import { previewSplit } from './split/preview-split.ts';
 
 const MAX_LISTED_DEVICES = 100;
 
@@ -16,11 +17,17 @@ export function fitKindOf({ memoryBytes, gpuBytes, offloadBytes = 0 }: ServingMa
   return memoryBytes >= minBytes ? 'memory' : 'none';
 }
 
-export function modelFit(need: ModelNeed, contextSize: number, machines: readonly ServingMachine[]): ModelFit {
+export function modelFit(
+  files: ModelFiles & { readonly size: number },
+  contextSize: number,
+  settings: ModelSettings,
+  machines: readonly ServingMachine[],
+): ModelFit {
+  const need = needOf({ size: files.size, contextSize }, files, undefined, settings);
   const minBytes = minBytesOf(need);
   const counts = { gpu: 0, offload: 0, memory: 0, none: 0 };
   const devices: DeviceFit[] = [];
-  for (const machine of machines) {
+  for (const machine of machines.filter((one) => permits(settings, one))) {
     const { device, name, memoryBytes, gpuBytes } = machine;
     const fit = fitKindOf(machine, minBytes);
     counts[fit] += 1;
@@ -33,14 +40,16 @@ export function modelFit(need: ModelNeed, contextSize: number, machines: readonl
       b.memoryBytes - a.memoryBytes ||
       (a.name < b.name ? -1 : 1),
   );
-  return { contextSize, needsBytes: need.needsBytes, minBytes, counts, devices: devices.slice(0, MAX_LISTED_DEVICES) };
+  const fit = { contextSize, needsBytes: need.needsBytes, minBytes, counts, devices: devices.slice(0, MAX_LISTED_DEVICES) };
+  if (settings.split === undefined && counts.gpu + counts.offload + counts.memory > 0) return fit;
+  return { ...fit, split: previewSplit({ header: files.header, hasAdapter: files.adapter != null, contextSize, settings }, machines) };
 }
 
 /** @param context the context size; undefined for the one that a pull would choose */
 export function previewOf(model: RemoteModel, context: number | undefined, machines: readonly ServingMachine[]): ModelPreview {
   const { name, file, size, header, missingDiskBytes } = model;
   const contextSize = context ?? defaultUseOf(header, machines).contextSize;
-  const fit = modelFit(needOf({ size, contextSize }, model, undefined, DEFAULT_SETTINGS), contextSize, machines);
+  const fit = modelFit(model, contextSize, DEFAULT_SETTINGS, machines);
   return { name, file, size, facts: factsOf(header), missingDiskBytes, ...fit };
 }
 

@@ -23,7 +23,7 @@ export interface ModelNeed {
 }
 
 /** What determines the memory of a model that the grid stores, or would store. */
-interface ModelFiles extends Pick<StoredModelRow, 'header'> {
+export interface ModelFiles extends Pick<StoredModelRow, 'header'> {
   readonly adapter?: { readonly size: number } | null;
   readonly projector?: { readonly size: number } | undefined;
 }

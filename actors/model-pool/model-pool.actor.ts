@@ -8,12 +8,13 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { Autoscale, type PoolLoad } from './autoscale.ts';
 import { FairQueue } from './fair-queue.ts';
-import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type ServingDevice } from './model-pool.protocol.ts';
+import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type ModelsRef, type ServingDevice } from './model-pool.protocol.ts';
 import { bestFor, runningByKey, victimOf, type Active } from './model-pool.state.ts';
 import { acquireAny, avoidedOf, canServe, excludedAmong, hasRoom, mostAble, reportsOf, type ReportedPool } from './pool-choice.ts';
 import { RecentSpeeds } from './recent-speeds.ts';
 import { type Entry, isComing } from './replica-entry.ts';
 import { IDLE_IN_QUIET_MS, Replicas } from './replicas.ts';
+import { Splits } from './split/splits.ts';
 
 /** The capacity of each queue. When it is full, the key with the most queued requests gets BUSY. */
 const MAX_WAITING = 4_096;
@@ -28,16 +29,21 @@ export interface KnownModel {
 }
 
 export interface ModelPoolArgs {
-  readonly services: Services<'reputations'>;
+  readonly services: Services<'reputations' | 'updateStoredModel'>;
   readonly model: ModelRow;
   /** Requested whenever the pool starts, because a pool that crashed has already consumed the earlier messages. */
   readonly known: () => KnownModel;
   /** Connected devices that can serve models, by id. The models actor maintains this map. */
   readonly serving: ReadonlyMap<string, ServingDevice>;
+  /** The models of all coordinators, through which a split finds its machines. */
+  readonly allModels: () => ModelsRef;
 }
 
 /** How often the list of quarantined devices is read again. */
 const REVIEW_MS = 30_000;
+
+/** Pools whose views of the devices differ could otherwise send a request back and forth. */
+const MAX_REDIRECTS = 3;
 
 /** How often the pool decides whether to scale. */
 const JUDGE_MS = 1_000;
@@ -58,9 +64,10 @@ export const modelPoolActor = defineActor({
   protocol: ModelPoolProtocol,
   mailbox: { capacity: 16_384 },
   start(context, args: ModelPoolArgs) {
-    const { services, model, serving } = args;
+    const { services, model, serving, allModels } = args;
     const { stored, offers, settings = DEFAULT_SETTINGS } = args.known();
     const replicas = new Replicas({ context, services, model, stored, settings, serving, changed: serve });
+    const splits = new Splits({ context, services, model, replicas, serving, allModels, hasQueue: () => waiting() > 0, changed: serve });
     const first = new FairQueue<Waiting>();
     const later = new FairQueue<Waiting>();
     const queues = [first, later];
@@ -80,7 +87,7 @@ export const modelPoolActor = defineActor({
     context.showState(() => ({
       model: model.name,
       waiting: waiting(),
-      replicas: replicas.all.map(({ ref: _ref, ...rest }) => rest),
+      replicas: replicas.all.map(({ ref: _ref, split, ...rest }) => ({ ...rest, stages: split?.devices })),
     }));
 
     for (const offer of offers) replicas.offered(offer);
@@ -107,12 +114,24 @@ export const modelPoolActor = defineActor({
     function scale(): void {
       // No message announces that a download is too slow, so check periodically.
       if (waiting() > 0 && replicas.all.some(isComing)) serve();
-      if (!closed) replicas.keepLoaded();
+      if (!closed && replicas.lacksKept) grow(1);
       const scaling = autoscale.judge(loadNow());
       if (scaling === null) return;
       const needsImages = (): boolean => queues.every(({ items }) => items.every(({ images }) => images === true));
-      if ('grow' in scaling) replicas.grow(scaling.grow, needsImages() ? replicas.textOnly : []);
+      if ('grow' in scaling) grow(scaling.grow, needsImages());
       else replicas.shrink();
+    }
+
+    function grow(count: number, forImages = false): void {
+      if (!replicas.grow(count, forImages ? replicas.textOnly : []) && !forImages && !replicas.fitsWhole) splits.grow();
+    }
+
+    /** Starts a load for a waiting request. A pool is returned if a split replica is starting on its coordinator. */
+    function loadFor({ images, redirects = 0 }: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'nowhere' | ModelPoolRef {
+      const whole = replicas.loadFor(exclude);
+      if (whole !== 'nowhere' || images === true || replicas.coolsDown(exclude)) return whole;
+      const split = splits.loadFor(exclude);
+      return typeof split !== 'string' && redirects >= MAX_REDIRECTS ? 'nowhere' : split;
     }
 
     /** Moves queued requests to other coordinators that have free slots, or that alone could have the model ready soon. */
@@ -188,15 +207,15 @@ export const modelPoolActor = defineActor({
 
     function excludedFor({ exclude: given, notAvoided, images }: Acquirer): readonly string[] {
       const exclude = images === true ? [...given, ...replicas.textOnly] : given;
-      const { quarantined } = replicas;
+      const { barred } = replicas;
       const avoided = notAvoided === true ? replicas.avoided : [];
-      return quarantined.length + avoided.length === 0 ? exclude : [...exclude, ...quarantined, ...avoided];
+      return replicas.withHeads(barred.length + avoided.length === 0 ? exclude : [...exclude, ...barred, ...avoided]);
     }
 
     /** Serves the first key that can be served. False when none can be served now. */
     function serveOne(): boolean {
       let wantsSlot: Acquirer | undefined;
-      const hasFree = bestFor([], replicas.all, replicas.quarantined) !== undefined;
+      const hasFree = bestFor([], replicas.all, replicas.barred) !== undefined;
       // A request that waits for a machine to cool down starts no load, so it must not block the requests behind it.
       for (const { queue, key, next } of inTurn(hasFree || replicas.coolsDown([]))) {
         const exclude = excludedFor(next);
@@ -208,8 +227,17 @@ export const modelPoolActor = defineActor({
         }
         const ready = replicas.open.some(({ device }) => !exclude.includes(device));
         // An audit never preempts a slot, not even a batch's.
-        if (ready) wantsSlot ??= canWait(next) && next.readyOnly === true ? undefined : next;
-        else if (next.readyOnly === true || replicas.loadFor(exclude) === 'nowhere') {
+        if (ready) {
+          wantsSlot ??= canWait(next) && next.readyOnly === true ? undefined : next;
+          continue;
+        }
+        const load = next.readyOnly === true ? 'nowhere' : loadFor(next, exclude);
+        if (typeof load !== 'string') {
+          queue.take(key, next);
+          handOn({ ...next, redirects: (next.redirects ?? 0) + 1 }, [load, ...(next.elsewhere ?? []).filter((pool) => pool !== load)]);
+          return true;
+        }
+        if (load === 'nowhere') {
           const { elsewhere = [], lastWaits = false } = next;
           const coolsDown = next.readyOnly !== true && replicas.coolsDown(exclude);
           // No other replica is left to ask.
@@ -226,7 +254,8 @@ export const modelPoolActor = defineActor({
 
     function handOn(acquirer: Acquirer, pools: readonly ModelPoolRef[]): void {
       const asked = [...new Set([...(acquirer.asked ?? []), context.self])];
-      if (acquireAny({ ...acquirer, asked }, pools) === undefined) acquirer.owner.noReplica(replicas.whyNot(acquirer.images));
+      if (acquireAny({ ...acquirer, asked }, pools) === undefined)
+        acquirer.owner.noReplica(replicas.whyNot(acquirer.images, splits.whyNot));
     }
 
     function admit(acquirer: Acquirer, entry: Entry): void {
@@ -303,7 +332,7 @@ export const modelPoolActor = defineActor({
       },
       back: (session) => void replicas.resume(session),
       state({ device, memoryBytes, engine = null, ...said }) {
-        const entry = replicas.at(device);
+        const entry = replicas.wholeAt(device);
         if (entry === undefined) return;
         entry.memoryBytes = memoryBytes;
         entry.engine = engine;
@@ -311,18 +340,18 @@ export const modelPoolActor = defineActor({
         serve();
       },
       avoid({ device, on }) {
-        const entry = replicas.at(device);
+        const entry = replicas.wholeAt(device);
         if (entry !== undefined) replicas.avoid(entry, on);
       },
       makeRoom(device) {
-        const entry = replicas.at(device);
+        const entry = replicas.wholeAt(device);
         // After a crash, the pool does not know the replicas that it had loaded.
         if (entry === undefined) return void serving.get(device)?.ref.unloadModel({ model: model.name, pool: context.self });
         if (entry.active > 0 || isComing(entry) || waiting() > 0 || replicas.isKept(entry)) return void entry.ref.keepModel(model.name);
         replicas.release(entry);
       },
       draining({ device, on, coolsDown = false }) {
-        const entry = replicas.at(device);
+        const entry = replicas.wholeAt(device);
         if (entry !== undefined) {
           // The replicas of a closed pool keep draining, whatever the device's state.
           entry.draining = on || closed;
@@ -331,6 +360,10 @@ export const modelPoolActor = defineActor({
         }
         serve();
       },
+      stage: (event) => splits.onEvent(event),
+      foundHead: (head) => splits.foundHead(head),
+      startSplit: ({ plan, hosts }) => splits.start(plan, hosts),
+      suspect: (devices) => splits.suspect(devices),
       acquire(acquirer) {
         if (reloadedAs !== null) return handOn(acquirer, [reloadedAs, ...(acquirer.elsewhere ?? [])]);
         // When no request is waiting, none can be overtaken.
@@ -384,12 +417,16 @@ export const modelPoolActor = defineActor({
         replicas.stored = row;
         serve();
       },
-      configured: (next) => void (replicas.settings = next),
+      configured(next) {
+        replicas.configure(next);
+        serve();
+      },
       close({ successor, isReload = false }) {
         closed = true;
         if (isReload) reloadedAs = successor;
         if (successor !== null)
           for (const next of queues.flatMap((queue) => queue.drain())) handOn(next, [successor, ...(next.elsewhere ?? [])]);
+        splits.close(isReload);
         replicas.stored = null;
         for (const entry of replicas.all) {
           entry.draining = true;
@@ -399,7 +436,10 @@ export const modelPoolActor = defineActor({
         serve();
         endWhenClosed();
       },
-      load: ({ device }) => replicas.loadOn(device),
+      load({ device }) {
+        if (device === undefined && !replicas.fitsWhole && splits.isPossible) return context.answerLater((reply) => splits.load(reply));
+        replicas.loadOn(device);
+      },
       unload({ device }) {
         if (device === undefined && replicas.settings.keepLoaded) {
           throw new GridError('CONFLICT', `model ${model.name} is set to be kept loaded`, {
@@ -407,12 +447,13 @@ export const modelPoolActor = defineActor({
           });
         }
         const wasReady = replicas.all.some(({ state }) => state === 'ready');
+        splits.unloadOn(device);
         replicas.unloadOn(device);
         if (wasReady || device !== undefined) return;
         // Requests that waited for the load would start it again immediately.
-        for (const { owner } of queues.flatMap((queue) => queue.drain())) owner.noReplica(replicas.whyNot());
+        for (const { owner } of queues.flatMap((queue) => queue.drain())) owner.noReplica(replicas.whyNot(false, splits.whyNot));
       },
-      report: () => ({ ...replicas.report(waiting()), queued: waiting(), speeds: speeds.at(context.clock.now()) }),
+      report: () => ({ ...replicas.report(waiting(), splits.reports), queued: waiting(), speeds: speeds.at(context.clock.now()) }),
     };
   },
 });

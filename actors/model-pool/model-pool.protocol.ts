@@ -1,8 +1,10 @@
+import type { Backend, StageEvent, StageRoom } from '#actors/device/stage-claim.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
-import type { ModelSettings } from '#contract/inference/model-settings.ts';
+import type { DeviceLimits, ModelSettings } from '#contract/inference/model-settings.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
+import type { StageReport } from '#contract/inference/split-plan.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
@@ -10,6 +12,7 @@ import type { ModelRow } from '#store/rows.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import type { ModelNeed } from './model-need.ts';
+import type { SplitPlan } from './split/plan-split.ts';
 
 /** A connected device that can serve models. */
 export interface ServingDevice {
@@ -32,10 +35,36 @@ export interface ServingDevice {
   readonly avoided: boolean;
   /** It accepts no new work because it is too hot, which passes within minutes. */
   readonly coolsDown?: boolean;
+  readonly site?: string | undefined;
+  readonly trusted?: boolean;
+  /** Its ways to run a stage of a split model with all of its memory free. Absent if its agent runs none. */
+  readonly backends?: readonly Backend[] | undefined;
+  /** The models of which it has had a stage lately. */
+  readonly stages?: readonly string[];
+}
+
+/** Which devices a planner wants to know about. */
+export interface HostQuery {
+  readonly model: string;
+  readonly sha256: string;
+  /** The hash of the model's range table, by which agents know their slices. */
+  readonly table: string | undefined;
+  readonly limits: DeviceLimits;
+  /** Devices to ask even if others have more memory. */
+  readonly include: readonly string[];
+}
+
+/** A device of any coordinator, and what it can give to one model now. */
+export interface StageHost extends StageRoom, Pick<ServingDevice, 'device' | 'name' | 'ref' | 'avoided' | 'draining'> {
+  /** The model's pool on the device's coordinator. */
+  readonly pool: ModelPoolRef;
+  readonly site: string | null;
+  readonly trusted: boolean;
 }
 
 /** The memory of a serving device. Coordinators of an older version leave out the optional fields. */
-export type ServingMachine = MachineMemory & Partial<Pick<ServingDevice, 'device' | 'name' | 'offloadBytes'>>;
+export type ServingMachine = MachineMemory &
+  Partial<Pick<ServingDevice, 'device' | 'name' | 'offloadBytes' | 'site' | 'trusted' | 'backends' | 'avoided' | 'draining'>>;
 
 /** The measurements of one attempt at a completion. */
 export interface SpeedSample {
@@ -63,6 +92,9 @@ export interface ReplicaReport {
   readonly progress?: number;
   /** Why it failed. */
   readonly reason?: string;
+  /** For a split replica, whose `device` is its head. */
+  readonly stages?: readonly StageReport[];
+  readonly expectedTokensPerSecond?: number;
 }
 
 /** A generation's request for a replica. `key` is the API key to charge; `exclude` lists devices that must not serve it. */
@@ -76,6 +108,8 @@ export interface Acquirer {
   readonly elsewhere?: readonly ModelPoolRef[];
   /** The pools that have already forwarded this request. */
   readonly asked?: readonly ModelPoolRef[];
+  /** How often a pool has sent it to another one that splits the model. */
+  readonly redirects?: number;
   /** The last pool in `elsewhere` has a machine that is cooling down, and queues the request if no other pool can serve it. */
   readonly lastWaits?: boolean;
   /** Use only a ready replica; do not load the model for this request. */
@@ -143,6 +177,14 @@ export const ModelPoolProtocol = protocol('model-pool', {
   }>(),
   /** From a device whose memory another model needs: unloads there, unless it is busy. */
   makeRoom: tell<string>(),
+  /** From a device, about its stage of a split replica. */
+  stage: tell<{ pipeline: string; device: string; event: StageEvent }>(),
+  /** The device has the head of a split replica from an earlier session. */
+  foundHead: tell<{ device: string; ref: DeviceRef }>(),
+  /** From the pool of another coordinator: a split replica belongs to the pool of its head's device. */
+  startSplit: ask<{ plan: SplitPlan; hosts: readonly StageHost[] }>(),
+  /** An audit has refuted a completion of these stages. They are replaced where other machines are free. */
+  suspect: tell<readonly string[]>(),
   /** Requests a replica, and loads one if none is ready. The generation receives `replica` or `noReplica`. */
   acquire: tell<Acquirer>(),
   /** Registers the slot of a generation that was already running before this coordinator took it over. */
@@ -203,6 +245,10 @@ export const ModelsProtocol = protocol('models', {
   serving: tell<ServingDevice>(),
   /** The device has the model loaded from a request that predates this coordinator. */
   found: tell<{ device: string; ref: DeviceRef; model: string }>(),
+  /** The same for the head of a split replica. */
+  foundHead: tell<{ device: string; ref: DeviceRef; model: string }>(),
+  /** The devices that are most suitable for the stages of a model. */
+  stageHosts: ask<HostQuery, readonly StageHost[]>(),
   stored: tell<StoredModelRow>(),
   removed: tell<string>(),
   configured: tell<ModelSettingsRow>(),

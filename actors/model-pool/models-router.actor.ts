@@ -133,6 +133,13 @@ export const modelsRouterActor = defineActor({
       offered: (offer) => void local.offered(offer),
       serving: (device) => void local.serving(device),
       found: (replica) => void local.found(replica),
+      foundHead: (head) => void local.foundHead(head),
+      stageHosts: (query) =>
+        answerWhenDone(
+          context,
+          gathered((models) => models.stageHosts(query, ASK)),
+          (everywhere) => everywhere.flat(),
+        ),
       stored(row) {
         looking.clear();
         foundModels.forget(row.name);

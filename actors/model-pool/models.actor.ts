@@ -6,6 +6,7 @@ import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
+import { answerWhenDone } from './answer-when-done.ts';
 import { childId } from './child-id.ts';
 import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';
 import {
@@ -17,6 +18,7 @@ import {
   type OfferedModel,
   type ServingDevice,
 } from './model-pool.protocol.ts';
+import { surveyHosts } from './split/survey.ts';
 
 const ASK = { timeoutMs: 5_000 };
 /** The context of a model that an older version stored without one; a model that was trained on fewer tokens gets fewer. */
@@ -25,8 +27,12 @@ const RELEASED_CONTEXT = 4_096;
 const REVIEW_MS = 300_000;
 
 export interface ModelsArgs {
-  readonly services: Services<'listModelSettings' | 'listStoredModels' | 'modelsFirstSeen' | 'recordModels' | 'reputations'>;
+  readonly services: Services<
+    'listModelSettings' | 'listStoredModels' | 'modelsFirstSeen' | 'recordModels' | 'reputations' | 'updateStoredModel'
+  >;
   readonly pool: ActorDefinition<typeof ModelPoolProtocol, ModelPoolArgs>;
+  /** The models of all coordinators. Default: this actor. */
+  readonly allModels?: () => ModelsRef;
 }
 
 type Offer = Parameters<ModelsRef['offered']>[0];
@@ -47,7 +53,7 @@ interface Entry {
  */
 export const modelsActor = defineActor({
   protocol: ModelsProtocol,
-  async start(context, { services, pool }: ModelsArgs) {
+  async start(context, { services, pool, allModels = () => context.self }: ModelsArgs) {
     const pools = new Map<string, Entry>();
     /** The model files that each connected device offers. */
     const offers = new Map<string, Offer>();
@@ -85,7 +91,7 @@ export const modelsActor = defineActor({
       // The id must be new, because an earlier pool of this name may still be finishing completions.
       const id = childId(++opened, model.name);
       const known = (): KnownModel => ({ stored: entry.stored, offers: offersOf(model), settings: settingsOf(model.name) });
-      const ref = context.spawn({ id, actor: pool, restart: 'transient', args: { services, model, known, serving } });
+      const ref = context.spawn({ id, actor: pool, restart: 'transient', args: { services, model, known, serving, allModels } });
       const entry: Entry = { model, ref, createdAt: context.clock.wall(), stored, missed: false };
       pools.set(model.name, entry);
       return entry;
@@ -127,7 +133,8 @@ export const modelsActor = defineActor({
       else settings.set(name, next);
       const entry = pools.get(name);
       if (entry === undefined) return;
-      if (entry.stored === null || (before.sequences === next.sequences && before.kvCache === next.kvCache)) entry.ref.configured(next);
+      const isSameLoad = before.sequences === next.sequences && before.kvCache === next.kvCache && before.split === next.split;
+      if (entry.stored === null || isSameLoad) entry.ref.configured(next);
       else entryOf(entry.model, entry.stored, true).createdAt = entry.createdAt;
     }
 
@@ -231,6 +238,16 @@ export const modelsActor = defineActor({
           if (!result.ok) ref.unloadModel({ model, pool });
         });
       },
+      foundHead({ model, ...head }) {
+        const pool = pools.get(model)?.ref;
+        if (pool === undefined) head.ref.releaseStage({ model, pipeline: '', keepsWeights: false });
+        else pool.foundHead(head);
+      },
+      stageHosts(query) {
+        const entry = pools.get(query.model);
+        if (entry?.model.sha256 !== query.sha256) return [];
+        return answerWhenDone(context, surveyHosts(serving.values(), entry.ref, query), (hosts) => hosts);
+      },
       stored(row) {
         news += 1;
         stored(row);
@@ -243,14 +260,7 @@ export const modelsActor = defineActor({
         news += 1;
         configured(row);
       },
-      machines: () =>
-        Array.from(serving.values(), ({ device, name, memoryBytes, gpuBytes, offloadBytes = 0 }) => ({
-          device,
-          name,
-          memoryBytes,
-          gpuBytes,
-          offloadBytes,
-        })),
+      machines: () => Array.from(serving.values(), ({ ref: _ref, stages: _stages, ...machine }) => machine),
       reload,
       find(name) {
         // A model's own name takes precedence over another model's alias.

@@ -11,15 +11,18 @@ export interface PoolSituation {
   /** Null if the grid does not store the model. */
   readonly needsBytes: number | null;
   readonly hasQuarantine: boolean;
+  /** The model's limits permit no connected device. */
+  readonly isRuledOut: boolean;
 }
 
 export const UNAVAILABLE = 'the device is being drained, was paused by its owner or is too hot';
 
 /** MODEL_FAILED when a load was tried and never succeeded; otherwise UNREACHABLE, so that a caller that can wait retries later. */
-export function noReplicaError(situation: PoolSituation, hasRun: boolean): GridError {
+export function noReplicaError(situation: PoolSituation, hasRun: boolean, whyNotSplit: string): GridError {
   const reasons = failuresOf(situation);
   const code = reasons !== '' && !hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
-  return new GridError(code, `model ${situation.model} cannot be served now: ${reasons || whyNone(situation)}`, {
+  const why = [reasons, situation.isRuledOut ? '' : whyNotSplit].filter((part) => part !== '').join('; ') || whyNone(situation);
+  return new GridError(code, `model ${situation.model} cannot be served now: ${why}`, {
     fix: '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
   });
 }
@@ -42,7 +45,8 @@ function failuresOf({ replicas }: PoolSituation): string {
   return replicas.flatMap(({ device, reason }) => (reason === '' ? [] : [`${device}: ${reason}`])).join('; ');
 }
 
-function whyNone({ serving, replicas, needsBytes, hasQuarantine }: PoolSituation): string {
+function whyNone({ serving, replicas, needsBytes, hasQuarantine, isRuledOut }: PoolSituation): string {
+  if (isRuledOut) return 'its settings limit it to trusted devices or to sites, and none of those is connected';
   if (serving.size > 0 && [...serving.values()].every(({ draining }) => draining))
     return 'the devices that serve models are being drained, were paused by their owners or are too hot';
   if (replicas.length > 0) return hasQuarantine ? 'no device that is not in quarantine has it ready' : 'no replica is ready';

@@ -110,6 +110,9 @@ export const poolRouterActor = defineActor({
       judged() {
         for (const { pool } of known?.pools ?? []) pool.judged();
       },
+      suspect(devices) {
+        for (const { pool } of known?.pools ?? []) pool.suspect(devices);
+      },
       // No device has the model any more.
       close: () => context.stop(),
       // Devices talk to the pool of their own coordinator, generations to the one that gave them a replica.
@@ -125,6 +128,9 @@ export const poolRouterActor = defineActor({
       gone: unasked,
       stored: unasked,
       configured: unasked,
+      stage: unasked,
+      foundHead: unasked,
+      startSplit: unasked,
     };
   },
 });

@@ -28,6 +28,12 @@ export type Entry = Replica & {
   usedAt: number;
   /** It is drained only until its machine has cooled down. */
   coolsDown: boolean;
+  /** Set if the device is only the head of a split replica. Its pipeline then maintains the entry. */
+  readonly split?: {
+    /** The devices of all its stages. */
+    devices: readonly string[];
+    readonly unload: () => void;
+  };
 };
 
 /** A replica that is not loaded. `serving` is undefined for a device that has not reported its condition. */

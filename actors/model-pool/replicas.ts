@@ -1,4 +1,4 @@
-import type { ModelSettings } from '#contract/inference/model-settings.ts';
+import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import type { Services } from '#actors/services.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -10,7 +10,7 @@ import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.t
 import { deliveryOf } from './model-delivery.ts';
 import { fitKindOf } from './model-fit.ts';
 import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
-import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ServingDevice } from './model-pool.protocol.ts';
+import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn } from './no-replica.ts';
 import { awaitedOf, type Entry, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
@@ -43,7 +43,9 @@ export interface ReplicasArgs {
 /** Tracks one model's replicas, and decides where to load and unload them. The pool assigns requests to them. */
 export class Replicas {
   readonly #args: ReplicasArgs;
+  /** The whole replicas, and the heads of the split ones, by device. A head hides the whole replica of its device. */
   readonly #all = new Map<string, Entry>();
+  readonly #heads = new Map<string, Entry>();
   /** Devices that disconnected with the model ready. They load it again as soon as they reconnect. */
   readonly #missed = new Set<string>();
   /** Devices that had the model ready when they became avoided. They load it again afterwards. */
@@ -66,16 +68,42 @@ export class Replicas {
   }
 
   get all(): Entry[] {
-    return [...this.#all.values()];
+    const whole = [...this.#all.values()];
+    return this.#heads.size === 0 ? whole : [...whole.filter(({ device }) => !this.#heads.has(device)), ...this.#heads.values()];
   }
 
   at(device: string): Entry | undefined {
+    return this.#heads.get(device) ?? this.#all.get(device);
+  }
+
+  wholeAt(device: string): Entry | undefined {
     return this.#all.get(device);
+  }
+
+  /** Devices that get no requests: those in quarantine, and those outside the model's limits. */
+  get barred(): readonly string[] {
+    const { trustedOnly, sites } = this.settings;
+    if (trustedOnly === undefined && sites === undefined) return this.quarantined;
+    return [...this.quarantined, ...this.all.flatMap(({ device }) => (this.#permits(device) ? [] : [device]))];
+  }
+
+  /** Adds the heads of the split replicas that have a stage on one of the devices. */
+  withHeads(devices: readonly string[]): readonly string[] {
+    if (this.#heads.size === 0 || devices.length === 0) return devices;
+    const heads = [...this.#heads.values()].filter(({ split }) => split?.devices.some((device) => devices.includes(device)));
+    return [...new Set([...devices, ...heads.map(({ device }) => device)])];
+  }
+
+  /** Whether a connected device has the memory for a whole replica, which the settings do not rule out. */
+  get fitsWhole(): boolean {
+    return this.settings.split === undefined && this.#fitting.length > 0;
   }
 
   /** The replicas that may be assigned requests. */
   get open(): Entry[] {
-    return this.all.filter(({ device, state, draining }) => state === 'ready' && !draining && !this.quarantined.includes(device));
+    return this.all.filter(
+      ({ device, state, draining }) => state === 'ready' && !draining && !this.quarantined.includes(device) && this.#permits(device),
+    );
   }
 
   /** The replicas that are downloading or loading, and are worth waiting for. */
@@ -92,14 +120,16 @@ export class Replicas {
 
   /** Devices that prefer no load, whether or not they have the model. */
   get avoided(): string[] {
-    const known = [...this.#args.serving.values(), ...this.#all.values()];
+    const known = [...this.#args.serving.values(), ...this.all];
     return known.flatMap(({ device, avoided }) => (avoided ? [device] : []));
   }
 
   /** Devices on which the model does not accept images, whether or not they have it. */
   get textOnly(): string[] {
     const support = this.#imageSupport;
-    return [...new Set([...this.#args.serving.keys(), ...this.#all.keys()])].filter((device) => !acceptsImages(support, device));
+    return [...new Set([...this.#args.serving.keys(), ...this.#all.keys()])].filter(
+      (device) => this.#heads.has(device) || !acceptsImages(support, device),
+    );
   }
 
   get #imageSupport(): ImageSupport {
@@ -144,8 +174,27 @@ export class Replicas {
     return entry;
   }
 
+  enterSplit(session: Pick<Entry, 'device' | 'ref'>, split: NonNullable<Entry['split']>): Entry {
+    const entry: Entry = { ...newEntry(session, undefined, this.#arrival()), state: 'loading', split };
+    this.#heads.set(session.device, entry);
+    return entry;
+  }
+
+  leaveSplit(entry: Entry): void {
+    entry.state = 'offered';
+    if (this.#heads.get(entry.device) === entry) this.#heads.delete(entry.device);
+  }
+
+  /** Applies settings that need no reload. Completions on devices outside new limits move at once. */
+  configure(settings: ModelSettings): void {
+    this.settings = settings;
+    for (const entry of this.#all.values())
+      if (!this.#permits(entry.device) && (entry.state === 'ready' || isComing(entry))) this.release(entry);
+  }
+
   /** An administrator's request for one more replica, on this device or on the best one. @throws GridError CONFLICT */
   loadOn(device: string | undefined): void {
+    if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#args.model.name, device, this.#whyBarred);
     const given = device === undefined || this.stored === null ? undefined : this.#args.serving.get(device);
     const entry = device === undefined ? this.#next(() => true) : (this.#all.get(device) ?? (given && this.enter(given)));
     if (entry === undefined) throw cannotLoadError(this.#args.model.name, device, whyNotOn(this.#situation, device));
@@ -161,7 +210,7 @@ export class Replicas {
     const next = this.#nextBeside(others.filter(isComing), (device) => !exclude.includes(device));
     if (next !== undefined) this.load(next);
     if (next !== undefined || others.some(isComing)) return 'loading';
-    const soonest = Math.min(...others.filter((r) => r.state === 'failed' && !r.draining).map(retryAt));
+    const soonest = Math.min(...others.filter((r) => r.state === 'failed' && !r.draining && this.#mayLoadOn(r.device)).map(retryAt));
     if (!(soonest - now <= WORTH_WAITING_MS)) return 'nowhere';
     context.after(Math.max(1, soonest - now), changed);
     return 'later';
@@ -173,26 +222,27 @@ export class Replicas {
       const known = this.#all.get(one.device);
       // A device notifies the pools of its replicas before it updates `serving`, so the entry is more recent.
       const { coolsDown } = known ?? one;
-      if (coolsDown !== true || exclude.includes(one.device)) return false;
+      if (coolsDown !== true || exclude.includes(one.device) || !this.#mayLoadOn(one.device)) return false;
       if (known !== undefined) return known.state !== 'failed';
       return this.stored !== null && bestCandidate([{ ...one, draining: false }], this.#needsBytes) !== undefined;
     });
   }
 
-  /** Loads up to `count` more replicas, on devices that are not avoided. */
-  grow(count: number, exclude: readonly string[] = []): void {
-    for (const entry of this.#all.values()) entry.retiring = false;
+  /** Loads up to `count` more whole replicas, on devices that are not avoided. Returns whether there was a device for one. */
+  grow(count: number, exclude: readonly string[] = []): boolean {
+    for (const entry of this.all) entry.retiring = false;
     const isAvoided = (device: string): boolean => (this.#all.get(device) ?? this.#args.serving.get(device))?.avoided === true;
     for (let n = 0; n < count; n++) {
       const next = this.#next((device) => !isAvoided(device) && !this.quarantined.includes(device) && !exclude.includes(device));
-      if (next === undefined) return;
+      if (next === undefined) return n > 0;
       this.load(next);
     }
+    return true;
   }
 
-  /** Loads a replica of a model that is to be kept loaded, if it has none. */
-  keepLoaded(): void {
-    if (this.settings.keepLoaded && this.open.length === 0 && !this.all.some(isComing)) this.grow(1);
+  /** Whether the model is to be kept loaded, and has no replica. */
+  get lacksKept(): boolean {
+    return this.settings.keepLoaded && this.open.length === 0 && !this.all.some(isComing);
   }
 
   /** Whether this is the last replica of a model that is to be kept loaded. The machine's user still has priority. */
@@ -211,6 +261,7 @@ export class Replicas {
 
   load(entry: Entry): void {
     const { context, services, model, changed } = this.#args;
+    if (!this.#mayLoadOn(entry.device)) return;
     entry.state = 'loading';
     entry.arrival = this.#arrival();
     entry.doneBytes = undefined;
@@ -251,7 +302,7 @@ export class Replicas {
     entry.reason = '';
     entry.usedAt = this.#args.context.clock.now();
     // Release the replicas that served only because no other could.
-    for (const other of this.#all.values()) if (other !== entry) this.releaseDrained(other);
+    for (const other of this.all) if (other !== entry) this.releaseDrained(other);
   }
 
   /** Frees the replica's memory. It gets no further requests, and is loaded again on demand. */
@@ -259,7 +310,8 @@ export class Replicas {
     entry.state = 'offered';
     entry.warm.forget();
     this.#args.services.log.info({ model: this.#args.model.name, device: entry.device }, 'unloading model');
-    this.#unload(entry);
+    if (entry.split === undefined) this.#unload(entry);
+    else entry.split.unload();
   }
 
   /** An administrator's request to unload on this device, or on all. It also cancels the reloads of lost and crashed replicas. */
@@ -268,7 +320,7 @@ export class Replicas {
       if (device === undefined) lost.clear();
       else lost.delete(device);
     }
-    for (const entry of this.#all.values()) {
+    for (const entry of this.all) {
       if (device !== undefined && entry.device !== device) continue;
       if (entry.state === 'ready' || isComing(entry)) this.release(entry);
       else entry.state = 'offered';
@@ -296,7 +348,7 @@ export class Replicas {
   /** Unloads a model that has been unused for a long time. */
   releaseIdle(): void {
     const now = this.#args.context.clock.now();
-    for (const entry of this.#all.values()) {
+    for (const entry of this.all) {
       const idleMs = entry.avoided ? IDLE_IN_QUIET_MS : IDLE_MS;
       if (entry.state !== 'ready' || entry.active > 0 || now - entry.usedAt < idleMs || this.isKept(entry)) continue;
       // An idle replica is not reloaded when its machine accepts load again.
@@ -306,22 +358,30 @@ export class Replicas {
   }
 
   /** The error for a request that gets no replica. */
-  whyNot(images = false): GridError {
+  whyNot(images: boolean | undefined, whyNotSplit: string): GridError {
     const forImages = images ? whyNoImages(this.#imageSupport, this.#args.model.name) : null;
-    return forImages ?? noReplicaError(this.#situation, this.#hasRun);
+    return forImages ?? noReplicaError(this.#situation, this.#hasRun, whyNotSplit);
   }
 
   get #situation(): PoolSituation {
     const { model, serving } = this.#args;
     const needsBytes = this.stored === null ? null : this.#needsBytes;
-    return { model: model.name, replicas: this.all, serving, needsBytes, hasQuarantine: this.quarantined.length > 0 };
+    return {
+      model: model.name,
+      replicas: this.all,
+      serving,
+      needsBytes,
+      hasQuarantine: this.quarantined.length > 0,
+      isRuledOut: serving.size > 0 && ![...serving.keys()].some((device) => this.#permits(device)),
+    };
   }
 
   /** @param waiting acquirers in the pool's queues */
-  report(waiting: number): PoolReport {
-    const { model, serving } = this.#args;
+  report(waiting: number, split: readonly ReplicaReport[]): PoolReport {
+    const { model } = this.#args;
     const needed = this.stored === null ? null : this.#needsBytes;
-    const fitting = needed === null ? [] : [...serving.values()].filter((d) => fitKindOf(d, needed) !== 'none');
+    const fitting = needed === null ? [] : this.#fitting;
+    const whole = [...this.#all.values()].filter(({ device }) => !split.some((replica) => replica.device === device));
     return {
       model,
       stored: this.stored,
@@ -330,7 +390,7 @@ export class Replicas {
       minBytes: needed,
       fitsOn: fitting.map((d) => d.name).sort(),
       fitsGpusOf: fitting.flatMap((d) => (this.#gpusHold(d.device) ? [d.name] : [])).sort(),
-      replicas: this.all.map((entry) => replicaReport(entry, (this.stored ?? model).size)),
+      replicas: [...split, ...whole.map((entry) => replicaReport(entry, (this.stored ?? model).size))],
       room: {
         waiting,
         slots: new Map(this.open.map(({ device, capacity }) => [device, capacity])),
@@ -341,16 +401,37 @@ export class Replicas {
     };
   }
 
+  get #fitting(): ServingDevice[] {
+    const needed = this.#needsBytes;
+    return [...this.#args.serving.values()].filter((one) => permits(this.settings, one) && fitKindOf(one, needed) !== 'none');
+  }
+
+  #permits(device: string): boolean {
+    // The pipeline of a head checks all of its stages.
+    return this.#heads.has(device) || permits(this.settings, this.#args.serving.get(device) ?? {});
+  }
+
+  #mayLoadOn(device: string): boolean {
+    return this.settings.split === undefined && !this.#heads.has(device) && this.#permits(device);
+  }
+
+  get #whyBarred(): string {
+    const isSplit = this.settings.split !== undefined || this.#heads.size > 0;
+    return isSplit ? 'it is split over several machines; unload it first' : 'its settings limit it to other devices';
+  }
+
   /** Serving devices that could download the file and have no replica entry yet. */
   get #fresh(): ServingDevice[] {
-    return this.stored === null ? [] : [...this.#args.serving.values()].filter(({ device }) => !this.#all.has(device));
+    return this.stored === null
+      ? []
+      : [...this.#args.serving.values()].filter(({ device }) => !this.#all.has(device) && this.#mayLoadOn(device));
   }
 
   get #soon(): string[] {
     const now = this.#args.context.clock.now();
     const known = this.all.filter((r) => (isComing(r) ? !r.draining && !r.arrival.isLate(now) : mayLoad(r, now + WORTH_WAITING_MS)));
     const fresh = this.#fresh.filter((one) => bestCandidate([one], this.#needsBytes) !== undefined);
-    return [...known, ...fresh].flatMap(({ device }) => (this.quarantined.includes(device) ? [] : [device]));
+    return [...known, ...fresh].flatMap(({ device }) => (this.quarantined.includes(device) || !this.#permits(device) ? [] : [device]));
   }
 
   /** With the fewest sequences that the settings allow. */
@@ -375,7 +456,7 @@ export class Replicas {
   #next(willing: (device: string) => boolean): Entry | undefined {
     const gpusHold = (device: string): boolean => this.#gpusHold(device);
     const known = loadable(
-      this.all.filter(({ device }) => willing(device)),
+      this.all.filter(({ device }) => willing(device) && this.#mayLoadOn(device)),
       this.#args.context.clock.now(),
       gpusHold,
     );
@@ -392,7 +473,7 @@ export class Replicas {
     if (coming.length === 0) return this.#next(willing);
     if (!coming.every(({ arrival }) => arrival.isLong(now))) return undefined;
     const having = loadable(
-      this.all.filter(({ device, hasFile, avoided }) => hasFile && !avoided && willing(device)),
+      this.all.filter(({ device, hasFile, avoided }) => hasFile && !avoided && willing(device) && this.#mayLoadOn(device)),
       now,
     );
     return having ?? (awaitedOf(coming, now).length === 0 ? this.#next(willing) : undefined);

@@ -1,6 +1,7 @@
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { StagePart } from '#contract/inference/split-plan.ts';
 import { imageDigestsOf, requestDigestOf } from '#contract/receipts/request-digest.ts';
 import { answerBytes, type AnswerStatement, type SignedAnswer, textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -14,11 +15,16 @@ export interface Signatory {
   readonly key: Pick<KeyPair, 'sign'>;
 }
 
-export interface SignedWork extends ModelParts {
-  readonly generation: string;
-  readonly request: GenerationRequest;
+export interface SignedParts extends ModelParts {
   /** SHA-256 of the loaded projector. */
   readonly projector?: string | undefined;
+  /** For a split model: all stages that have taken part so far. */
+  readonly stages?: () => StagePart[];
+}
+
+export interface SignedWork extends SignedParts {
+  readonly generation: string;
+  readonly request: GenerationRequest;
 }
 
 /** Collects the output of one completion, and signs it at the end. */
@@ -30,7 +36,7 @@ export interface AnswerSigner {
 
 export function createAnswerSigner(
   { device, key }: Signatory,
-  { generation, model, adapter, projector, request }: SignedWork,
+  { generation, model, adapter, projector, stages, request }: SignedWork,
 ): AnswerSigner {
   const { resume, sampling } = request;
   const tokens = [...(resume?.tokens ?? [])];
@@ -43,7 +49,7 @@ export function createAnswerSigner(
     sign(end) {
       if (end.outcome === 'failed' || end.outcome === 'cancelled' || end.proof === undefined) return null;
       const statement: AnswerStatement = {
-        generation, device, model, ...(adapter && { adapter }), ...end.proof,
+        generation, device, model, ...(adapter && { adapter }), ...(stages && { stages: stages() }), ...end.proof,
         ...(hasImages(request) && { images: imageDigestsOf(request, sha256), ...(projector !== undefined && { projector }) }),
         request: requestDigestOf(request, sha256),
         seed: sampling.seed,

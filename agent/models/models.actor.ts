@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 
+import type { Transfer } from '#agent/bundle/transfer.ts';
 import { type Offload, planOffload } from '#agent/inference/offload.ts';
 import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
@@ -12,15 +13,18 @@ import type { GenerationOutcome, GenerationSink } from '#agent/inference/running
 import type { FromAgent, ModelDelivery } from '#contract/agent/agent-link.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
+import { stagesOf } from '#contract/inference/split-plan.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import { type AnswerSigner, createAnswerSigner, type Signatory } from './answer-signer.ts';
+import { type AnswerSigner, createAnswerSigner, type Signatory, type SignedParts } from './answer-signer.ts';
 import type { GenerationLogs } from './generation-logs.ts';
 import { deliveredHashes, type ModelFiles } from './model-files.ts';
+import { ModelStages, type StartStage } from './model-stages.ts';
 import { type LoadOrder, ModelsProtocol } from './models.protocol.ts';
 import { filesOf, identityOf, partsOf, type OfferedModel, type OfferedUpstream, takesImages } from './offered-model.ts';
+import type { StageStock } from './stage-stock.ts';
 import { threadShare } from './thread-share.ts';
 import { TokenOutlet } from './token-outlet.ts';
 
@@ -48,6 +52,8 @@ export interface ModelsArgs {
   readonly send: (message: FromAgent, taken?: () => void) => void;
   /** The logs of generations that a coordinator may reattach to. */
   readonly logs: GenerationLogs;
+  /** Absent if this machine runs no stages of split models. */
+  readonly stages?: { readonly stock: StageStock; readonly start: StartStage } | undefined;
 }
 
 /** The model that one name refers to on this machine. */
@@ -88,6 +94,7 @@ export const modelsActor = defineActor({
       log,
       send,
       logs,
+      stages: staging,
     }: ModelsArgs,
   ) {
     const offered = [...given];
@@ -98,6 +105,22 @@ export const modelsActor = defineActor({
     const coming = new Map<string, Coming>();
     const files = openFiles(() => new Set([...[...coming.values()].flatMap(({ hashes }) => hashes), ...hashesInUse()]));
     const generations = new Map<string, { readonly inference: InferenceHost; readonly handle: GenerationHandle }>();
+    const stages: ModelStages | undefined =
+      staging &&
+      new ModelStages({
+        ...staging,
+        context,
+        host,
+        log,
+        gpus: plan,
+        files,
+        threads,
+        isDedicated,
+        transfer,
+        send,
+        cancelAll,
+        woke: shareThreads,
+      });
 
     context.onStop(async () => {
       for (const { download } of coming.values()) download?.abort(new Error('the agent stops'));
@@ -140,7 +163,29 @@ export const modelsActor = defineActor({
     }
 
     function hashesInUse(): string[] {
-      return [...hosts.values()].flatMap(({ offer, inference }) => (inference.absent ? [] : hashesOf(offer)));
+      const whole = [...hosts.values()].flatMap(({ offer, inference }) => (inference.absent ? [] : hashesOf(offer)));
+      return [...whole, ...(stages?.slices ?? [])];
+    }
+
+    function transfer(signal: AbortSignal): Transfer {
+      return { gridUrl: gridUrl(), signal, after: (ms, run) => host.scheduler.after(ms, run), random: () => host.random() };
+    }
+
+    function cancelAll(engine: InferenceHost): void {
+      for (const { inference, handle } of generations.values()) if (inference === engine) handle.cancel();
+    }
+
+    /** The engine that serves a model here, and what its completions are signed as. The head of a split model goes before a whole replica. */
+    function engineOf(model: string): { inference: InferenceHost; takesImages: boolean; signed: SignedParts } | undefined {
+      const head = stages?.headOf(model);
+      if (head !== undefined) {
+        const { inference, sha256, routes } = head;
+        const first = routes.length - 1;
+        return { inference, takesImages: false, signed: { model: sha256, stages: () => stagesOf(routes.slice(first)) } };
+      }
+      const { inference, offer } = hosts.get(model) ?? {};
+      if (inference === undefined || offer === undefined) return undefined;
+      return { inference, takesImages: takesImages(offer), signed: { ...partsOf(offer), projector: offer.projector?.sha256 } };
     }
 
     function load(order: LoadOrder): void {
@@ -214,13 +259,7 @@ export const modelsActor = defineActor({
       const report = (receivedBytes: number): void => {
         if (underWay.wanted?.sha256 === sha256) send({ type: 'modelState', model, state: 'downloading', memoryBytes: 0, receivedBytes });
       };
-      const transfer = {
-        gridUrl: gridUrl(),
-        signal: download.signal,
-        after: (ms: number, run: () => void) => host.scheduler.after(ms, run),
-        random: () => host.random(),
-      };
-      context.pipe(files.fetch(model, sha256, file, transfer, report), (result) => {
+      context.pipe(files.fetch(model, sha256, file, transfer(download.signal), report), (result) => {
         const { wanted } = underWay;
         coming.delete(model);
         if (result.ok) {
@@ -251,7 +290,7 @@ export const modelsActor = defineActor({
     /** Divides the CPU threads among the models that are computing on the CPU now; an idle model needs none. */
     function shareThreads(): void {
       const busy = new Set(
-        Array.from(generations.values(), ({ inference }) => inference).filter(
+        [...Array.from(generations.values(), ({ inference }) => inference), ...(stages?.busy ?? [])].filter(
           ({ gpus, offload, pid }) => (gpus.length === 0 || offload !== undefined) && pid !== undefined,
         ),
       );
@@ -298,14 +337,15 @@ export const modelsActor = defineActor({
       unloadAll() {
         for (const { download } of coming.values()) download?.abort(new Error('the machine was paused'));
         for (const model of new Set([...coming.keys(), ...hosts.keys()])) unload(model);
+        stages?.unloadAll('its machine was paused by its owner');
         // The models unload once their generations have ended.
         for (const { handle } of generations.values()) handle.cancel();
       },
       generate({ generation, model, request, tenant, note, receipt }) {
-        const served = hosts.get(model);
+        const served = engineOf(model);
         if (served === undefined) return failed(generation, 'the model is not loaded here');
         // Its engine would ignore them.
-        if (hasImages(request) && !takesImages(served.offer)) return failed(generation, 'it does not accept images', 'UNSUPPORTED');
+        if (hasImages(request) && !served.takesImages) return failed(generation, 'it does not accept images', 'UNSUPPORTED');
         if (note !== undefined) logs.open({ generation, model, request, note, cancel: () => handle.cancel() });
         const outlet = new TokenOutlet({
           generation,
@@ -314,9 +354,7 @@ export const modelsActor = defineActor({
           send: (message, taken) => logs.tokens(message, taken),
           credit: (tokens) => handle.credit(tokens),
         });
-        const signer =
-          receipt &&
-          createAnswerSigner(signatory, { generation, ...partsOf(served.offer), projector: served.offer.projector?.sha256, request });
+        const signer = receipt && createAnswerSigner(signatory, { generation, ...served.signed, request });
         const handle = served.inference.generate(
           { generation, request, tenant, likelihoods: receipt === 2 },
           {
@@ -334,7 +372,7 @@ export const modelsActor = defineActor({
         begun(generation, served.inference, handle);
       },
       compute({ generation, model, task, tenant }) {
-        const inference = hosts.get(model)?.inference;
+        const inference = engineOf(model)?.inference;
         if (inference === undefined) return failed(generation, 'the model is not loaded here');
         const sink: GenerationSink = {
           tokens() {},
@@ -347,9 +385,11 @@ export const modelsActor = defineActor({
       cancel(generation) {
         generations.get(generation)?.handle.cancel();
       },
+      stage: (command) => stages?.obey(command),
       inUse: shareThreads,
       abandon() {
         planned.clear();
+        stages?.abandon();
         for (const [generation, { handle }] of generations) if (!logs.has(generation)) handle.cancel();
         for (const [model, { inference }] of hosts) if (inference.ready) tellState(model, 'ready', inference.memoryBytes);
       },

@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 
+import type { StageCommand } from '#contract/agent/stage-link.ts';
 import type { LoadPlan } from '#contract/inference/model-settings.ts';
 import type { ModelDelivery } from '#contract/agent/agent-link.ts';
 import type { GenerateMessage, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
@@ -31,6 +32,8 @@ export const ModelsProtocol = protocol('agent-models', {
   }>(),
   compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string | undefined }>(),
   cancel: tell<string>(),
+  /** A command about a stage of a split model. */
+  stage: tell<StageCommand>(),
   /** The machine's user has arrived or left. */
   inUse: tell(),
   /** The session has ended: cancels the generations that have no log. The next session is told which models are loaded. */

@@ -1,11 +1,13 @@
 import { createHash } from 'node:crypto';
-import { readFile, rm } from 'node:fs/promises';
+import { readdir, readFile, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
 
 import { z } from 'zod';
 
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { fileIdentity } from '#agent/inference/model-file.ts';
 import { writeDurably } from '#agent/session/durable-file.ts';
+import { CachedSlice } from '#contract/agent/stage-link.ts';
 import { BadGguf } from '#contract/gguf/gguf-bytes.ts';
 import { RangeTable, type SliceDelivery } from '#contract/gguf/range-table.ts';
 import { planSlice, SLICE_FORMAT, type SlicePlan } from '#contract/gguf/slice-plan.ts';
@@ -18,7 +20,7 @@ import { fetchRanges } from './fetch-ranges.ts';
 /** The suffix of the note beside a slice, which records that the file was verified. Its modification time is the slice's last use. */
 export const SLICE_NOTE = '.slice';
 
-const Note = z.object({ identity: z.string(), modelLayers: z.number().int().positive() });
+const Note = z.object({ identity: z.string(), modelLayers: z.number().int().positive(), slice: CachedSlice.optional() });
 
 /** A verified GGUF file with a range of a model's layers. */
 export interface SliceFile {
@@ -43,6 +45,20 @@ export async function cachedSlice(path: string, { layers }: SliceDelivery): Prom
   }
 }
 
+/** The slices in a folder, the most recently used first. Their files are verified only when they are used. */
+export async function listSlices(folder: string): Promise<CachedSlice[]> {
+  const found: { readonly slice: CachedSlice; readonly usedAt: number }[] = [];
+  for (const name of (await readdir(folder).catch(() => [])).filter((one) => one.endsWith(SLICE_NOTE))) {
+    try {
+      const { slice } = Note.parse(JSON.parse(await readFile(join(folder, name), 'utf8')));
+      if (slice !== undefined) found.push({ slice, usedAt: (await stat(join(folder, name))).mtimeMs });
+    } catch {
+      // A damaged note only makes the next load verify the file again.
+    }
+  }
+  return found.sort((a, b) => b.usedAt - a.usedAt).map(({ slice }) => slice);
+}
+
 export interface SliceDownload {
   readonly transfer: Transfer;
   /** Makes room on the disk for a file of this size. */
@@ -63,7 +79,7 @@ export async function downloadSlice(path: string, delivery: SliceDelivery, optio
   await fetchRanges(part, parts, { get, transfer, onProgress: (received) => onProgress(received, size) });
   await rename(part, path);
   const { identity } = await fileIdentity(path);
-  await writeDurably(`${path}${SLICE_NOTE}`, JSON.stringify({ identity, modelLayers }));
+  await writeDurably(`${path}${SLICE_NOTE}`, JSON.stringify({ identity, modelLayers, slice: { table: delivery.table.sha256, ...layers } }));
   return { path, layers, modelLayers };
 }
 

@@ -1,8 +1,11 @@
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import type { ToAgent } from '#contract/agent/agent-link.ts';
+import type { StageCommand } from '#contract/agent/stage-link.ts';
 
-type ModelCommand = Extract<ToAgent, { type: 'loadModel' | 'unloadModel' | 'generate' | 'compute' | 'reattach' | 'cancelGeneration' }>;
+type ModelCommand =
+  | StageCommand
+  | Extract<ToAgent, { type: 'loadModel' | 'unloadModel' | 'generate' | 'compute' | 'reattach' | 'cancelGeneration' }>;
 
 /** Passes a command of the grid to this machine's models, or to their generation logs. */
 export function tellModels(message: ModelCommand, models: ModelsRef, logs: GenerationLogs): void {
@@ -31,6 +34,6 @@ export function tellModels(message: ModelCommand, models: ModelsRef, logs: Gener
       models.cancel(message.generation);
       return;
     default:
-      message satisfies never;
+      models.stage(message);
   }
 }

@@ -164,7 +164,9 @@ export const sessionActor = defineActor({
       const held = [...[...attempts.values()].map((a) => a.fence), ...unsettled()];
       const granted = [...attempts].flatMap(([key, { gpus }]) => (gpus ? [[key, gpus.map(({ index }) => index)] as const] : []));
       const heldGpus = granted.length === 0 ? {} : { heldGpus: Object.fromEntries(granted) };
-      return { capabilities: args.capabilities, vitals, held, ...heldGpus, epochs: epochs.all(), generations: logs.ids() };
+      const stages = args.modelArgs.stages?.stock.inventory();
+      const { capabilities } = args;
+      return { capabilities, vitals, held, ...heldGpus, epochs: epochs.all(), generations: logs.ids(), ...(stages && { stages }) };
     }
 
     function send(message: FromAgent): boolean {
@@ -353,6 +355,10 @@ export const sessionActor = defineActor({
         case 'loadModel':
           if (vitals.paused !== undefined)
             return void send({ type: 'modelState', model: message.model, state: 'failed', memoryBytes: 0, reason: PAUSED });
+          return tellModels(message, models, logs);
+        case 'loadStage':
+          if (vitals.paused !== undefined)
+            return void send({ type: 'stageState', stage: message.stage, state: 'failed', memoryBytes: 0, reason: PAUSED });
           return tellModels(message, models, logs);
         case 'drain':
           // Every session starts with the current drain state, so `on: false` is logged only after a drain.

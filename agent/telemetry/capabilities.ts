@@ -1,6 +1,7 @@
 import { availableParallelism, hostname } from 'node:os';
 
 import { identityOf, needOf, type OfferedModel, type OfferedUpstream, takesImages } from '#agent/models/offered-model.ts';
+import { STAGES } from '#contract/agent/stage-link.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
@@ -23,6 +24,9 @@ export function readCapabilities(options: {
   takesModels: boolean;
   /** Its engine is a llama-server. */
   loadsProjectors?: boolean;
+  /** It runs stages of split models. */
+  runsStages?: boolean;
+  maxMemoryBytes?: number | undefined;
   /** Generations at once per model. */
   sequences: number;
   gpus: Capabilities['gpus'];
@@ -46,7 +50,7 @@ export function readCapabilities(options: {
     arch: process.arch,
     cpu: readCpuFamily(process.platform),
     cores,
-    memoryBytes: memoryBytes(),
+    memoryBytes: Math.min(memoryBytes(), options.maxMemoryBytes ?? Infinity),
     slots,
     kinds: [...(slots > 0 ? options.kinds : []), ...(options.takesModels || options.models.length > 0 ? ['inference'] : [])],
     gpus: options.gpus,
@@ -88,6 +92,7 @@ export function readCapabilities(options: {
       NATIVE_TEMPLATES,
       IMAGES,
       ...(options.loadsProjectors === true ? [PROJECTORS] : []),
+      ...(options.runsStages === true ? [STAGES] : []),
       INPUT_LISTS,
       ATTEMPT_REPORTS,
       PROCESS_TREE,

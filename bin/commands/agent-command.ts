@@ -28,6 +28,7 @@ export function agentCommand(program: Command): void {
       'base URLs (ending in /v1) of OpenAI-compatible servers whose models to offer; API key in CORPGRID_UPSTREAM_KEY',
       [],
     )
+    .option('--memory <size>', 'main memory that jobs and models may be given, such as 12G (default: all of it)')
     .option('--models-disk <gib>', 'disk space for model files downloaded from the grid; 0 disables downloads', '20')
     .option('--bundles-disk <gib>', 'disk space for cached working directories and shared inputs of jobs', '10')
     .option('--context-size <n>', 'context size of the --models files, in tokens (default: up to 65536, as fits this machine)')

@@ -4,15 +4,18 @@ import { gib } from '#bin/terminal/gib.ts';
 import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
+import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 
 import { withGrid } from './job-commands.ts';
 import { arrivalsOf, untilLoaded } from './load-model.ts';
 import { modelSettingsCommand, settingsText } from './model-settings.ts';
 import { pullCommand } from './pull/pull-command.ts';
-import { clientOf, type GridOptions } from './settings.ts';
+import { clientOf, type GridOptions, parseWhole } from './settings.ts';
+import { saySplit } from './split-plan.ts';
 
 interface LoadOptions extends GridOptions {
   readonly device?: string;
+  readonly split?: string;
   readonly wait?: boolean;
 }
 
@@ -27,7 +30,8 @@ export function modelCommands(program: Command): void {
 
   withGrid(models.command('load').argument('<name>').description('load a model now instead of on its first request'))
     .option('--device <id>', 'load it on this device, even if it is loaded elsewhere (default: the best device)')
-    .option('--wait', 'show progress until the model is ready (default on a terminal)')
+    .option('--split <machines>', 'split it over this many machines until it is unloaded, even if it fits one')
+    .option('--wait', 'show progress until the model is ready (default on a terminal, and with --split)')
     .option('--no-wait', 'return as soon as the load has started')
     .action(async (name: string, options: LoadOptions) => act(name, 'load', options));
 
@@ -79,11 +83,15 @@ function sayModels(models: readonly ModelReport[]): void {
       needsOf(m),
       contextOf(m),
       [`${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`, ...arrivalsOf(m.replicas)].join(', '),
-      m.stored ? fitsOn(m) || 'no connected device' : 'where the file lies',
+      m.stored
+        ? fitsOn(m) || (m.split?.stages ? `${m.split.stages.length} machines together` : 'no connected device')
+        : 'where the file lies',
       ...(hasSettings ? [settingsText(m) || null] : []),
       ...(hasLoad ? loadOf(m) : []),
     ]),
   );
+  // The table has already said that a model without a plan fits nowhere.
+  for (const model of models) if (model.split?.stages !== null || model.settings.split !== undefined) saySplit(model);
 }
 
 function loadOf({ speed: { tokensPerSecond, firstTokenMs }, queued }: ModelReport): (string | number | null)[] {
@@ -106,11 +114,13 @@ function contextOf({ contextSize, facts }: ModelReport): string {
 }
 
 async function act(name: string, action: 'load' | 'unload', options: LoadOptions): Promise<void> {
-  const body = options.device === undefined ? {} : { device: options.device };
+  const split = options.split === undefined ? undefined : parseWhole(options.split, '--split', 1, MAX_STAGES);
+  // Undefined fields are not sent.
+  const body = { device: options.device, split };
   const client = clientOf(options);
   const started = (await client.post(`/api/models/${encodeURIComponent(name)}/${action}`, body)) as ModelReport;
   // Existing scripts rely on a load that returns at once.
-  const waits = action === 'load' && (options.wait ?? process.stderr.isTTY);
+  const waits = action === 'load' && (options.wait ?? (split !== undefined || process.stderr.isTTY));
   const model = waits ? await untilLoaded(client, started.name, options.device) : started;
   if (options.json) sayJson(model);
   else sayModels([model]);

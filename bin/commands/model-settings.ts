@@ -11,7 +11,7 @@ import { clientOf, type GridOptions } from './settings.ts';
 type SamplingKey = keyof SamplingDefaults;
 
 type SetOptions = GridOptions & {
-  readonly [Key in SamplingKey | 'context' | 'sequences' | 'kvCache' | 'alias' | 'keepLoaded']?: string;
+  readonly [Key in SamplingKey | 'context' | 'sequences' | 'kvCache' | 'alias' | 'keepLoaded' | 'trustedOnly' | 'sites']?: string;
 };
 
 const SAMPLING_FLAGS: Readonly<Record<SamplingKey, string>> = {
@@ -32,6 +32,8 @@ const FLAGS: Readonly<Record<string, readonly [flag: string, takes: string]>> = 
   kvCache: ['--kv-cache', 'f16, q8_0 or q4_0'],
   aliases: ['--alias', 'up to 32 model names separated by commas, or none'],
   keepLoaded: ['--keep-loaded', 'on or off'],
+  trustedOnly: ['--trusted-only', 'on or off'],
+  sites: ['--sites', 'up to 64 site names separated by commas, or any'],
 };
 
 export function modelSettingsCommand(models: Command): void {
@@ -41,7 +43,9 @@ export function modelSettingsCommand(models: Command): void {
     .option('--sequences <n>', 'parallel sequences per replica, or auto for the agent’s number or as many as fit')
     .option('--kv-cache <type>', 'KV cache type: f16, q8_0 or q4_0')
     .option('--alias <names>', 'further names for requests, separated by commas, or none; replaces the current aliases')
-    .option('--keep-loaded <on|off>', 'keep one replica loaded while the model is idle');
+    .option('--keep-loaded <on|off>', 'keep one replica loaded while the model is idle')
+    .option('--trusted-only <on|off>', 'run the model, whole or split, only on trusted devices')
+    .option('--sites <names>', 'run the model only on devices of these sites, separated by commas, or any');
   for (const flag of Object.values(SAMPLING_FLAGS)) set.option(`${flag} <number>`, 'default for requests that leave it out, or none');
   set.action(async (name: string, options: SetOptions) => {
     const change = changeOf(options);
@@ -60,19 +64,22 @@ export function modelSettingsCommand(models: Command): void {
 
 /** The settings that differ from the defaults, as the flags that set them. */
 export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<ModelReport, 'settings'>>): string {
-  const { sequences, kvCache, sampling, aliases, keepLoaded } = settings;
+  const { sequences, kvCache, sampling, aliases, keepLoaded, trustedOnly, sites } = settings;
   return [
     ...(sequences === null ? [] : [`--sequences ${sequences}`]),
     ...(kvCache === DEFAULT_SETTINGS.kvCache ? [] : [`--kv-cache ${kvCache}`]),
     ...SAMPLING_KEYS.flatMap((key) => (sampling[key] === undefined ? [] : [`${SAMPLING_FLAGS[key]} ${sampling[key]}`])),
     ...(aliases.length === 0 ? [] : [`--alias ${aliases.join(',')}`]),
     ...(keepLoaded ? ['--keep-loaded on'] : []),
+    ...(trustedOnly === true ? ['--trusted-only on'] : []),
+    ...(sites === undefined ? [] : [`--sites ${sites.join(',')}`]),
   ].join(' ');
 }
 
 /** @throws GridError BAD_CONFIGURATION, naming the flag */
 export function changeOf(options: Omit<SetOptions, keyof GridOptions>): ConfigureModel {
-  const { context, sequences, kvCache, alias, keepLoaded } = options;
+  const { context, sequences, kvCache, alias, keepLoaded, trustedOnly, sites } = options;
+  const switchOf = (text: string): boolean | string => text === 'on' || (text === 'off' ? false : text);
   const numberOr = <T>(text: string, word: string, meaning: T): number | T =>
     text === word ? meaning : text.trim() === '' ? Number.NaN : Number(text);
   const sampling = SAMPLING_KEYS.flatMap((key) =>
@@ -84,7 +91,9 @@ export function changeOf(options: Omit<SetOptions, keyof GridOptions>): Configur
     ...(kvCache !== undefined && { kvCache }),
     ...(sampling.length > 0 && { sampling: Object.fromEntries(sampling) }),
     ...(alias !== undefined && { aliases: alias === 'none' ? [] : alias.split(',') }),
-    ...(keepLoaded !== undefined && { keepLoaded: keepLoaded === 'on' || (keepLoaded === 'off' ? false : keepLoaded) }),
+    ...(keepLoaded !== undefined && { keepLoaded: switchOf(keepLoaded) }),
+    ...(trustedOnly !== undefined && { trustedOnly: switchOf(trustedOnly) }),
+    ...(sites !== undefined && { sites: sites === 'any' ? [] : sites.split(',') }),
   });
   if (parsed.success) return parsed.data;
   const { path: [field, key] = [], message = '' } = parsed.error.issues[0] ?? {};

@@ -13,6 +13,7 @@ import { startFailure } from '#runtime/os/disk-space.ts';
 import { releaseMemory } from '#runtime/os/release-memory.ts';
 import { MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
+import { parseMiB } from '#sdk/client/run-flags/units.ts';
 
 import { bringBubblewrap } from './bring-bubblewrap.ts';
 import { parseLevel, parseWhole, version } from './settings.ts';
@@ -32,6 +33,7 @@ export interface AgentOptions {
   readonly nativeKernels?: boolean;
   readonly llamaServer?: string;
   readonly upstream: string[];
+  readonly memory?: string;
   readonly modelsDisk: string;
   readonly bundlesDisk: string;
   readonly contextSize?: string;
@@ -127,6 +129,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     upstreams: options.upstream.map(checkUpstream),
     upstreamKey: process.env['CORPGRID_UPSTREAM_KEY'],
     bundlesDiskBytes: parseWhole(options.bundlesDisk, '--bundles-disk', 0, 1_048_576) * 1024 ** 3,
+    maxMemoryBytes: options.memory === undefined ? undefined : parseMiB(options.memory, '--memory', 64 * 1024 ** 2) * 1024 ** 2,
     modelsDiskBytes: parseWhole(options.modelsDisk, '--models-disk', 0, 1_048_576) * 1024 ** 3,
     contextSize: options.contextSize === undefined ? undefined : parseWhole(options.contextSize, '--context-size', 64, 1_048_576),
     sequences: options.sequences === undefined ? undefined : parseWhole(options.sequences, '--sequences', 1, 64),

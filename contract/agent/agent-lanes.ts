@@ -3,7 +3,8 @@ import type { FromAgent, ToAgent } from './agent-link.ts';
 /**
  * The lane of the link that each message uses. Messages that depend on each other share a lane, which keeps them in order. All model and
  * generation messages use `control`, so that no token or cancellation waits behind a job's bodies. An attempt's messages, from command to
- * vote, use `data` and carry bodies of up to 8 MiB. A stop is urgent, and may overtake the command that it stops.
+ * vote, use `data` and carry bodies of up to 8 MiB. A stop is urgent, and may overtake the command that it stops. The frames of split
+ * models use `data` too, so that a long prompt delays no heartbeat.
  */
 type Lane = 'control' | 'data';
 
@@ -25,6 +26,12 @@ const COMMANDS: { readonly [T in ToAgent['type']]: Lane } = {
   drain: 'control',
   update: 'control',
   restart: 'control',
+  loadStage: 'control',
+  unloadStage: 'control',
+  releaseStage: 'control',
+  routeStages: 'control',
+  holdStages: 'control',
+  frame: 'data',
 };
 
 const REPORTS: { readonly [T in FromAgent['type']]: Lane } = {
@@ -43,6 +50,10 @@ const REPORTS: { readonly [T in FromAgent['type']]: Lane } = {
   values: 'control',
   reattached: 'control',
   generationEnded: 'control',
+  stageState: 'control',
+  routeFailed: 'control',
+  stageSpeed: 'control',
+  frame: 'data',
 };
 
 export const laneOfCommand = ({ type }: ToAgent): Lane => COMMANDS[type];

@@ -35,6 +35,7 @@ import {
 import { MAX_VOTE_BATCH, VoteBatch } from '../receipts/vote-batch.ts';
 import { Installation, RestartMessage, UpdateMessage, UpdateStateMessage } from './agent-update.ts';
 import { AttemptReportMessage, Fault } from './attempt-report.ts';
+import { STAGE_COMMANDS, STAGE_REPORTS, StageInventory } from './stage-link.ts';
 import { Disturbance, UNKNOWN_VITALS, Vitals } from './vitals.ts';
 
 /**
@@ -128,6 +129,7 @@ export const AgentHello = z.object({
   epochs: z.record(z.string().regex(/^\d{1,3}$/), z.number().int().nonnegative()),
   /** The running or recently ended generations whose logs the agent keeps. A restarted coordinator may reattach to them. */
   generations: z.array(GenerationId).max(10_000).optional(),
+  stages: StageInventory.optional(),
 });
 export type AgentHello = z.infer<typeof AgentHello>;
 
@@ -328,6 +330,7 @@ export const ToAgent = z.discriminatedUnion('type', [
   ReattachMessage,
   UpdateMessage,
   RestartMessage,
+  ...STAGE_COMMANDS,
   z.strictObject({ type: z.literal('cancelGeneration'), generation: GenerationId }),
   /** `graceSeconds` goes to agents with the feature `drain`, which answer `drained`. */
   z.strictObject({ type: z.literal('drain'), on: z.boolean(), graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() }),
@@ -437,6 +440,7 @@ export const FromAgent = z.discriminatedUnion('type', [
   ValuesMessage,
   ReattachedMessage,
   GenerationEndedMessage,
+  ...STAGE_REPORTS,
 ]);
 export type FromAgent = z.infer<typeof FromAgent>;
 

@@ -192,6 +192,8 @@ export const DeviceSummary = z.strictObject({
       memoryBytes: z.number(),
       /** Indices into `gpus` of the GPUs that run the model; absent or empty for the CPU. */
       gpus: z.array(z.number()).optional(),
+      /** For a stage of a split model: its layers, without `to`. */
+      layers: z.strictObject({ from: z.number(), to: z.number() }).optional(),
     }),
   ),
   agentVersion: z.string().nullable(),

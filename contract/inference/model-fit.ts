@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { KvCache } from './model-settings.ts';
 import { ContextSize, type ModelFacts, PullModel } from './models.ts';
+import type { SplitPreview } from './split-plan.ts';
 
 /** Memory estimates for a model before it is pulled or loaded. */
 
@@ -38,6 +39,8 @@ export interface ModelFit {
   readonly counts: Readonly<Record<FitKind, number>>;
   /** At most 100 of them: the best fit first, and then the most memory. */
   readonly devices: readonly DeviceFit[];
+  /** Present if it fits no device, or was loaded with `split`. */
+  readonly split?: SplitPreview;
 }
 
 /** What a pull would download, read from the file's header. */

@@ -20,8 +20,23 @@ export const SamplingDefaults = z.strictObject({
 });
 export type SamplingDefaults = z.infer<typeof SamplingDefaults>;
 
+/** Which machines may run a model, whole or in stages. Absent fields set no limit. */
+export interface DeviceLimits {
+  /** Only devices that were enrolled as trusted. */
+  readonly trustedOnly?: true | undefined;
+  /** Only devices that report one of these sites. */
+  readonly sites?: readonly string[] | undefined;
+}
+
+export function permits(
+  { trustedOnly, sites }: DeviceLimits,
+  { trusted, site }: { readonly trusted?: boolean | undefined; readonly site?: string | null | undefined },
+): boolean {
+  return (trustedOnly !== true || trusted === true) && (sites === undefined || (site != null && sites.includes(site)));
+}
+
 /** What an administrator has set for a model, apart from its context size. */
-export interface ModelSettings {
+export interface ModelSettings extends DeviceLimits {
   /** Parallel sequences per replica. Null: the agent's number, or fewer if those do not fit. */
   readonly sequences: number | null;
   readonly kvCache: KvCacheType;
@@ -30,6 +45,8 @@ export interface ModelSettings {
   readonly aliases: readonly string[];
   /** Whether one replica stays loaded while the model is idle. */
   readonly keepLoaded: boolean;
+  /** The number of machines over which a load has split the model. It holds until the model is unloaded. */
+  readonly split?: number | undefined;
 }
 
 export const DEFAULT_SETTINGS: ModelSettings = { sequences: null, kvCache: 'f16', sampling: {}, aliases: [], keepLoaded: false };

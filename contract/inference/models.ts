@@ -2,9 +2,10 @@ import { z } from 'zod';
 
 import type { ModelPurpose } from '../gguf/gguf-purpose.ts';
 import type { ModelEngine } from '../jobs/requirements.ts';
-import { DeviceId, MODEL_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
+import { DeviceId, Label, MODEL_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
 import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
+import { MAX_STAGES, type SplitPreview, type StageReport } from './split-plan.ts';
 
 /** The requests and responses of `/api/models`. */
 
@@ -77,10 +78,19 @@ export const ConfigureModel = z.strictObject({
   /** Replaces all aliases. */
   aliases: z.array(ModelName).max(32).optional(),
   keepLoaded: z.boolean().optional(),
+  trustedOnly: z.boolean().optional(),
+  /** Replaces all sites. An empty list permits every site. */
+  sites: z.array(Label).max(64).optional(),
 });
 export type ConfigureModel = z.infer<typeof ConfigureModel>;
 
-export const LoadModel = z.strictObject({ device: DeviceId.optional() });
+export const UnloadModel = z.strictObject({ device: DeviceId.optional() });
+
+export const LoadModel = z.strictObject({
+  ...UnloadModel.shape,
+  /** Splits the model over this many machines until it is unloaded. 1 ends an earlier split. */
+  split: z.number().int().min(1).max(MAX_STAGES).optional(),
+});
 
 /** The facts in a model file's header. */
 export interface ModelFacts {
@@ -147,6 +157,8 @@ export interface ModelReport {
   readonly fitsOn: readonly string[];
   /** Those of `fitsOn` whose GPUs would hold the model. */
   readonly fitsGpusOf: readonly string[];
+  /** For a stored model that fits no connected device, or was loaded with `split`. */
+  readonly split?: SplitPreview;
   /** Requests that wait for a slot or for a load. */
   readonly queued: number;
   readonly speed: ModelSpeed;
@@ -164,6 +176,10 @@ export interface ModelReport {
     readonly progress?: number;
     /** Why it failed. */
     readonly reason?: string;
+    /** For a split replica: its stages in the order of their layers. `device` is the last one, and `memoryBytes` their sum. */
+    readonly stages?: readonly StageReport[];
+    /** For a split replica: the planner's estimate for one completion. */
+    readonly expectedTokensPerSecond?: number;
     readonly speed: ModelSpeed;
   }[];
 }

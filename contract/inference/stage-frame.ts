@@ -110,6 +110,12 @@ export function routeOf(frame: Uint8Array): number {
   return viewOf(frame).getUint32(4, true);
 }
 
+/** Whether the frame is a whole batch of one token. */
+export function isSingleRow(frame: Uint8Array): boolean {
+  const view = viewOf(frame);
+  return frame.length > TOKEN_OVERHEAD_BYTES && view.getUint16(2, true) === 1 && view.getUint16(HEADER_BYTES + 6, true) === 1;
+}
+
 /** Checks the frames of one route and joins them to batches. It is unusable once it has thrown. */
 export class FrameReader {
   readonly route: number;

@@ -5,6 +5,7 @@ import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { toHex } from '../hex.ts';
 import { AdapterPart } from '../inference/adapted-model.ts';
 import { MAX_IMAGES } from '../inference/chat-image.ts';
+import { StagePart } from '../inference/split-plan.ts';
 import { DeviceId, Label, PublicKey, Sha256, Signature } from '../primitives.ts';
 import type { Sha256Function } from './merkle.ts';
 
@@ -24,6 +25,9 @@ const Count = z.number().int().nonnegative();
 /** The number of next-token likelihoods in a statement. */
 export const MAX_LIKELIHOODS = 20;
 
+/** Far more than the replacements that one completion can see. */
+const MAX_SIGNED_STAGES = 1_024;
+
 export const AnswerStatement = z.strictObject({
   /** The unique id of this run, which prevents reuse of the statement. */
   generation: z.uuid(),
@@ -35,6 +39,8 @@ export const AnswerStatement = z.strictObject({
   /** For a request with images: the hash of each image file in order, and of the projector file if the agent loaded one. */
   images: z.array(Sha256).min(1).max(MAX_IMAGES).optional(),
   projector: Sha256.optional(),
+  /** For a split model: every stage that took part, including those that were replaced meanwhile. `device` is the head. */
+  stages: z.array(StagePart).min(2).max(MAX_SIGNED_STAGES).optional(),
   /** The engine: library, release and kind of processor. */
   engine: z.string().min(1).max(200),
   /** The hash of the model's chat template. An upstream does not reveal it. */

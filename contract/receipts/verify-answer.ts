@@ -1,4 +1,5 @@
 import { toHex } from '../hex.ts';
+import { layersText } from '../inference/split-plan.ts';
 import { AnswerReceipt, answerBytes, answerManifestBytes, textDigestOf } from './answer-receipt.ts';
 import type { ReceiptChecks, ReceiptVerdict } from './receipt.ts';
 
@@ -30,6 +31,7 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, inHa
   }
   const { data } = parsed;
   const { manifest, statement } = data;
+  const stages = statement.stages?.map((stage) => `${stage.device} (${layersText(stage)})`);
   const checks: Check[] = [{ name: 'schema', ok: true, detail: 'receipt of an answer, version 1' }];
   const check = (name: Check['name'], ok: boolean, yes: string, no: string): number => checks.push({ name, ok, detail: ok ? yes : no });
 
@@ -50,7 +52,7 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, inHa
   check(
     'answer-signature',
     tools.verify(data.signature, answerBytes(statement), manifest.publicKey),
-    `device ${statement.device} signed this answer`,
+    `device ${statement.device} signed this answer${stages === undefined ? '' : `, computed by ${stages.join(', ')}`}`,
     `wrong signature of ${statement.device}`,
   );
   if (text !== undefined) {
@@ -79,7 +81,10 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, inHa
 function warningsFor({ manifest, statement }: AnswerReceipt, { gridKey }: ReceiptChecks, { text, images }: AnswerInHand): string[] {
   const warnings: string[] = [];
   const { audit } = manifest;
-  if (audit === null) warnings.push('unaudited: one device computed this and no other device recomputed it');
+  if (audit === null)
+    warnings.push(
+      `unaudited: ${statement.stages === undefined ? 'one device' : 'one split replica'} computed this and no other device recomputed it`,
+    );
   else if (audit.verdict === 'disputed' || audit.verdict === 'impossible') warnings.push(audit.why);
   if (text === undefined) warnings.push('the completion text was not given: only the signature was verified');
   if (statement.images !== undefined && images === undefined)

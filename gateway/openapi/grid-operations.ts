@@ -9,7 +9,7 @@ import { SweepOrder } from '#contract/api/sweep-report.ts';
 import { PolicyChange } from '#contract/api/tenant-policy.ts';
 import { TrustReport } from '#contract/api/trust-report.ts';
 import { FitQuery, PreviewModel } from '#contract/inference/model-fit.ts';
-import { AddModel, ConfigureModel, JoinModel, LoadModel, PullModel } from '#contract/inference/models.ts';
+import { AddModel, ConfigureModel, JoinModel, LoadModel, PullModel, UnloadModel } from '#contract/inference/models.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { WhyPending } from '#contract/jobs/why-pending.ts';
 import { ObjectRef } from '#contract/primitives.ts';
@@ -134,7 +134,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/models/:name/fit': { id: 'getModelFit', summary: 'Estimate where a stored model fits', ...model, query: FitQuery },
     'PUT /api/models/:name/settings': { id: 'setModelSettings', summary: 'Change the settings of a model', admin, ...model, body: ConfigureModel },
     'POST /api/models/:name/load': { id: 'loadModel', summary: 'Load a replica of a model', admin, ...model, body: LoadModel },
-    'POST /api/models/:name/unload': { id: 'unloadModel', summary: 'Unload replicas of a model', admin, ...model, body: LoadModel },
+    'POST /api/models/:name/unload': { id: 'unloadModel', summary: 'Unload replicas of a model', admin, ...model, body: UnloadModel },
     'GET /api/usage': { id: 'getUsage', summary: 'Get token usage by tenant, key and model', query: usage.Query },
   },
   Access: {

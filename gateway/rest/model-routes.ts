@@ -3,14 +3,23 @@ import { z } from 'zod';
 
 import { checkLoadSettings, configureModel } from '#actors/model-pool/configure-model.ts';
 import { factsOf, modelFit, previewOf } from '#actors/model-pool/model-fit.ts';
-import { needOf } from '#actors/model-pool/model-need.ts';
 import { speedOf } from '#actors/model-pool/recent-speeds.ts';
+import { previewSplit } from '#actors/model-pool/split/preview-split.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
 import { FitQuery, PreviewModel } from '#contract/inference/model-fit.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import type { ModelPoolRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
-import { AddModel, ConfigureModel, JoinModel, LoadModel, ModelName, PullModel, type ModelReport } from '#contract/inference/models.ts';
+import {
+  AddModel,
+  ConfigureModel,
+  JoinModel,
+  LoadModel,
+  ModelName,
+  PullModel,
+  UnloadModel,
+  type ModelReport,
+} from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -31,10 +40,8 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
   app.get('/api/models', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     const reports = await models.list(undefined, ASK);
-    return reports
-      .map(modelReport)
-      .filter(({ name }) => isInScope(by.models, name))
-      .sort((a, b) => (a.name < b.name ? -1 : 1));
+    const listed = await withPlans(reports.filter(({ model }) => isInScope(by.models, model.name)));
+    return listed.sort((a, b) => (a.name < b.name ? -1 : 1));
   });
 
   app.post('/api/models', async (request, reply) => {
@@ -105,7 +112,7 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
   app.get('/api/models/:name/settings', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     const pool = await poolOf(parse(ByName, request.params).name, by);
-    return modelReport(await pool.report(undefined, ASK));
+    return reportOf(pool);
   });
 
   app.get('/api/models/:name/fit', async (request) => {
@@ -121,7 +128,7 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
     checkLoadSettings(model.name, stored, { contextSize: query.contextSize, kvCache: query.kvCache });
     const { contextSize = model.contextSize, kvCache = settings.kvCache, sequences = settings.sequences } = query;
     const use = { ...settings, kvCache, sequences: sequences === 'auto' ? null : sequences };
-    return modelFit(needOf({ ...model, contextSize }, stored, undefined, use), contextSize, await models.machines(undefined, ASK));
+    return modelFit(stored, contextSize, use, await models.machines(undefined, ASK));
   });
 
   app.put('/api/models/:name/settings', async (request) => {
@@ -130,31 +137,68 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
     const changed = await configureModel({ store: services.store, models }, name, parse(ConfigureModel, request.body));
     const found = await models.find(changed.name, ASK);
     // Of a model that no agent offers any more, only the settings are left.
-    return found === null ? changed : modelReport(await found.pool.report(undefined, ASK));
+    return found === null ? changed : reportOf(found.pool);
   });
 
   app.post('/api/models/:name/load', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { name } = parse(ByName, request.params);
-    const { device } = parse(LoadModel, request.body ?? {});
+    const { device, split } = parse(LoadModel, request.body ?? {});
+    if (split !== undefined) await forceSplit(name, split, device);
     const pool = await poolOf(name);
     const before = await pool.report(undefined, ASK);
     // Without a device, one replica anywhere is what was asked for.
-    if (device === undefined && before.replicas.some(({ state }) => state !== 'offered' && state !== 'failed')) return modelReport(before);
+    if (device === undefined && before.replicas.some(({ state }) => state !== 'offered' && state !== 'failed')) return reportOf(pool);
     await pool.load({ device }, ASK);
-    return modelReport(await pool.report(undefined, ASK));
+    return reportOf(pool);
   });
 
   app.post('/api/models/:name/unload', async (request) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { name } = parse(ByName, request.params);
-    const { device } = parse(LoadModel, request.body ?? {});
+    const { device } = parse(UnloadModel, request.body ?? {});
     const pool = await poolOf(name);
     // It throws for a mistyped id, which must not pass for a device without a replica.
     if (device !== undefined) await deviceService.find(device);
     await pool.unload({ device }, ASK);
-    return modelReport(await pool.report(undefined, ASK));
+    if (device === undefined) await forceSplit(name, 1, undefined);
+    return reportOf(await poolOf(name));
   });
+
+  /** Stores the number of machines that a load asks for; with 1, the pool decides again. A split that cannot work changes nothing. */
+  async function forceSplit(name: string, count: number, device: string | undefined): Promise<void> {
+    const split = count === 1 ? undefined : count;
+    if (split !== undefined && device !== undefined)
+      throw new GridError('BAD_REQUEST', 'a split model has no single device', { path: 'device', fix: 'give either a device or a split' });
+    const { model, stored, settings = DEFAULT_SETTINGS } = await (await poolOf(name)).report(undefined, ASK);
+    if (settings.split === split) return;
+    if (split !== undefined) {
+      const refuse = (why: string, fix: string): GridError =>
+        new GridError('CONFLICT', `model ${model.name} cannot be loaded on ${split} machines: ${why}`, { path: 'split', fix });
+      if (stored === null) throw refuse('the grid keeps no copy of it', 'add the file to the grid with `corpgrid models pull`');
+      const subject = { header: stored.header, hasAdapter: stored.adapter !== null, contextSize: model.contextSize };
+      const plan = previewSplit({ ...subject, settings: { ...settings, split } }, await models.machines(undefined, ASK));
+      if (plan.stages === null)
+        throw refuse(plan.reason, 'choose another number, or see which machines are connected with `corpgrid devices`');
+    }
+    await configureModel({ store: services.store, models }, model.name, { split: split ?? null });
+  }
+
+  async function reportOf(pool: ModelPoolRef): Promise<ModelReport | undefined> {
+    return (await withPlans([await pool.report(undefined, ASK)]))[0];
+  }
+
+  /** Adds the plan to the report of each model that would be split. */
+  async function withPlans(reports: readonly PoolReport[]): Promise<ModelReport[]> {
+    const isSplit = ({ stored, fitsOn, settings }: PoolReport): boolean =>
+      stored !== null && (fitsOn.length === 0 || settings?.split !== undefined);
+    const machines = reports.some(isSplit) ? await models.machines(undefined, ASK) : [];
+    return reports.map((report) => {
+      const { model, stored, settings = DEFAULT_SETTINGS } = report;
+      const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
+      return { ...modelReport(report), ...(split && { split }) };
+    });
+  }
 
   async function poolOf(name: string, by: Pick<Principal, 'models'> = {}): Promise<ModelPoolRef> {
     const found = await models.find(name, ASK);

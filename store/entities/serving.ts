@@ -28,6 +28,8 @@ export const StoredModel = defineEntity({
     adapter: p.json().nullable(),
     /** A projector's file and its chunks. */
     projector: p.json().nullable(),
+    /** The object with the hashes of its ranges, once it has been split. */
+    rangeTable: p.text().nullable(),
     contextSize: p.integer().nullable(),
     source: p.text(),
     createdAt: p.bigint('number'),

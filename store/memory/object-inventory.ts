@@ -13,7 +13,8 @@ function usersOf(tables: Tables, sha256: string): string[] {
   }
   for (const checkpoint of tables.checkpoints.values()) if (checkpoint?.object.sha256 === sha256) users.add(`job ${checkpoint.job}`);
   for (const { name, adapter, projector, ...model } of tables.storedModels.values()) {
-    if ([model, adapter, projector].some((file) => file?.sha256 === sha256 || file?.chunks === sha256)) users.add(`model ${name}`);
+    if (model.rangeTable === sha256 || [model, adapter, projector].some((file) => file?.sha256 === sha256 || file?.chunks === sha256))
+      users.add(`model ${name}`);
   }
   for (const file of tables.files.values()) if (file?.sha256 === sha256) users.add(`file ${file.id}`);
   return [...users].toSorted();

@@ -31,6 +31,7 @@ export function wanted(tables: Tables): ReadonlySet<string> {
     if (checkpoint !== null && isOpen(tables, checkpoint.job)) all.add(checkpoint.object.sha256);
   for (const { adapter, projector, ...model } of tables.storedModels.values())
     for (const part of [model, adapter, projector]) if (part) all.add(part.sha256).add(part.chunks);
+  for (const { rangeTable } of tables.storedModels.values()) if (rangeTable !== undefined) all.add(rangeTable);
   for (const file of tables.files.values()) if (file !== null) all.add(file.sha256);
   return all;
 }

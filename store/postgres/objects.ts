@@ -39,6 +39,7 @@ export const WANTED = sql`
   union all select c.sha256 from checkpoints c join jobs j on j.id = c.job_id where j.state not in ${FINISHED}
   union all select sha256 from stored_models
   union all select chunks from stored_models
+  union all select range_table from stored_models where range_table is not null
   union all select unnest(array[adapter->>'sha256', adapter->>'chunks']) from stored_models where adapter is not null
   union all select unnest(array[projector->>'sha256', projector->>'chunks']) from stored_models where projector is not null
   union all select sha256 from api_files

@@ -56,6 +56,7 @@ const noModels = defineActor<typeof ModelsProtocol, ModelsArgs>({
     generate: () => {},
     compute: () => {},
     cancel: () => {},
+    stage: () => {},
     inUse: () => {},
     abandon: () => {},
   }),

@@ -12,7 +12,7 @@ import { session } from './scene.ts';
 
 it('a completion that arrives at a device being vacated looks for another replica at once', () => {
   const told: string[] = [];
-  const open = new OpenGenerations({ onUse() {}, watch: () => () => {}, after() {}, now: () => 0 });
+  const open = new OpenGenerations({ onUse() {}, routeOf: () => undefined, watch: () => () => {}, after() {}, now: () => 0 });
   const begin = (n: number): void => {
     const owner = {
       leave: (id: string) => void told.push(`${id === uuid(n) ? n : id} leaves`),
@@ -39,6 +39,7 @@ async function readFor(readMs: number | null): Promise<{ host: VirtualHost; open
   const host = virtualHost(1);
   const told: string[] = [];
   const open = new OpenGenerations({
+    routeOf: () => undefined,
     onUse() {}, watch: () => () => {}, after: (ms, run) => host.scheduler.after(ms, run), now: () => host.clock.now(),
   }); // prettier-ignore
   const owner = { leave: () => told.push('leave'), back: () => told.push('back'), tokens() {} } as unknown as GenerationRef; // it hears no more here

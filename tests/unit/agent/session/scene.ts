@@ -146,6 +146,7 @@ export async function openScene({
             generate: () => undefined,
             compute: () => undefined,
             cancel: () => undefined,
+            stage: () => undefined,
             inUse: () => undefined,
             abandon: () => undefined,
           };

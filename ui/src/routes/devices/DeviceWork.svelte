@@ -1,6 +1,7 @@
 <script lang="ts">
   import type { DeviceActivity } from '#contract/api/history.ts';
   import type { DeviceSummary } from '#contract/api/live.ts';
+  import { layersText } from '#contract/inference/split-plan.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { jobHref, modelHref } from '../../app/links.ts';
@@ -26,8 +27,8 @@
     {/each}
     {#if activity.attempts.length > MAX_LISTED}<li>{counted(activity.attempts.length - MAX_LISTED, 'more shard')}</li>{/if}
     {#if activity.otherAttempts > 0}<li>{counted(activity.otherAttempts, 'shard')} of other tenants</li>{/if}
-    {#each device.models as model (model.name)}
-      <li><a href={modelHref(model.name)}>{model.name}</a> {model.state}{model.memoryBytes > 0 ? `, ${bytes(model.memoryBytes)}` : ''}{model.gpus?.length ? `, on GPU ${model.gpus.join(', ')}` : ''}</li>
+    {#each device.models as model, index (index)}
+      <li><a href={modelHref(model.name)}>{model.name}</a>{model.layers ? ` (${layersText(model.layers)})` : ''} {model.state}{model.memoryBytes > 0 ? `, ${bytes(model.memoryBytes)}` : ''}{model.gpus?.length ? `, on GPU ${model.gpus.join(', ')}` : ''}</li>
     {/each}
     {#if completions > 0}<li>{counted(completions, 'completion')}</li>{/if}
     {#if isEmpty}<li>No shards and no models.</li>{/if}

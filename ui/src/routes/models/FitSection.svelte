@@ -8,7 +8,7 @@
   import Section from '../../parts/Section.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import FitTable from './FitTable.svelte';
-  import { isLoaded, modelPath } from './model-state.ts';
+  import { isLoaded, modelPath, placementsOf } from './model-state.ts';
 
   /** Where a stored model fits. `query` has the unsaved settings; without `onload` there are no buttons. */
   const { model, query, onload }: { model: ModelReport; query: string; onload: ((device: string) => void) | undefined } = $props();
@@ -17,9 +17,9 @@
 </script>
 
 {#snippet action({ device, fit }: DeviceFit)}
-  {#if model.replicas.some((replica) => replica.device === device && isLoaded(replica))}
+  {#if model.replicas.some((replica) => isLoaded(replica) && placementsOf(replica).some((part) => part.device === device))}
     <span>has a replica</span>
-  {:else if fit !== 'none' && query === ''}
+  {:else if fit !== 'none' && query === '' && model.settings.split === undefined}
     <Button onclick={() => onload?.(device)}>Load here</Button>
   {/if}
 {/snippet}

@@ -8,7 +8,7 @@
   import Cell from '../../parts/Cell.svelte';
   import { bytes, count, counted, DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
-  import { needsText, type StateLabel } from './model-state.ts';
+  import { needsText, speedText, stageText, type StateLabel } from './model-state.ts';
 
   /** How a model fits the connected devices. `action` fills the last cell of a row. */
   const { fit, action }: { fit: ModelFit; action?: Snippet<[device: DeviceFit]> | undefined } = $props();
@@ -26,13 +26,22 @@
 </script>
 
 <div class="fit">
-  <Notice tone={fitting > 0 ? 'good' : 'warn'}>
+  <Notice tone={fitting > 0 || fit.split?.stages ? 'good' : 'warn'}>
     <p>
       {#if total === 0}<b>No connected device serves models.</b>
+      {:else if fitting === 0 && fit.split?.stages}<b>It fits no single device, but {count(fit.split.stages.length)} together.</b>
       {:else if fitting === 0}<b>It fits on no connected device.</b> Try a smaller context or quantization.
       {:else}<b>It fits on {count(fitting)} of {counted(total, 'device')}</b>{fit.counts.gpu > 0 ? `, on ${count(fit.counts.gpu)} entirely in GPU memory.` : '.'}{/if}
     </p>
     <p>It needs about {needsText(fit)} with a context of {counted(fit.contextSize, 'token')}.</p>
+    {#if fit.split?.stages}
+      <p>Split by layers, it would generate about {speedText(fit.split.expectedTokensPerSecond)} tokens per second:</p>
+      <ol>
+        {#each fit.split.stages as stage (stage.device)}<li><a href={deviceHref(stage.device)}>{stage.name}</a>: {stageText(stage)}</li>{/each}
+      </ol>
+    {:else if fit.split && total > 1}
+      <p>There is no plan for a split: {fit.split.reason}.</p>
+    {/if}
   </Notice>
   {#if fit.devices.length > 0}
     <table class="data-table stacked">

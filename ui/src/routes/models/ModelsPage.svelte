@@ -114,7 +114,7 @@
             <td class="n roomy">{bytes(fileBytesOf(model))}</td>
             <td class="n roomy">{bytes(model.needsBytes)}</td>
             <td class="n roomy">{count(model.contextSize)}</td>
-            <td class="n roomy">{model.stored ? counted(model.fitsOn.length, 'device') : DASH}</td>
+            <td class="n roomy">{model.fitsOn.length === 0 && model.split?.stages ? `${model.split.stages.length} together` : model.stored ? counted(model.fitsOn.length, 'device') : DASH}</td>
             <td class="n" data-label="Tokens/s">{speedText(model.speed.tokensPerSecond)}</td>
             <td class="n" data-label="First token">{duration(model.speed.firstTokenMs)}</td>
             <td class="n" data-label="Queued">{count(model.queued)}</td>

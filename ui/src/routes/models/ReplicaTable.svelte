@@ -34,10 +34,10 @@
         </td>
         <td class="wraps" data-label="State"><Cell {kind} />{text}{#if replica.reason}<p class="quiet"><Sentence text={replica.reason} /></p>{/if}</td>
         <td class="n" data-label="Running">{replica.state === 'ready' ? count(replica.active) : DASH}{#if replica.state === 'ready' && replica.sequences !== undefined}<span>&nbsp;of {count(replica.sequences)}</span>{/if}</td>
-        <td class="n" data-label="Tokens/s">{speedText(replica.speed.tokensPerSecond)}</td>
+        <td class="n" data-label="Tokens/s">{#if replica.speed.tokensPerSecond === null && replica.expectedTokensPerSecond !== undefined}<span title="Estimated by the planner">about {speedText(replica.expectedTokensPerSecond)}</span>{:else}{speedText(replica.speed.tokensPerSecond)}{/if}</td>
         <td class="n" data-label="First token">{duration(replica.speed.firstTokenMs)}</td>
         {#if onaction}
-          <td class="n"><Button onclick={() => onaction(isLoaded(replica) ? 'unload' : 'load', replica.device)}>{isLoaded(replica) ? 'Unload here' : 'Load here'}</Button></td>
+          <td class="n"><Button onclick={() => onaction(isLoaded(replica) ? 'unload' : 'load', replica.device)}>{replica.stages ? 'Unload' : isLoaded(replica) ? 'Unload here' : 'Load here'}</Button></td>
         {/if}
       </tr>
     {/each}

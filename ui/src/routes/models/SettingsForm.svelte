@@ -57,6 +57,8 @@
   </div>
   <TextField label="Aliases" name="aliases" hint="Further names in requests, separated by commas." bind:value={values.aliases} />
   <CheckField label="Keep one replica loaded" bind:checked={values.keepLoaded} />
+  <TextField label="Sites" name="sites" hint="Only devices of these sites run the model. Separated by commas; empty for any." bind:value={values.sites} />
+  <CheckField label="Run only on trusted devices" bind:checked={values.trustedOnly} />
 {/snippet}
 
 {#if may('PUT /api/models/:name/settings')}

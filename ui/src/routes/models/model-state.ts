@@ -1,5 +1,6 @@
 import type { ModelKind } from '#contract/inference/model-kind.ts';
 import type { ModelReport, PullReport } from '#contract/inference/models.ts';
+import { layersText, type StagePlacement } from '#contract/inference/split-plan.ts';
 
 import type { CellKind } from '../../charts/cell-kinds.ts';
 import { bytes, counted, DASH, percent } from '../../parts/format.ts';
@@ -28,13 +29,15 @@ export function replicaState(replica: Replica): StateLabel {
   return { kind: state === 'failed' ? 'failed' : 'agreed', text: state };
 }
 
-export function modelState({ replicas, stored, fitsOn }: ModelReport): StateLabel {
-  const ready = replicas.filter(({ state }) => state === 'ready').length;
-  if (ready > 0) return { kind: 'agreed', text: `ready on ${counted(ready, 'device')}` };
+export function modelState({ replicas, stored, fitsOn, split }: ModelReport): StateLabel {
+  const ready = replicas.filter(({ state }) => state === 'ready');
+  const devices = counted(ready.flatMap(placementsOf).length, 'device');
+  if (ready.length > 0)
+    return { kind: 'agreed', text: `${ready.some(({ stages }) => stages !== undefined) ? 'split over' : 'ready on'} ${devices}` };
   const arriving = replicas.find(isArriving);
   if (arriving !== undefined) return replicaState(arriving);
   if (replicas.length > 0 && replicas.every(({ state }) => state === 'failed')) return { kind: 'failed', text: 'could not be loaded' };
-  if (replicas.length > 0 || (stored && fitsOn.length > 0)) return { kind: 'idle', text: 'loads on first request' };
+  if (replicas.length > 0 || (stored && fitsOn.length > 0) || split?.stages) return { kind: 'idle', text: 'loads on first request' };
   return { kind: 'blocked', text: stored ? 'fits on no device' : 'no device offers it' };
 }
 
@@ -45,10 +48,19 @@ export interface Placement {
   readonly detail: string;
 }
 
-export function placementsOf({ device, state, engine, memoryBytes, cpuBytes = 0 }: Replica): Placement[] {
+export function placementsOf({ device, state, engine, memoryBytes, cpuBytes = 0, stages = [] }: Replica): Placement[] {
+  if (stages.length > 0)
+    return stages.map((stage) => ({
+      device: stage.device,
+      detail: `${stageText(stage)}${stage.state === 'ready' ? '' : `, ${stage.state}`}`,
+    }));
   if (state !== 'ready') return [{ device, detail: '' }];
   const beside = engine !== null && cpuBytes > 0 ? `, and ${bytes(cpuBytes)} of main memory` : '';
   return [{ device, detail: `${engine ?? 'CPU'}, ${bytes(memoryBytes)}${beside}` }];
+}
+
+export function stageText(stage: StagePlacement): string {
+  return `${layersText(stage)}, ${stage.engine ?? 'CPU'}, ${bytes(stage.memoryBytes)}`;
 }
 
 export function fileBytesOf({ size, adapter, projector }: ModelReport): number {

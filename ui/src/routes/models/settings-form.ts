@@ -11,12 +11,14 @@ export interface SettingsValues {
   sampling: Record<SamplingKey, number | null>;
   aliases: string;
   keepLoaded: boolean;
+  trustedOnly: boolean;
+  sites: string;
 }
 
 export function valuesOf({ contextSize, settings }: Pick<ModelReport, 'contextSize' | 'settings'>): SettingsValues {
-  const { sequences, kvCache, aliases, keepLoaded } = settings;
+  const { sequences, kvCache, aliases, keepLoaded, trustedOnly = false, sites = [] } = settings;
   const sampling = Object.fromEntries(SAMPLING_KEYS.map((key) => [key, settings.sampling[key] ?? null])) as SettingsValues['sampling'];
-  return { contextSize, sequences, kvCache, sampling, aliases: aliases.join(', '), keepLoaded };
+  return { contextSize, sequences, kvCache, sampling, aliases: aliases.join(', '), keepLoaded, trustedOnly, sites: sites.join(', ') };
 }
 
 /** Only the edited fields, so that saving does not undo what another administrator changed since the form was filled. */
@@ -31,6 +33,8 @@ export function changeOf(before: SettingsValues, after: SettingsValues): Configu
     ...(sampling.length > 0 && { sampling: Object.fromEntries(sampling) }),
     ...(before.aliases !== after.aliases && { aliases: after.aliases.split(/[\s,]+/).filter(Boolean) }),
     ...(before.keepLoaded !== after.keepLoaded && { keepLoaded: after.keepLoaded }),
+    ...(before.trustedOnly !== after.trustedOnly && { trustedOnly: after.trustedOnly }),
+    ...(before.sites !== after.sites && { sites: after.sites.split(',').flatMap((site) => site.trim() || []) }),
   };
 }
 

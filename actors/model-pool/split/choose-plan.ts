@@ -1,0 +1,105 @@
+import type { StageRoom } from '#actors/device/stage-claim.ts';
+import type { LayerRange } from '#contract/gguf/split-architectures.ts';
+import { MAX_STAGES } from '#contract/inference/split-plan.ts';
+
+import { type PlannedStage, plannedStage, planSplit, type SplitPlan, type StageMachine, tokenMsOf } from './plan-split.ts';
+import type { SplitNeed } from './split-model.ts';
+
+/** Plans that reuse what the machines already have: loaded stages first, then slices on their disks. All functions are pure. */
+
+export interface StockedMachine extends StageMachine, Pick<StageRoom, 'cached'> {
+  /** A loaded stage that belongs to no pipeline, and has the model's current settings. */
+  readonly loaded: (LayerRange & Pick<PlannedStage, 'engine'> & { readonly sequences: number }) | null;
+}
+
+/** A new replica avoids downloads unless that makes it this much slower. */
+const MAX_SLOWDOWN = 1.25;
+const MAX_CANDIDATES = 64;
+
+export function planNew(need: SplitNeed, machines: readonly StockedMachine[]): SplitPlan | null {
+  // The head decides, because it has the most to lose: its generations go on if it stays.
+  const byEnd = machines.flatMap(({ loaded }) => loaded ?? []).sort((a, b) => b.to - a.to);
+  const sequences = byEnd.find((loaded) => need.sequences.includes(loaded.sequences))?.sequences;
+  if (sequences !== undefined) {
+    const kept = withStock(need, machines, { stages: [], sequences }, 'loaded');
+    const resumed = planRepair(need, machines, { stages: kept, sequences });
+    if (resumed !== null) return resumed;
+  }
+  const fresh = planSplit({ ...need, machines });
+  if (fresh === null) return null;
+  const kept = withStock(need, machines, { stages: [], sequences: fresh.sequences }, 'cached');
+  const cached = kept.length === 0 ? null : planSplit({ ...need, machines, kept, sequences: [fresh.sequences] });
+  const isAsGood = ({ stages }: SplitPlan): boolean =>
+    stages.length <= fresh.stages.length && tokenMsOf(stages) <= MAX_SLOWDOWN * tokenMsOf(fresh.stages);
+  return cached !== null && isAsGood(cached) ? cached : fresh;
+}
+
+/** Completes a plan of which some stages are missing. A client waits for it, so a machine that has the layers goes before a faster one. */
+export function planRepair(need: SplitNeed, machines: readonly StockedMachine[], rest: SplitPlan): SplitPlan | null {
+  const loaded = withStock(need, machines, rest, 'loaded');
+  const cached = withStock(need, machines, { ...rest, stages: loaded }, 'cached');
+  const tries = [cached, loaded, rest.stages].filter((kept, at, all) => kept.length !== all[at - 1]?.length);
+  for (const kept of tries) {
+    const plan = planSplit({ ...need, machines, kept, sequences: [rest.sequences] });
+    if (plan !== null) return plan;
+  }
+  return null;
+}
+
+/** Adds the stages that machines have in stock, as far as they fit between the given ones. */
+function withStock(
+  { model }: SplitNeed,
+  machines: readonly StockedMachine[],
+  { stages: given, sequences }: SplitPlan,
+  stock: 'loaded' | 'cached',
+): PlannedStage[] {
+  const offers = machines.flatMap((machine) => {
+    const { loaded, cached, backends, avoided } = machine;
+    if (stock === 'loaded') {
+      const backend = loaded?.sequences === sequences ? backends.find(({ engine }) => engine === loaded.engine) : undefined;
+      return backend === undefined || loaded === null ? [] : [{ age: 0, stage: plannedStage(model, machine, backend, loaded) }];
+    }
+    return (avoided ? [] : cached).flatMap(({ from, to }, age) => {
+      if (!model.cuts.includes(from) || !model.cuts.includes(to) || from >= to) return [];
+      const backend = backends.find(({ freeBytes }) => freeBytes >= model.bytesOf(from, to, sequences));
+      return backend === undefined ? [] : [{ age, stage: plannedStage(model, machine, backend, { from, to, sequences }) }];
+    });
+  });
+  const stages = [...given];
+  for (const { stage } of offers.sort((a, b) => a.age - b.age || b.stage.to - a.stage.to || a.stage.ms - b.stage.ms)) {
+    const collides = ({ device, from, to }: PlannedStage): boolean => device === stage.device || (from < stage.to && stage.from < to);
+    if (!stages.some(collides)) stages.push(stage);
+  }
+  return stages;
+}
+
+/** Why there is no plan, as the end of a sentence about the model. */
+export function whyNoPlan({ model, count, sequences }: SplitNeed, machines: readonly StageMachine[]): string {
+  const most = Math.min(MAX_STAGES, model.cuts.length - 1);
+  if (count !== null && count > most) return `it has at most ${most} stages`;
+  const usable = machines.filter(({ backends }) => backends.length > 0);
+  if (usable.length < (count ?? 2))
+    return `it needs ${count ?? 'several'} machines for its stages, and ${usable.length} ${usable.length === 1 ? 'is' : 'are'} available`;
+  const rooms = usable.map(({ backends }) => Math.max(...backends.map(({ freeBytes }) => freeBytes))).sort((a, b) => b - a);
+  const chosen = rooms.slice(0, count ?? most);
+  const needed = model.bytesOf(0, model.cuts.at(-1) ?? 0, sequences.at(-1) ?? 1);
+  const free = chosen.reduce((sum, bytes) => sum + bytes, 0);
+  return `its layers need more than ${gib(needed)} GiB, and do not fit the ${gib(free)} GiB that ${chosen.length} machines have free`;
+}
+
+/** Limits the planner's input in a large fleet to the machines with the most memory. Those that are `preferred` come first. */
+export function candidatesOf<M extends { readonly device: string; readonly memoryBytes: number; readonly gpuBytes: number }>(
+  machines: readonly M[],
+  preferred: (machine: M) => number,
+): M[] {
+  const sorted = machines.toSorted(
+    (a, b) => preferred(b) - preferred(a) || b.gpuBytes - a.gpuBytes || b.memoryBytes - a.memoryBytes || (a.device < b.device ? -1 : 1),
+  );
+  // Half of the places go by main memory, because a few large servers may hold what many small GPUs cannot.
+  const rest = sorted.slice(MAX_CANDIDATES / 2).sort((a, b) => preferred(b) - preferred(a) || b.memoryBytes - a.memoryBytes);
+  return [...sorted.slice(0, MAX_CANDIDATES / 2), ...rest.slice(0, MAX_CANDIDATES / 2)];
+}
+
+function gib(bytes: number): string {
+  return (bytes / 1024 ** 3).toFixed(1);
+}

@@ -1,0 +1,29 @@
+import { type DeviceLimits, permits } from '#contract/inference/model-settings.ts';
+import type { SplitPreview } from '#contract/inference/split-plan.ts';
+
+import type { ServingMachine } from '../model-pool.protocol.ts';
+import { candidatesOf, whyNoPlan } from './choose-plan.ts';
+import { planSplit, tokenMsOf } from './plan-split.ts';
+import { splitNeedOf, type SplitSubject } from './split-model.ts';
+
+/** The plan for the connected machines with all of their memory free. */
+export function previewSplit(
+  subject: SplitSubject & { readonly settings: DeviceLimits },
+  connected: readonly ServingMachine[],
+): SplitPreview {
+  const need = splitNeedOf(subject);
+  if (typeof need === 'string') return { stages: null, reason: need };
+  const able = connected.flatMap((machine) => {
+    const { device, name = '', backends, site = null, avoided = false, draining } = machine;
+    if (device === undefined || backends === undefined || draining === true || !permits(subject.settings, machine)) return [];
+    return [{ ...machine, device, name, backends, site, avoided }];
+  });
+  const machines = candidatesOf(able, ({ avoided }) => Number(!avoided));
+  const plan = planSplit({ ...need, machines });
+  if (plan === null) return { stages: null, reason: whyNoPlan(need, machines) };
+  const stages = plan.stages.map(({ device, from, to, engine, memoryBytes }) => {
+    const name = machines.find((machine) => machine.device === device)?.name ?? device;
+    return { device, name, from, to, engine, memoryBytes };
+  });
+  return { stages, sequences: plan.sequences, expectedTokensPerSecond: 1_000 / tokenMsOf(plan.stages) };
+}

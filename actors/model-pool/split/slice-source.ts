@@ -1,0 +1,47 @@
+import { storeRangeTable } from '#actors/model-download/range-hashes.ts';
+import type { Services } from '#actors/services.ts';
+import type { SliceDelivery } from '#contract/gguf/range-table.ts';
+import type { ObjectRef } from '#runtime/objects/objects.ts';
+import type { StoredModelRow } from '#store/stored-models.ts';
+
+import { DELIVERY_TTL_SECONDS } from '../model-delivery.ts';
+
+/** Gives agents access to the ranges of one stored model. The first split reads the whole file, to make its range table. */
+export class SliceSource {
+  readonly #services: Services<'updateStoredModel'>;
+  readonly #stop = new AbortController();
+  #making: Promise<ObjectRef> | undefined;
+  /** The hash of the table, if this pool has made it. */
+  made: string | undefined;
+
+  constructor(services: Services<'updateStoredModel'>) {
+    this.#services = services;
+  }
+
+  async deliveryOf(row: StoredModelRow): Promise<Omit<SliceDelivery, 'layers'>> {
+    const { objects } = this.#services;
+    const known = this.made ?? row.rangeTable;
+    const table =
+      (known === undefined ? null : await objects.head(known)) ??
+      (await (this.#making ??= this.#make(row).finally(() => (this.#making = undefined))));
+    return {
+      table: { sha256: table.sha256, size: table.size, get: await objects.presignGet(table, DELIVERY_TTL_SECONDS) },
+      get: await objects.presignGet({ sha256: row.sha256, size: row.size }, DELIVERY_TTL_SECONDS),
+    };
+  }
+
+  close(): void {
+    this.#stop.abort();
+  }
+
+  async #make({ name, sha256, size }: StoredModelRow): Promise<ObjectRef> {
+    const { objects, store, log } = this.#services;
+    const table = await storeRangeTable(objects, { sha256, size }, this.#stop.signal);
+    this.made = table.sha256;
+    // Without the record, the table is only made once more.
+    await store
+      .updateStoredModel({ name, sha256 }, { rangeTable: table.sha256 })
+      .catch((error: unknown) => log.warn({ model: name, error }, 'range table not recorded'));
+    return table;
+  }
+}

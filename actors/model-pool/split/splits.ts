@@ -1,0 +1,266 @@
+import type { Services } from '#actors/services.ts';
+import { isSameStage } from '#contract/agent/stage-link.ts';
+import { permits } from '#contract/inference/model-settings.ts';
+import type { Context, Reply } from '#runtime/actor/actor.ts';
+import type { ModelRow } from '#store/rows.ts';
+import type { StoredModelRow } from '#store/stored-models.ts';
+
+import { minBytesOf, needOf } from '../model-need.ts';
+import type { ModelPoolProtocol, ModelPoolRef, ModelsRef, ReplicaReport, ServingDevice, StageHost } from '../model-pool.protocol.ts';
+import { RETRY_MS } from '../model-pool.state.ts';
+import { cannotLoadError } from '../no-replica.ts';
+import type { Replicas } from '../replicas.ts';
+import { planNew, whyNoPlan } from './choose-plan.ts';
+import { Pipeline, type PipelineEnd } from './pipeline.ts';
+import type { SplitPlan } from './plan-split.ts';
+import { SliceSource } from './slice-source.ts';
+import { splitNeedOf } from './split-model.ts';
+import type { SplitSite } from './split-site.ts';
+import { StageFailures } from './stage-failures.ts';
+
+export interface SplitsArgs extends Pick<SplitSite, 'hasQueue' | 'changed'> {
+  readonly context: Context<typeof ModelPoolProtocol>;
+  readonly services: Services<'updateStoredModel'>;
+  readonly model: ModelRow;
+  readonly replicas: Replicas;
+  readonly serving: ReadonlyMap<string, ServingDevice>;
+  /** The models of all coordinators. */
+  readonly allModels: () => ModelsRef;
+}
+
+/** The result of an attempt to start a pipeline: it runs here, in the pool of another coordinator, or nowhere. */
+type Outcome = 'loading' | 'nowhere' | ModelPoolRef;
+
+const ASK = { timeoutMs: 5_000 };
+/** How long an attempt's result stands for further requests, and for loads that nobody waits for. */
+const OUTCOME_MS = 1_000;
+const BACKGROUND_MS = 5_000;
+
+/** The split replicas of one model on one coordinator. A model is split if no machine holds it, or if its settings say so. */
+export class Splits {
+  readonly #args: SplitsArgs;
+  readonly #pipelines = new Set<Pipeline>();
+  readonly #failures = new StageFailures();
+  readonly #source: SliceSource;
+  /** Recent results, by the devices that the attempt excluded. */
+  readonly #outcomes = new Map<string, { readonly at: number; readonly outcome: Outcome }>();
+  #handedOver: { readonly at: number; readonly pool: ModelPoolRef } | null = null;
+  #attempts = 0;
+  #attemptedAt = Number.NEGATIVE_INFINITY;
+  /** Why the last attempt found no plan. Empty if splitting would not be the answer. */
+  #refusal = '';
+  #failed: { readonly at: number; readonly report: NonNullable<PipelineEnd['failure']> } | null = null;
+  #isClosed = false;
+
+  constructor(args: SplitsArgs) {
+    this.#args = args;
+    this.#source = new SliceSource(args.services);
+    args.context.onStop(() => {
+      this.#isClosed = true;
+      this.#source.close();
+      for (const pipeline of this.#pipelines) pipeline.end(true);
+    });
+  }
+
+  /** Whether this coordinator can try to split the model. */
+  get isPossible(): boolean {
+    return this.#site() !== null;
+  }
+
+  /** Why no split replica serves the model. Empty if that needs no explanation. */
+  get whyNot(): string {
+    const { replicas, serving } = this.#args;
+    const need = replicas.stored && this.#needOf(replicas.stored);
+    if (typeof need === 'string') return serving.size > 1 && !replicas.fitsWhole ? need : '';
+    return [...new Set([this.#recentFailure?.reason, this.#refusal])].filter(Boolean).join('; ');
+  }
+
+  get reports(): ReplicaReport[] {
+    const failure = this.#pipelines.size === 0 ? this.#recentFailure : undefined;
+    return failure === undefined ? Array.from(this.#pipelines, ({ report }) => report) : [failure];
+  }
+
+  /** For a waiting request that no whole replica can serve. */
+  loadFor(exclude: readonly string[]): Outcome {
+    const now = this.#now;
+    if (this.#attempts > 0 || this.#isChanging) return 'loading';
+    if (this.#handedOver !== null && now - this.#handedOver.at < OUTCOME_MS) return this.#handedOver.pool;
+    const known = this.#outcomes.get(exclude.join());
+    if (known !== undefined && now - known.at < OUTCOME_MS) return known.outcome;
+    return this.#attempt(exclude, () => {}) ? 'loading' : 'nowhere';
+  }
+
+  /** Adds a replica that no request is waiting for, if there are machines for one. */
+  grow(): void {
+    if (this.#attempts > 0 || this.#isChanging || this.#now - this.#attemptedAt < BACKGROUND_MS) return;
+    this.#attempt(this.#args.replicas.avoided, () => {});
+  }
+
+  /** An administrator's request for a replica. The reply comes when the machines are chosen. */
+  load(reply: Reply<void>): void {
+    const answer = (outcome: Outcome): void => {
+      if (outcome === 'nowhere')
+        reply.reject(cannotLoadError(this.#args.model.name, undefined, this.#refusal || 'no device has room for it'));
+      else reply.resolve();
+    };
+    if (this.#isChanging) answer('loading');
+    else if (!this.#attempt([], answer)) answer('nowhere');
+  }
+
+  /** Starts a plan whose head is connected to this coordinator, unless a pipeline is being set up already. */
+  start(plan: SplitPlan, hosts: readonly StageHost[]): void {
+    if (!this.#isChanging) this.#open()?.start(plan, hosts);
+  }
+
+  /** A device has a head from an earlier session. A pipeline that lacks one finds it by itself. */
+  foundHead(head: Pick<StageHost, 'device' | 'ref'>): void {
+    const pipelines = [...this.#pipelines];
+    if (!pipelines.some((pipeline) => pipeline.isChanging || pipeline.has(head.device))) this.#open()?.recover(head);
+  }
+
+  onEvent({ pipeline: id, device, event }: Parameters<ModelPoolRef['stage']>[0]): void {
+    const pipeline = [...this.#pipelines].find((one) => one.id === id);
+    if (event.type !== 'evict') return pipeline?.onEvent(device, event);
+    if (pipeline === undefined) return;
+    if (pipeline.isBusy || this.#args.hasQueue()) pipeline.keep(device);
+    else pipeline.end(false);
+  }
+
+  suspect(devices: readonly string[]): void {
+    this.#failures.suspect(devices, this.#now);
+  }
+
+  /** Unloads the pipelines and the orphaned stages on this device, or on all. */
+  unloadOn(device: string | undefined): void {
+    const { context, model } = this.#args;
+    for (const pipeline of this.#pipelines) if (device === undefined || pipeline.has(device)) pipeline.end(false);
+    this.#failed = null;
+    const site = this.#site();
+    if (site === null) return;
+    context.pipe(site.survey([]), (result) => {
+      for (const host of result.ok ? result.value : [])
+        if (host.orphan !== null && (device ?? host.device) === host.device)
+          host.ref.releaseStage({ model: model.name, pipeline: '', keepsWeights: false });
+    });
+  }
+
+  /** @param isReload the successor needs the machines, so running completions resume there instead of finishing here */
+  close(isReload: boolean): void {
+    if (isReload) for (const pipeline of this.#pipelines) pipeline.end(false);
+    this.#isClosed = true;
+  }
+
+  get #now(): number {
+    return this.#args.context.clock.now();
+  }
+
+  get #isChanging(): boolean {
+    return this.#pipelines.size > 0 && [...this.#pipelines].some(({ isChanging }) => isChanging);
+  }
+
+  get #recentFailure(): PipelineEnd['failure'] {
+    return this.#failed !== null && this.#now - this.#failed.at < RETRY_MS ? this.#failed.report : undefined;
+  }
+
+  /** Returns false, and does not call `done`, if the model cannot be split here. */
+  #attempt(exclude: readonly string[], done: (outcome: Outcome) => void): boolean {
+    const { context, changed } = this.#args;
+    const site = this.#site();
+    if (site === null) return false;
+    this.#attempts += 1;
+    this.#attemptedAt = this.#now;
+    const finish = (outcome: Outcome): void => {
+      this.#attempts -= 1;
+      for (const [key, { at }] of this.#outcomes) if (this.#now - at >= OUTCOME_MS) this.#outcomes.delete(key);
+      if (outcome !== 'loading') this.#outcomes.set(exclude.join(), { at: this.#now, outcome });
+      done(outcome);
+      changed();
+    };
+    context.pipe(site.survey([]), (result) => {
+      if (this.#isChanging) return finish('loading');
+      const hosts = result.ok ? result.value : [];
+      const plan = this.#isClosed ? null : this.#plan(site, hosts, exclude);
+      const owner = hosts.find(({ device }) => device === plan?.stages.at(-1)?.device)?.pool;
+      if (plan === null || owner === undefined) return finish('nowhere');
+      if (owner !== context.self)
+        return context.pipe(owner.startSplit({ plan, hosts }, ASK), (started) => finish(started.ok ? owner : 'nowhere'));
+      this.#open(site)?.start(plan, hosts);
+      finish('loading');
+    });
+    return true;
+  }
+
+  #plan(site: SplitSite, hosts: readonly StageHost[], exclude: readonly string[]): SplitPlan | null {
+    const { model, replicas } = this.#args;
+    const wholeBytes = minBytesOf(needOf(model, replicas.stored, undefined, replicas.settings));
+    this.#refusal = '';
+    if (site.need.count === null && hosts.some((host) => host.wholeBytes >= wholeBytes && !host.draining && site.allows(host))) return null;
+    const machines = site.machinesOf(hosts).filter(({ device }) => !exclude.includes(device));
+    const plan = planNew(site.need, machines);
+    if (plan === null && (hosts.length > 1 || site.need.count !== null)) this.#refusal = whyNoPlan(site.need, machines);
+    return plan;
+  }
+
+  #open(site = this.#site()): Pipeline | undefined {
+    if (site === null) return undefined;
+    const pipeline = new Pipeline(site, ({ failure, successor }) => {
+      this.#pipelines.delete(pipeline);
+      if (failure !== undefined) this.#failed = { at: this.#now, report: failure };
+      if (successor !== undefined) this.#handedOver = { at: this.#now, pool: successor };
+      // A pipeline that keeps failing must not be started again at once for the same requests.
+      else if (failure !== undefined) this.#outcomes.set('', { at: this.#now, outcome: 'nowhere' });
+      site.changed();
+    });
+    this.#failed = null;
+    this.#pipelines.add(pipeline);
+    return pipeline;
+  }
+
+  #needOf({ header, adapter }: StoredModelRow): ReturnType<typeof splitNeedOf> {
+    const { model, replicas } = this.#args;
+    return splitNeedOf({ header, hasAdapter: adapter !== null, contextSize: model.contextSize, settings: replicas.settings });
+  }
+
+  /** Null if the model cannot be split, or no device of this coordinator could be its head. */
+  #site(): SplitSite | null {
+    const { context, services, model, replicas, serving, allModels, hasQueue, changed } = this.#args;
+    const { stored } = replicas;
+    if (stored === null || this.#isClosed || ![...serving.values()].some(({ backends }) => backends !== undefined)) return null;
+    const need = this.#needOf(stored);
+    if (typeof need === 'string') return null;
+    const failures = this.#failures;
+    let isQueued = false;
+    const site: SplitSite = {
+      context, log: services.log, model, need, replicas, failures, hasQueue,
+      // A pipeline may change while the pool serves its queue, which must not be entered again.
+      changed() {
+        if (isQueued) return;
+        isQueued = true;
+        context.pipe(Promise.resolve(), () => {
+          isQueued = false;
+          changed();
+        });
+      },
+      survey: (include) => {
+        const table = this.#source.made ?? replicas.stored?.rangeTable;
+        return allModels().stageHosts({ model: model.name, sha256: model.sha256, table, limits: replicas.settings, include }, ASK);
+      },
+      machinesOf: (hosts) =>
+        hosts
+          .filter((host) => !host.isTaken && !host.draining && site.allows(host) && !failures.isResting(host.device, this.#now))
+          .map(({ device, site: location, backends, avoided, cached, orphan }) => {
+            const isCurrent = orphan !== null && isSameStage(orphan.spec, site.specOf(orphan.spec, orphan.spec.sequences));
+            const loaded = isCurrent ? { ...orphan.spec, engine: orphan.engine } : null;
+            return { device, site: location, backends, cached, loaded, avoided: avoided || failures.isLastResort(device, this.#now) };
+          }),
+      allows: (host) => permits(replicas.settings, host) && !replicas.quarantined.includes(host.device),
+      specOf: ({ from, to }, sequences) => ({
+        model: model.name, sha256: stored.sha256, from, to, isHead: to === need.model.cuts.at(-1), contextSize: model.contextSize, sequences,
+        kvCache: replicas.settings.kvCache,
+      }),
+      delivery: () => this.#source.deliveryOf(replicas.stored ?? stored),
+      isClosed: () => this.#isClosed,
+    }; // prettier-ignore
+    return site;
+  }
+}

@@ -1,0 +1,49 @@
+import { RETRY_MS } from '../model-pool.state.ts';
+
+/** `refused`: it had no memory for the stage. `crash`: a loaded stage ended or hung. `load`: the stage did not load. */
+export type FailureKind = 'refused' | 'crash' | 'load';
+
+const FIRST_DELAY_MS = 100;
+/** Shorter than a pipeline waits for a replacement, so that a machine whose stage crashed can replace itself. */
+const MAX_DELAY_MS = 2_000;
+const MEMORY_MS = 600_000;
+const SUSPECT_MS = 3_600_000;
+
+/** The recent failures of one model's stages, by device. Times are monotonic, in ms. */
+export class StageFailures {
+  readonly #failures = new Map<
+    string,
+    { readonly at: number; readonly count: number; readonly kind: FailureKind; readonly until: number }
+  >();
+  readonly #suspects = new Map<string, number>();
+
+  /** @param isServing clients wait for the stage, so a first failed load is tried again soon */
+  record(device: string, kind: FailureKind, isServing: boolean, now: number): void {
+    for (const [other, { at }] of this.#failures) if (now - at >= MEMORY_MS) this.#failures.delete(other);
+    const before = this.#failures.get(device);
+    const count = (before?.count ?? 0) + 1;
+    const isLasting = kind === 'load' && (!isServing || before?.kind === 'load');
+    const delayMs = isLasting ? RETRY_MS : Math.min(MAX_DELAY_MS, FIRST_DELAY_MS * 2 ** (count - 1));
+    this.#failures.set(device, { at: now, count, kind, until: now + delayMs });
+  }
+
+  /** An audit has refuted a completion in which these devices took part. */
+  suspect(devices: readonly string[], now: number): void {
+    for (const device of devices) this.#suspects.set(device, now + SUSPECT_MS);
+  }
+
+  isSuspect(device: string, now: number): boolean {
+    return now < (this.#suspects.get(device) ?? 0);
+  }
+
+  /** Whether the device gets no stage now. */
+  isResting(device: string, now: number): boolean {
+    return now < (this.#failures.get(device)?.until ?? 0);
+  }
+
+  /** Whether the device gets a stage only if no other can take it. */
+  isLastResort(device: string, now: number): boolean {
+    const { at = 0, count = 0 } = this.#failures.get(device) ?? {};
+    return (count > 1 && now - at < MEMORY_MS) || this.isSuspect(device, now);
+  }
+}

@@ -1,0 +1,20 @@
+import { permits } from '#contract/inference/model-settings.ts';
+
+import type { HostQuery, ModelPoolRef, ServingDevice, StageHost } from '../model-pool.protocol.ts';
+import { candidatesOf } from './choose-plan.ts';
+
+const ASK = { timeoutMs: 1_000 };
+
+/** Asks this coordinator's most suitable devices what they can give to a model. One that does not reply is left out. */
+export async function surveyHosts(serving: Iterable<ServingDevice>, pool: ModelPoolRef, query: HostQuery): Promise<StageHost[]> {
+  const { model, table, limits, include } = query;
+  const permitted = [...serving].filter((device) => permits(limits, device));
+  const asked = candidatesOf(permitted, ({ device, stages, draining, avoided }) =>
+    include.includes(device) || stages?.includes(model) === true ? 3 : draining ? 0 : avoided ? 1 : 2,
+  );
+  const hosts = asked.map(async ({ device, name, ref, site = null, trusted = false, avoided, draining }) => {
+    const room = await ref.stageRoom({ model, table }, ASK).catch(() => null);
+    return room === null ? [] : [{ device, name, ref, pool, site, trusted, avoided, draining, ...room }];
+  });
+  return (await Promise.all(hosts)).flat();
+}

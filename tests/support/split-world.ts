@@ -1,0 +1,330 @@
+import { randomUUID } from 'node:crypto';
+
+import { expect } from 'vitest';
+
+import { answersActor } from '#actors/audit/answers.actor.ts';
+import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
+import type { GenerationArgs } from '#actors/generation/generation-args.ts';
+import { generationActor } from '#actors/generation/generation.actor.ts';
+import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import { configureModel } from '#actors/model-pool/configure-model.ts';
+import type { FoundModel, ReplicaReport, StageHost } from '#actors/model-pool/model-pool.protocol.ts';
+import { auditCoin } from '#actors/quorum/audit-coin.ts';
+import type { Services } from '#actors/services.ts';
+import { PROCESSOR } from '#agent/inference/compute-device.ts';
+import type { ModelFiles } from '#agent/models/model-files.ts';
+import { modelsActor } from '#agent/models/models.actor.ts';
+import { StageStock } from '#agent/models/stage-stock.ts';
+import type { SessionArgs } from '#agent/session/session-args.ts';
+import { sessionActor } from '#agent/session/session.actor.ts';
+import type { SessionRef } from '#agent/session/session.protocol.ts';
+import { laneOfReport } from '#contract/agent/agent-lanes.ts';
+import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
+import { readToAgent } from '#contract/agent/agent-link-readers.ts';
+import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { type CachedSlice, STAGES } from '#contract/agent/stage-link.ts';
+import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
+import { createSystem } from '#runtime/actor/system.ts';
+import { pause } from '#runtime/database/backoff.ts';
+import type { GridError } from '#runtime/errors.ts';
+import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
+import { createLinkClient } from '#runtime/link/client.ts';
+import type { Log } from '#runtime/observe/log.ts';
+import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
+import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+
+import { inventHeader } from './gguf/invented-header.ts';
+import { memoryObjects } from './memory-objects.ts';
+import { SimulatedCoordinator } from './simulated-coordinator.ts';
+import { SimulatedNetwork } from './simulated-network.ts';
+import { SimulatedStage, type StageFaults } from './simulated-stage.ts';
+
+/** Real coordinators, links and agent actors in virtual time, with a stored model of 32 layers and 4.5 GiB whose stages are simulated. */
+
+const MODEL = 'large';
+const LAYERS = 32;
+const DOWNLOAD_MS = 1_000;
+const ASK = { timeoutMs: 20_000 };
+const silent: Log = { debug() {}, info() {}, warn() {}, error() {}, child: () => silent };
+
+export interface MachineOptions {
+  /** Default: 2.2, of which the model needs three. */
+  readonly gib?: number;
+  readonly site?: string;
+  readonly trusted?: boolean;
+  /** The address of its coordinator. Default: `one`. */
+  readonly at?: string;
+  /** Its agent knows nothing of stages. */
+  readonly isOld?: boolean;
+}
+
+export interface Stream {
+  readonly id: string;
+  text: string;
+  /** Undefined while it runs. */
+  end?: 'length' | GridError;
+}
+
+/** The text of a correct completion. */
+function textOf(tokens: number): string {
+  return Array.from({ length: tokens }, (_, position) => `${position} `).join('');
+}
+
+export class Machine {
+  readonly name: string;
+  readonly id: string;
+  readonly faults: StageFaults = {};
+  /** Every stage that it has started, and the slices and whole files that it has downloaded. */
+  readonly stages: SimulatedStage[] = [];
+  readonly downloads: (CachedSlice | 'whole')[] = [];
+  /** The types of all commands that it has received. */
+  readonly commands = new Set<string>();
+  at: string;
+  readonly #world: SplitWorld;
+  readonly #key: KeyPair;
+  readonly #options: MachineOptions;
+  #running: { readonly process: VirtualProcess; readonly session: SessionRef } | undefined;
+
+  constructor(world: SplitWorld, name: string, key: KeyPair, options: MachineOptions) {
+    this.name = name;
+    this.id = `dev-${name.padEnd(10, '0')}`;
+    this.at = options.at ?? 'one';
+    this.#world = world;
+    this.#key = key;
+    this.#options = options;
+  }
+
+  get stage(): SimulatedStage | undefined {
+    return this.#running && this.stages.findLast(({ model }) => model.ready);
+  }
+
+  start(): void {
+    const { network, key: gridKey, random, crashes } = this.#world;
+    const { gib = 2.2, site, isOld = false } = this.#options;
+    const process = virtualProcess(this.#world.host, this.name);
+    const { host } = process;
+    const capabilities: Capabilities = {
+      agentVersion: 'simulated', hostname: this.name, os: 'linux', arch: 'x64', cores: 2, memoryBytes: Math.round(gib * 1024 ** 3), slots: 0,
+      kinds: ['inference'], gpus: [], models: [], ...(site && { site }),
+      features: ['generation-2', 'drain', 'receipts', 'load-plans', ...(isOld ? [] : [STAGES])],
+    }; // prettier-ignore
+    const slices = (): CachedSlice[] => this.downloads.filter((one) => one !== 'whole');
+    const files: Partial<ModelFiles> = {
+      used: async () => {},
+      fetch: () => new Promise(() => void this.downloads.push('whole')),
+      fetchSlice: async ({ table, layers }, _transfer, onProgress) => {
+        if (!slices().some(({ from, to }) => from === layers.from && to === layers.to)) {
+          onProgress(1, 2);
+          await pause(host, DOWNLOAD_MS);
+          this.downloads.push({ table: table.sha256, ...layers });
+        }
+        return { path: '', layers, modelLayers: LAYERS };
+      },
+    };
+    const start = async (options: ConstructorParameters<typeof SimulatedStage>[0]): Promise<SimulatedStage> => {
+      const stage = new SimulatedStage(options, this.faults);
+      this.stages.push(stage);
+      return stage;
+    };
+    // It runs no jobs, so the arguments for attempts are missing.
+    const args = {
+      capabilities, key: this.#key, log: silent, models: modelsActor, vitals: { ...UNKNOWN_VITALS, power: 'mains' },
+      watchVitals: () => () => {}, readLoad: () => ({ load: 0, memoryFreeBytes: 0 }), onRefused() {}, onState() {},
+      epochs: { all: () => ({}) }, journal: { pending: () => [], tidy: async () => {} },
+      modelArgs: {
+        host, offered: [], gpus: { gpus: [], uses: [], deviceFor: () => PROCESSOR }, files: () => files, gridUrl: () => 'http://grid',
+        signatory: { device: this.id, key: this.#key }, sequences: 4, log: silent,
+        stages: isOld ? undefined : { stock: new StageStock(slices().reverse()), start },
+      },
+      openLink: ((events, hello) =>
+        createLinkClient<ToAgent, FromAgent>({
+          host, peer: this.id, key: this.#key, serverKey: gridKey.publicKey, hello, lane: laneOfReport, limits: AGENT_LINK_LIMITS, entropy: random,
+          connect: () => network.dial(process, this.at),
+          decode: (raw) => {
+            const message = readToAgent(raw);
+            this.commands.add(message.type);
+            return message;
+          },
+          ...events,
+        })) satisfies SessionArgs['openLink'],
+    } as unknown as SessionArgs; // prettier-ignore
+    const system = createSystem({ name: this.name, host, onCrash: ({ error }) => crashes.push(error) });
+    this.#running = { process, session: system.spawn({ id: 'session', actor: sessionActor, restart: 'permanent', args }) };
+  }
+
+  kill(): void {
+    const { process } = this.#running ?? {};
+    if (process === undefined) return;
+    this.#running = undefined;
+    process.kill();
+    this.#world.network.died(process, false);
+    for (const stage of this.stages) stage.crash();
+  }
+
+  report(vitals: Partial<Vitals>): void {
+    this.#running?.session.vitals({ ...UNKNOWN_VITALS, power: 'mains', ...vitals });
+  }
+}
+
+export class SplitWorld {
+  readonly host = virtualHost(1);
+  readonly network = new SimulatedNetwork(this.host);
+  readonly random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(this.host.random() * 256));
+  readonly key = generateKeyPair(this.random);
+  readonly crashes: unknown[] = [];
+  readonly machines: Machine[] = [];
+  readonly #database = createMemoryDatabase({ randomBytes: this.random });
+  readonly store = this.#database.connect().store;
+  readonly #objects = memoryObjects();
+  readonly #coordinators = new Map<string, SimulatedCoordinator>();
+  readonly #answers = new Map<SimulatedCoordinator, AnswersRef>();
+  #starts = 0;
+
+  /** Runs a test. No actor may crash in it. */
+  static async run(test: (world: SplitWorld) => Promise<void>): Promise<void> {
+    const world = new SplitWorld();
+    const { sha256: rangeTable } = world.#objects.keep(Uint8Array.of(1));
+    const row = { name: MODEL, sha256: 'b'.repeat(64), size: 4.5 * 1024 ** 3, chunks: rangeTable, header: inventHeader(), adapter: null };
+    await world.store.storeModel({ ...row, contextSize: 512, source: 'invented', createdAt: 1 });
+    await world.store.updateStoredModel(row, { rangeTable });
+    await world.startCoordinator('one');
+    await test(world);
+    expect(world.crashes).toEqual([]);
+  }
+
+  async startCoordinator(address: string): Promise<void> {
+    const { host, network, key, random } = this;
+    const coordinator = new SimulatedCoordinator(`${address}-${++this.#starts}`, address, {
+      host, network, key, random, database: this.#database, databaseClock: host.clock, objects: this.#objects, presence: null,
+      paceOf: () => () => undefined, onCrash: (_, { error }) => this.crashes.push(error), onEnd() {},
+    }); // prettier-ignore
+    this.#coordinators.set(address, coordinator);
+    await this.wait(coordinator.boot());
+  }
+
+  killCoordinator(address: string): void {
+    this.#coordinators.get(address)?.crash(false);
+  }
+
+  /** Enrols and starts machines. */
+  async add(options: Readonly<Record<string, MachineOptions>>): Promise<Machine[]> {
+    const added: Machine[] = [];
+    for (const [name, own] of Object.entries(options)) {
+      const key = generateKeyPair(this.random);
+      const machine = new Machine(this, name, key, own);
+      const now = this.host.clock.wall();
+      await this.store.createEnrolmentToken({
+        hash: name,
+        name,
+        uses: 1,
+        expiresAt: now + 1_000,
+        createdAt: now,
+        trusted: own.trusted === true,
+      });
+      await this.store.enrol(name, { id: machine.id, name, publicKey: key.publicKey }, now);
+      machine.start();
+      added.push(machine);
+    }
+    this.machines.push(...added);
+    await this.host.advance(200);
+    return added;
+  }
+
+  async until(isDone: () => boolean, withinMs = 20_000): Promise<void> {
+    for (let ms = 0; ms < withinMs && !isDone(); ms += 50) await this.host.advance(50);
+    expect(isDone(), `reached within ${withinMs} ms`).toBe(true);
+  }
+
+  /** Advances the time until the work has settled. */
+  async wait<T>(work: Promise<T>): Promise<T> {
+    let isSettled = false;
+    const settled = (): void => void (isSettled = true);
+    work.then(settled, settled);
+    await this.host.settle();
+    await this.until(() => isSettled);
+    return work;
+  }
+
+  async model(at = 'one'): Promise<FoundModel> {
+    const found = await this.wait(this.#refs(at).allModels.find(MODEL, ASK));
+    if (found === null) throw new Error('the model is unknown');
+    return found;
+  }
+
+  async configure(change: Parameters<typeof configureModel>[2]): Promise<void> {
+    await this.wait(configureModel({ store: this.store, models: this.#refs('one').allModels }, MODEL, change));
+    await this.host.advance(50);
+  }
+
+  hosts(): Promise<readonly StageHost[]> {
+    return this.#refs('one').allModels.stageHosts({ model: MODEL, sha256: 'b'.repeat(64), table: undefined, limits: {}, include: [] }, ASK);
+  }
+
+  async replicas(at = 'one'): Promise<readonly ReplicaReport[]> {
+    return (await this.wait((await this.model(at)).pool.report(undefined, ASK))).replicas;
+  }
+
+  /** The machines of the first replica, in the order of their layers. */
+  async chain(at = 'one'): Promise<Machine[]> {
+    const [{ stages = [] } = {}] = await this.replicas(at);
+    return stages.flatMap(({ device }) => this.machines.filter(({ id }) => id === device));
+  }
+
+  async drain({ id, at }: Machine): Promise<{ isDrained(): Promise<boolean> }> {
+    const ref = await this.wait(this.#refs(at).devices.find(id, ASK));
+    ref?.drain({ on: true, graceSeconds: 600 });
+    return { isDrained: async () => ref !== null && (await this.wait(ref.summary(undefined, ASK))).drained === true };
+  }
+
+  async stream(tokens: number, { at = 'one', quorum = 1 } = {}): Promise<Stream> {
+    const { pool, model } = await this.model(at);
+    const stream: Stream = { id: randomUUID(), text: '' };
+    const request = { prompt: 'Count', sampling: { maxTokens: tokens, temperature: 0, topP: 1, seed: 1, stop: [] } };
+    const sink: GenerationArgs['sink'] = {
+      started() {},
+      text: (text) => void (stream.text += text),
+      ended: () => void (stream.end = 'length'),
+      failed: (error) => void (stream.end = error),
+      refused: ({ reason }) => void this.crashes.push(reason),
+    };
+    const usage = { tenant: 'default', apiKey: 'key' };
+    this.#generate(at, { generation: stream.id, model: MODEL, modelFile: model.sha256, pool, work: { request }, usage, sink, quorum });
+    return stream;
+  }
+
+  /** Waits for the end of a stream, and checks that no token is missing or repeated. */
+  async expectComplete(stream: Stream, tokens: number): Promise<void> {
+    await this.until(() => stream.end !== undefined, 60_000);
+    expect(stream).toMatchObject({ end: 'length', text: textOf(tokens) });
+  }
+
+  #generate(at: string, args: Omit<GenerationArgs, 'services' | 'usageLog' | 'answers' | 'attemptId'>): GenerationRef {
+    const coordinator = this.#coordinators.get(at);
+    if (coordinator?.system == null) throw new Error(`no coordinator ${at}`);
+    const { system } = coordinator;
+    // All that generations and audits use.
+    const services = { store: this.store, key: this.key, log: silent, retrying: (work: () => unknown) => work() } as unknown as Services;
+    const generate = (audit: typeof args): GenerationRef => this.#generate(at, audit);
+    const answers =
+      this.#answers.get(coordinator) ??
+      system.spawn({
+        actor: answersActor,
+        restart: 'permanent',
+        args: { services, auditShare: 0, coin: auditCoin, randomId: randomUUID, generate },
+      });
+    this.#answers.set(coordinator, answers);
+    const { usageLog } = this.#refs(at);
+    return system.spawn({
+      actor: generationActor,
+      restart: 'temporary',
+      args: { ...args, services, usageLog, answers, attemptId: randomUUID },
+    });
+  }
+
+  #refs(at: string): NonNullable<SimulatedCoordinator['refs']> {
+    const refs = this.#coordinators.get(at)?.refs;
+    if (refs == null) throw new Error(`no coordinator ${at}`);
+    return refs;
+  }
+}
