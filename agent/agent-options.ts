@@ -45,6 +45,8 @@ export interface AgentOptions {
   readonly maxMemoryBytes?: number | undefined;
   /** Disk space for cached bundles of jobs. */
   readonly bundlesDiskBytes?: number | undefined;
+  /** Disk space for cached environments of jobs. */
+  readonly environmentsDiskBytes?: number | undefined;
   /** The context size of `models`; undefined to fit it to this machine. */
   readonly contextSize: number | undefined;
   /** Undefined: `DEFAULT_SEQUENCES`, or fewer for a model whose default context would not fit otherwise. */

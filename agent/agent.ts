@@ -1,6 +1,7 @@
 import { loadavg } from 'node:os';
 import path from 'node:path';
 
+import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
@@ -59,6 +60,7 @@ export interface Agent {
 }
 
 const DEFAULT_BUNDLES_DISK_BYTES = 10 * 1024 ** 3;
+const DEFAULT_ENVIRONMENTS_DISK_BYTES = 20 * 1024 ** 3;
 const MAX_PAYLOAD = largestFrame();
 
 /** The composition root of the agent. */
@@ -141,8 +143,14 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     };
     // On a Mac these readings start two programs, so they are cached while it runs on battery.
     const machine = holdReading(host.clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
+    const environments = await new EnvironmentCache({
+      folder: path.join(folder.root, 'environments'),
+      maxBytes: options.environmentsDiskBytes ?? DEFAULT_ENVIRONMENTS_DISK_BYTES,
+      now: () => host.clock.wall(),
+    }).open();
     const logged = logFullDisk(folder.root, log);
-    const vitals = async (): Promise<Vitals> => logged({ ...(await machine()), owner: (await owner?.read()) ?? 'unwatched' });
+    const vitals = async (): Promise<Vitals> =>
+      logged({ ...(await machine()), ...environments.vitals(), owner: (await owner?.read()) ?? 'unwatched' });
     const readPaused = (): Promise<Pause | null> => readPause(folder.root, host.clock.wall());
     const [sensed, paused] = [await vitals(), await readPaused()];
     if (paused !== null) {
@@ -188,6 +196,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           maxBytes: options.bundlesDiskBytes ?? DEFAULT_BUNDLES_DISK_BYTES,
           now: () => host.clock.wall(),
         }),
+        environments,
         workFolder: folder.work,
         upload: (file, put, signal) => uploadFile(file, put, { ...transfer(), signal }),
         onUpdate: (order, report) => options.updates?.receive(order, report, transfer()),

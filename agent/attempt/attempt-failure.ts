@@ -3,6 +3,7 @@ import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
 import type { Fault } from '#contract/agent/attempt-report.ts';
 import { isGridFault } from '#contract/agent/grid-fault.ts';
+import { EnvironmentError } from '#runtime/environments/manifest.ts';
 
 const MAX_REASON = 2_000;
 /** Other system errors, such as a name that is too long, can be the job's doing, and would recur on every machine. */
@@ -31,9 +32,15 @@ function isMachineFault(error: Error): boolean {
   return !(error instanceof TransferError) && isGridFault(error.message);
 }
 
+function faultOf(error: Error): Fault | undefined {
+  if (error instanceof DriverFailure) return error.fault;
+  if (error instanceof EnvironmentError) return 'program';
+  return isMachineFault(error) ? 'machine' : undefined;
+}
+
 /** What the coordinator is told about an error that ended an attempt. */
 export function failureOf(error: unknown): AttemptFailure {
   if (!(error instanceof Error)) return { reason: String(error).slice(0, MAX_REASON) };
-  const fault = error instanceof DriverFailure ? error.fault : isMachineFault(error) ? 'machine' : undefined;
+  const fault = faultOf(error);
   return { reason: error.message.slice(0, MAX_REASON), ...(fault && { fault }) };
 }

@@ -9,6 +9,7 @@ import { cachedObject } from '#agent/bundle/object-cache.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import type { DriverResult, JobRunner, ProcessRequest, RunningProcess } from '#agent/drivers/driver.ts';
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
+import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
 import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
 import { INLINE_LIMIT, fenceText, type Body } from '#contract/primitives.ts';
@@ -43,6 +44,7 @@ export interface AttemptArgs {
   readonly gridUrl: () => string;
   readonly cacheFolder: string;
   readonly bundles: BundleCache;
+  readonly environments: EnvironmentCache;
   readonly workFolder: string;
   readonly log: Log;
 }
@@ -98,7 +100,7 @@ export const attemptActor = defineActor({
       const inputPath = path.join(folder, 'input');
       await writeInput(inputPath);
       const { process: order, limits } = command;
-      const place = { folder, outputPath, limits, bundles: args.bundles, transfer };
+      const place = { folder, outputPath, limits, bundles: args.bundles, environments: args.environments, transfer };
       const result = await (order === undefined ? run(inputPath) : withProcessRequest(order, place, (request) => run(inputPath, request)));
       reporter.end(result);
       if (!result.ok) throw new DriverFailure(result);

@@ -6,6 +6,8 @@ import { requireRoom } from '#agent/bundle/disk-room.ts';
 import { downloadTo } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { Layer, ProcessRequest } from '#agent/drivers/driver.ts';
+import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
+import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import type { ProcessOrder } from '#contract/agent/agent-link.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -20,10 +22,11 @@ export interface ProcessPlace {
   readonly outputPath: string;
   readonly limits: Limits;
   readonly bundles: BundleCache;
+  readonly environments: EnvironmentCache;
   readonly transfer: Transfer;
 }
 
-/** Fetches the files of a process order and calls `run` with the driver's request. The bundles stay cached until it has settled. */
+/** Fetches the files of a process order and calls `run` with the driver's request. What it uses stays cached until it has settled. */
 export async function withProcessRequest<T>(
   order: ProcessOrder,
   place: ProcessPlace,
@@ -36,7 +39,10 @@ export async function withProcessRequest<T>(
       ...trees.map((tree, n) => ({ ...tree, readOnly: order.bundles[n]?.readOnly === true, isOwn: false })),
       ...(own === null ? [] : [{ ...own, readOnly: false, isOwn: true }]),
     ];
-    return run(processRequestOf(order, layers, place));
+    const request = processRequestOf(order, layers, place);
+    if (order.environment === undefined) return run(request);
+    const wanted = { ...order.environment, archive: remoteArchive(order.environment.archive, place.transfer) };
+    return place.environments.with(wanted, (environment) => run({ ...request, environment }));
   });
 }
 

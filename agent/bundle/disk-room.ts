@@ -33,11 +33,20 @@ export async function requireRoom(bytes: number, look: () => Promise<Disk>): Pro
 
 export class NoRoomError extends Error {}
 
+/** Whether so many more bytes leave enough of the disk to the machine's user. Small amounts always do. */
+export function hasRoom(bytes: number, disk: Disk): boolean {
+  return bytes < LOOK_BYTES || leavesReserve(bytes, disk);
+}
+
+function leavesReserve(bytes: number, { free, total }: Disk): boolean {
+  return free - bytes >= Math.min(RESERVE_BYTES, total / 50);
+}
+
 async function checkRoom(needed: number, look: () => Promise<Disk>): Promise<void> {
-  const { free, total } = await look();
-  if (free - needed >= Math.min(RESERVE_BYTES, total / 50)) return;
+  const disk = await look();
+  if (leavesReserve(needed, disk)) return;
   throw new NoRoomError(
-    `its machine has too little disk space for the input: ${gib(needed)} GiB are needed, and ${gib(free)} GiB are free`,
+    `its machine has too little disk space for the input: ${gib(needed)} GiB are needed, and ${gib(disk.free)} GiB are free`,
   );
 }
 

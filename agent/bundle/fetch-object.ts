@@ -48,6 +48,34 @@ export async function downloadTo(file: string, body: Body, transfer: Transfer, m
   }
 }
 
+/** Passes the bytes from `start` up to, but not including, `end` to `take`. The caller verifies them. */
+export async function downloadRange(
+  { sha256, get }: Body,
+  { start, end }: { readonly start: number; readonly end: number },
+  transfer: Transfer,
+  take: (chunk: Uint8Array) => Promise<void> | void,
+): Promise<void> {
+  const what = `object ${sha256}`;
+  if (get === undefined) throw new TransferError(`${what} came without an address`);
+  let size = 0;
+  let refusal: { readonly error: unknown } | undefined;
+  async function checkedTake(chunk: Uint8Array): Promise<void> {
+    if ((size += chunk.length) > end - start) throw new TransferError(`${what}: the store sent more than the requested range`);
+    try {
+      await take(chunk);
+    } catch (error) {
+      refusal = { error };
+      // Any other error would be retried.
+      throw new TransferError(`${what} was not taken`);
+    }
+  }
+  const ranged = { ...get, headers: { ...get.headers, range: `bytes=${start}-${end - 1}` } };
+  await download(ranged, what, { transfer, received: () => size, take: checkedTake }).catch((error: unknown) => {
+    throw refusal === undefined ? error : refusal.error;
+  });
+  if (size < end - start) throw new TransferError(`${what} is shorter than promised`);
+}
+
 interface Sink {
   readonly transfer: Transfer;
   readonly received: () => number;

@@ -1,6 +1,6 @@
 import type { ProxyOptions } from '#agent/network/proxy.ts';
 import type { MachineGpus } from '#agent/sandbox/gpu-access.ts';
-import type { TreeOptions } from '#agent/sandbox/process-tree.ts';
+import type { EnvironmentTree, TreeOptions } from '#agent/sandbox/process-tree.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
@@ -9,6 +9,7 @@ import type { Limits } from '#contract/jobs/job-spec.ts';
 import type { CheckpointSignal } from '#contract/jobs/process-fields.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import type { Description } from '#runtime/environments/manifest.ts';
 import type { Entry } from '#runtime/files/file-set.ts';
 
 /**
@@ -86,11 +87,15 @@ export interface DriverRequest {
   started?: (running: RunningProcess) => void;
 }
 
+/** An installed environment. Its folder is never reused for another tree. */
+export type Environment = EnvironmentTree & Description;
+
 export interface ProcessRequest {
   /** The command, in place of the module and `args`. A program name without a slash is looked up in the sandbox's PATH. */
   readonly argv?: readonly string[] | undefined;
   /** Added to the default environment, which it overrides. */
   readonly env: Readonly<Record<string, string>>;
+  readonly environment?: Environment | undefined;
   /** The working directory starts as the union of these trees. A later one takes precedence. */
   readonly layers: readonly Layer[];
   readonly okExitCodes: readonly number[];

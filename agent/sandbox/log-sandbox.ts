@@ -4,11 +4,12 @@ import { areOrphansReaped, NOT_REAPED } from './bubblewrap/orphans.ts';
 import type { FoundSandbox } from './find-sandbox.ts';
 
 /** Logs the grade of this machine's sandbox, and what prevents a better one. */
-export function logSandbox({ sandbox: { grade, takesPrograms }, problem }: FoundSandbox, log: Log): void {
+export function logSandbox({ sandbox: { grade, takesPrograms }, problem, imageProblem }: FoundSandbox, log: Log): void {
   if (problem === undefined) log.info({ grade }, 'jobs run in the operating system’s sandbox');
   else if (grade === 'weak') log.warn({ grade, ...problem }, 'jobs are confined only by WebAssembly and Node’s permission model');
   else if (takesPrograms) log.warn({ grade, ...problem }, 'jobs run in the operating system’s sandbox, but without a cgroup');
   else log.warn({ grade, ...problem }, 'jobs run in the operating system’s sandbox, but native programs cannot run');
+  if (imageProblem !== undefined) log.info({ ...imageProblem }, 'jobs with a container image cannot run on this machine');
   if (grade !== 'weak' && process.platform === 'linux') void warnOfOrphans(log);
 }
 

@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
+import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
 /** The modification time of every file that a command is given, in seconds since 1970: 2020-01-01 UTC. */
@@ -18,6 +19,17 @@ export const NETWORK_PORT = 3128;
 
 /** Where a Linux sandbox has `TreeOptions.sharedFolders`. */
 export const SHARED_FOLDERS_PATH = '/data';
+
+/** The files that a Linux sandbox mounts in /etc. The tree of an image must have a regular file for each. */
+export const GENERATED_ETC = ['passwd', 'group', 'hosts', 'nsswitch.conf'] as const;
+/** The tree of an image must not have this file in /etc. */
+export const LOADER_PRELOAD_FILE = 'ld.so.preload';
+
+/** A tree on the agent's disk that every user may read. A sandbox mounts it read-only. */
+export interface EnvironmentTree {
+  readonly folder: string;
+  readonly layout: EnvironmentLayout;
+}
 
 /** What a sandboxed program needs to use GPUs, besides the system's libraries and its GPU services, such as Metal's compiler. */
 export interface GpuAccess {
@@ -63,12 +75,16 @@ export interface TreeOptions {
   readonly hasNetwork?: boolean | undefined;
   /** Folders of the machine, which are mounted read-only under their names. Only on Linux. */
   readonly sharedFolders?: readonly { readonly name: string; readonly path: string }[] | undefined;
+  /** Only with one of `Sandbox.layouts`. */
+  readonly environment?: EnvironmentTree | undefined;
 }
 
 export interface TreeCommand {
   /** Neither the arguments nor the environment may contain NUL. */
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
+  /** A folder of the sandbox's image to start in. If there is none at this path, the command starts in the working directory. */
+  readonly cwd?: string | undefined;
   /** Added to the working directory for this command alone. Its files are copied. */
   readonly entries: readonly WorkEntry[];
   readonly stdinPath: string;

@@ -10,6 +10,8 @@ export interface FoundSandbox {
   readonly sandbox: Sandbox;
   /** What does not work on this machine, and what would help. */
   readonly problem?: SandboxProblem;
+  /** Why commands run here, but not in container images. */
+  readonly imageProblem?: SandboxProblem;
 }
 
 export interface SelfTest {

@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 
+import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
 import { lowerPriority } from '#runtime/os/priority.ts';
 
@@ -37,6 +38,8 @@ export interface Sandbox {
   readonly grade: SandboxGrade;
   /** Whether `openTree` works, and has passed its self-test. */
   readonly takesPrograms: boolean;
+  /** The layouts of environments that `openTree` can mount. Default: none. */
+  readonly layouts?: readonly EnvironmentLayout[];
   /** Starts the program at low priority in a process group of its own, with pipes for its three standard streams. */
   spawn(program: ConfinedProgram): ChildProcess;
   /** Whether this text on the stderr of a spawned program comes from the sandbox, which then never started the program. */

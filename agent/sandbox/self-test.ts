@@ -17,7 +17,7 @@ import { signalGroup } from '#runtime/os/process-group.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { kernelLimitsTasks } from './bubblewrap/tree.ts';
-import type { CommandEnd, TreeCommand, TreeOptions } from './process-tree.ts';
+import { type CommandEnd, GENERATED_ETC, type TreeCommand, type TreeOptions } from './process-tree.ts';
 import type { ConfinedProgram, Sandbox } from './sandbox.ts';
 
 /**
@@ -73,6 +73,21 @@ export function testLinuxTree(sandbox: Sandbox, perl: string): Promise<Violation
   });
 }
 
+/** Tests that the supervisor works in an image without any program or library, and that the machine's shell is not there. */
+export async function testImage(sandbox: Sandbox): Promise<Violations> {
+  const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-self-test-'));
+  try {
+    await mkdir(path.join(folder, 'etc'));
+    await Promise.all(GENERATED_ETC.map((name) => writeFile(path.join(folder, 'etc', name), '')));
+    const options = { memoryBytes: 64 * MIB, tasks: TASKS, environment: { folder, layout: 'root' } } as const;
+    const { end, stderr } = await runCommand(sandbox, options, { argv: ['/bin/sh', '-c', ''], env: {} });
+    if (end.kind === 'lost') throw new ProbeFailed(firstLines(stderr));
+    return end.startError === 'ENOENT' ? [] : ['sees the programs of the machine'];
+  } finally {
+    await removeTree(folder);
+  }
+}
+
 /** Tests `Sandbox.spawn` with a probe that assumes nothing about the system. */
 export function testProcess(sandbox: Sandbox): Promise<Violations> {
   return withProbeSettings(async (settings) => {
@@ -121,7 +136,7 @@ async function runNode(sandbox: Sandbox, program: Omit<ConfinedProgram, 'file' |
 
 async function runCommand(
   sandbox: Sandbox,
-  options: Pick<TreeOptions, 'memoryBytes' | 'tasks' | 'reads'>,
+  options: Pick<TreeOptions, 'memoryBytes' | 'tasks' | 'reads' | 'environment'>,
   { argv, env }: Pick<TreeCommand, 'argv' | 'env'>,
 ): Promise<Printed & { end: CommandEnd }> {
   const tree = await sandbox.openTree({ ...options, scheduler: realHost().scheduler, parentFolder: tmpdir(), entries: [] });

@@ -2,6 +2,7 @@ import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import type { JobRunner } from '#agent/drivers/driver.ts';
+import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
@@ -34,6 +35,7 @@ export interface SessionArgs {
   readonly runner: JobRunner;
   readonly cacheFolder: string;
   readonly bundles: BundleCache;
+  readonly environments: EnvironmentCache;
   readonly workFolder: string;
   /** Uploads a file with a presigned request. */
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;

@@ -250,6 +250,7 @@ export const sessionActor = defineActor({
           gridUrl: args.gridUrl,
           cacheFolder: args.cacheFolder,
           bundles: args.bundles,
+          environments: args.environments,
           workFolder: args.workFolder,
           log,
         },

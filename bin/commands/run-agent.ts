@@ -36,6 +36,7 @@ export interface AgentOptions {
   readonly memory?: string;
   readonly modelsDisk: string;
   readonly bundlesDisk: string;
+  readonly environmentsDisk: string;
   readonly contextSize?: string;
   readonly sequences?: string;
   readonly threads?: string;
@@ -130,6 +131,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     upstreamKey: process.env['CORPGRID_UPSTREAM_KEY'],
     bundlesDiskBytes: parseWhole(options.bundlesDisk, '--bundles-disk', 0, 1_048_576) * 1024 ** 3,
     maxMemoryBytes: options.memory === undefined ? undefined : parseMiB(options.memory, '--memory', 64 * 1024 ** 2) * 1024 ** 2,
+    environmentsDiskBytes: parseWhole(options.environmentsDisk, '--environments-disk', 0, 1_048_576) * 1024 ** 3,
     modelsDiskBytes: parseWhole(options.modelsDisk, '--models-disk', 0, 1_048_576) * 1024 ** 3,
     contextSize: options.contextSize === undefined ? undefined : parseWhole(options.contextSize, '--context-size', 64, 1_048_576),
     sequences: options.sequences === undefined ? undefined : parseWhole(options.sequences, '--sequences', 1, 64),

@@ -38,12 +38,15 @@ export async function checkModelEngine(): Promise<Verdict> {
 }
 
 /** Rates the result of the sandbox's self-test. */
-export async function checkSandbox({ sandbox, problem }: FoundSandbox, platform = process.platform): Promise<Verdict> {
+export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSandbox, platform = process.platform): Promise<Verdict> {
   if (platform === 'linux' && sandbox.grade !== 'weak' && !(await areOrphansReaped())) return warn(NOT_REAPED.reason, NOT_REAPED.fix);
   const limits =
     sandbox.grade === 'strong'
       ? `${platform === 'win32' ? 'a Job Object' : 'a cgroup'} enforces their memory limits`
       : `their memory is polled${platform === 'linux' ? ', as this process has no delegated cgroup' : ''}`;
+  if (problem === undefined && imageProblem !== undefined) {
+    return warn(`${sandbox.grade} without container images: ${imageProblem.reason}`, imageProblem.fix ?? 'see docs/environment-format.md');
+  }
   if (problem === undefined) return ok(`${sandbox.grade}: jobs and native programs run in the operating system’s sandbox; ${limits}`);
   const without = sandbox.grade === 'weak' || sandbox.takesPrograms ? '' : ' without native programs';
   return warn(`${sandbox.grade}${without}: ${problem.reason}`, problem.fix ?? 'run only trusted jobs on this machine');

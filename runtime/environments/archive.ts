@@ -9,7 +9,7 @@ import {
   type Description,
   EnvironmentError,
   type Manifest,
-  MAX_DESCRIPTION_BYTES,
+  MAX_LINE_BYTES,
   MAX_MANIFEST_BYTES,
   MAX_TREE_BYTES,
   totalSize,
@@ -94,16 +94,15 @@ export async function readManifest(source: ArchiveSource): Promise<Description &
   let size = 0;
   try {
     for await (const chunk of createZstdDecompress(BOUNDED_WINDOW).end(compressedManifest) as AsyncIterable<Buffer>) {
-      if (size <= MAX_DESCRIPTION_BYTES) start.push(chunk);
+      if (size <= MAX_LINE_BYTES) start.push(chunk);
       if ((size += chunk.length) > MAX_MANIFEST_BYTES) throw new RangeError('the manifest is too large');
       hash.update(chunk);
     }
   } catch (cause) {
     throw damaged(cause);
   }
-  const [line = ''] = Buffer.concat(start).toString('utf8').split('\n', 1);
   const lock = (await readRange(source, lockOffset, packOffsets[0] ?? 0)).toString('utf8');
-  return { id: hash.digest('hex'), ...decodeDescription(line), ...(lock !== '' && { lock }) };
+  return { id: hash.digest('hex'), ...decodeDescription(Buffer.concat(start)), ...(lock !== '' && { lock }) };
 }
 
 function decompress(frame: Uint8Array, maxOutputLength: number, chunkSize: number): Buffer {

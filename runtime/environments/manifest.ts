@@ -1,3 +1,5 @@
+import { isUtf8 } from 'node:buffer';
+
 import { z } from 'zod';
 
 import { Entry, type FileEntry } from '../files/file-set.ts';
@@ -14,7 +16,7 @@ export const MAX_ENTRIES = 500_000;
 /** Of all files together, where equal files count each time. */
 export const MAX_TREE_BYTES = 32 * 1024 ** 3;
 export const MAX_MANIFEST_BYTES = 128 * 1024 ** 2;
-export const MAX_DESCRIPTION_BYTES = 256 * 1024;
+export const MAX_LINE_BYTES = 256 * 1024;
 /** Each top-level entry of a `root` is a mount. */
 const MAX_TOP_LEVEL_ENTRIES = 256;
 const MAX_TARGET_BYTES = 4095;
@@ -105,33 +107,49 @@ export function encodeManifest(manifest: Manifest): Buffer {
   const { error } = Description.safeParse(manifest.description);
   if (error !== undefined) throw entryError(error.issues[0]?.path.join('.') ?? '', error.issues[0]?.message ?? 'it is invalid');
   checkManifest(manifest);
-  const bytes = Buffer.from([manifest.description, ...manifest.entries].map((value) => `${canonicalJson(value)}\n`).join(''));
-  if (bytes.indexOf('\n') > MAX_DESCRIPTION_BYTES) {
-    throw new EnvironmentError(`its variables and its command have more than ${MAX_DESCRIPTION_BYTES} bytes`);
-  }
-  if (bytes.length > MAX_MANIFEST_BYTES) throw new EnvironmentError(`its list of files has more than ${MAX_MANIFEST_BYTES} bytes`);
-  return bytes;
+  let size = 0;
+  const lines = [manifest.description, ...manifest.entries].map((value) => {
+    const line = Buffer.from(`${canonicalJson(value)}\n`);
+    // No entry can be that long.
+    if (line.length > MAX_LINE_BYTES) throw new EnvironmentError(`its variables and its command have more than ${MAX_LINE_BYTES} bytes`);
+    if ((size += line.length) > MAX_MANIFEST_BYTES)
+      throw new EnvironmentError(`its list of files has more than ${MAX_MANIFEST_BYTES} bytes`);
+    return line;
+  });
+  return Buffer.concat(lines);
 }
 
-function parseLine<T>(schema: z.ZodType<T>, line: string): T {
+/** The first line of the bytes, with its line break. Empty if it has none. */
+function firstLine(bytes: Buffer): Buffer {
+  return bytes.subarray(0, bytes.subarray(0, MAX_LINE_BYTES).indexOf('\n') + 1);
+}
+
+/** Accepts only the canonical encoding, so that one tree has one id. */
+function parseLine<T>(schema: z.ZodType<T>, line: Buffer): T {
   try {
-    return schema.parse(JSON.parse(line));
+    const text = line.toString('utf8');
+    const value = schema.parse(JSON.parse(text));
+    if (!isUtf8(line) || `${canonicalJson(value)}\n` !== text) throw new SyntaxError('the line is not canonical JSON');
+    return value;
   } catch (cause) {
     throw new EnvironmentError('its manifest is malformed', { cause });
   }
 }
 
-/** Parses the first line of a manifest. @throws EnvironmentError */
-export function decodeDescription(line: string): Description {
-  return parseLine(Description, line);
+/** Needs only the first line of a manifest. @throws EnvironmentError */
+export function decodeDescription(bytes: Buffer): Description {
+  return parseLine(Description, firstLine(bytes));
 }
 
-/** Accepts only the canonical encoding, so that one tree has one id. @throws EnvironmentError */
+/** @throws EnvironmentError */
 export function decodeManifest(bytes: Buffer): Manifest {
-  // One line more than allowed, and the empty text after it.
-  const [first = '', ...lines] = bytes.toString('utf8').split('\n', MAX_ENTRIES + 3);
-  const manifest = { description: decodeDescription(first), entries: lines.slice(0, -1).map((line) => parseLine(Entry, line)) };
-  if (!encodeManifest(manifest).equals(bytes)) throw new EnvironmentError('its manifest is not in canonical form');
+  const manifest = { description: decodeDescription(bytes), entries: [] as Entry[] };
+  for (let at = firstLine(bytes).length; at < bytes.length;) {
+    const line = firstLine(bytes.subarray(at));
+    checkTotals(manifest.entries.push(parseLine(Entry, line)), 0);
+    at += line.length;
+  }
+  checkManifest(manifest);
   return manifest;
 }
 

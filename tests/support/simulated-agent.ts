@@ -1,4 +1,5 @@
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
@@ -138,6 +139,7 @@ export class SimulatedAgent {
         runner: { run: () => Promise.reject(new Error('the simulated attempt runs nothing')) },
         cacheFolder: '',
         bundles: new BundleCache({ folder: '', maxBytes: 0, now: () => 0 }),
+        environments: new EnvironmentCache({ folder: '', maxBytes: 0, now: () => 0 }),
         workFolder: '',
         upload: async (file, put) => this.#world.attempt.upload(this.disk.outputs.get(file) ?? new Uint8Array(), put),
         log: silent,

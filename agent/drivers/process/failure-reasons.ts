@@ -1,4 +1,5 @@
 import type { CommandExit } from '#agent/sandbox/process-tree.ts';
+import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 
 import { memoryReason, outputReason, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
@@ -31,16 +32,22 @@ const INSTALL =
   process.platform === 'win32'
     ? 'it must be an .exe file of Windows, of a folder below Program Files that is on the PATH, or of the working directory (.\\NAME)'
     : 'it must be installed on the machine, in /usr/bin or /usr/local/bin';
+const IN_ENVIRONMENT: Readonly<Record<EnvironmentLayout, string>> = {
+  prefix: 'add its package to the job’s environment',
+  root: 'it must be in the job’s image, and so must the interpreter in its first line or the loader that it was linked for',
+};
 const INTERPRETER = 'the interpreter in its first line, or the loader that it was linked for, must be installed on the machine, in /usr';
 /** The exit code with which shells report an unknown command. */
 const NOT_FOUND = 127;
 
 /** `command` is the first word of the command, or undefined for a module. */
-export function startReason(errno: string, command: string | undefined): string {
+export function startReason(errno: string, command: string | undefined, layout?: EnvironmentLayout): string {
   const name = command === undefined ? 'the program' : JSON.stringify(oneLine(command, 200));
   if (errno === 'EACCES') return `${name} cannot be started: it is not an executable file (chmod +x)`;
   if (errno === 'E2BIG') return `${name} cannot be started: its arguments and environment are too long`;
   if (errno !== 'ENOENT') return `${name} cannot be started: ${errno}`;
+  if (layout === 'root' || (layout === 'prefix' && command?.includes('/') === false))
+    return `${command === undefined ? name : `the command ${name}`} was not found: ${IN_ENVIRONMENT[layout]}`;
   if (command === undefined) return `${name} cannot be started: ${INTERPRETER}`;
   if (process.platform === 'win32' && command === '/bin/sh') return 'Windows has no /bin/sh: give `run` as a list, such as [cmd, /c, dir]';
   if (process.platform === 'win32' || !command.includes('/')) return `the command ${name} was not found: ${INSTALL}`;
@@ -48,16 +55,16 @@ export function startReason(errno: string, command: string | undefined): string 
 }
 
 /** For a program that ended by itself without success. */
-export function exitReason({ code, signal }: CommandExit, stderr: string, limits: ProgramLimits): string {
+export function exitReason({ code, signal }: CommandExit, stderr: string, limits: ProgramLimits, layout?: EnvironmentLayout): string {
   const lines = stderr.split(/[\r\n]+/).filter((line) => line.trim() !== '');
   const last = oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
-  const ending = `the program ended with ${signal ?? `exit code ${code}`}${hintFor(code, last, limits)}`;
+  const ending = `the program ended with ${signal ?? `exit code ${code}`}${hintFor(code, last, limits, layout === undefined ? INSTALL : IN_ENVIRONMENT[layout])}`;
   return last === '' ? ending : `${ending}; its stderr ends: ${last}`;
 }
 
 /** The program's stderr can explain a failure, but never decides whether the machine is at fault. */
-function hintFor(code: number | null, stderr: string, { processes }: ProgramLimits): string {
-  if (code === NOT_FOUND && /not found|no such file/i.test(stderr)) return ` (a command was not found: ${INSTALL})`;
+function hintFor(code: number | null, stderr: string, { processes }: ProgramLimits, install: string): string {
+  if (code === NOT_FOUND && /not found|no such file/i.test(stderr)) return ` (a command was not found: ${install})`;
   if (!/can(no|')t (fork|start new thread)|fork.*temporarily unavailable|BlockingIOError: \[Errno 11\]/i.test(stderr)) return '';
   return ` (it may have reached its limit of ${processes} processes and threads: raise it with --processes or limits.processes)`;
 }

@@ -1,4 +1,5 @@
 import { grantedAccess } from '#agent/sandbox/gpu-access.ts';
+import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
@@ -6,8 +7,9 @@ import { completeOutput, type Outcome } from '../complete-output.ts';
 import type { Driver, DriverContext, DriverRequest, Fingerprint } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
 import { type CheckpointStore, liveFolder, openCheckpointStore } from './checkpoint-set.ts';
+import { commandOf } from './command.ts';
 import { programLimits } from './program-limits.ts';
-import { argvOf, runProgram } from './run-program.ts';
+import { runProgram } from './run-program.ts';
 import { createSandboxPool } from './sandbox-pool.ts';
 
 /**
@@ -16,8 +18,9 @@ import { createSandboxPool } from './sandbox-pool.ts';
  */
 export function createProcessDriver(context: DriverContext): Required<Driver> {
   const pool = createSandboxPool(context);
+  const { layouts = [] } = context.sandbox;
   const fingerprint: Fingerprint = context.sandbox.takesPrograms
-    ? { state: 'healthy' }
+    ? { state: 'healthy', features: layouts.map((layout) => LAYOUT_FEATURES[layout]) }
     : { state: 'undetected', reason: 'this machine has no sandbox for native programs' };
 
   async function runInSandbox(request: DriverRequest, store?: CheckpointStore): Promise<Outcome> {
@@ -38,7 +41,16 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
 
   async function run(request: DriverRequest): Promise<Outcome> {
     const { checkpoints, limits, process } = request;
-    if ([...argvOf(request), ...Object.entries(process?.env ?? {}).flat()].some((text) => text.includes('\0'))) {
+    const { argv } = commandOf(request);
+    if (argv.length === 0) return { ok: false, reason: 'the job’s environment has no entrypoint and no command: give the command to run' };
+    if (process?.environment !== undefined && !layouts.includes(process.environment.layout)) {
+      return {
+        ok: false,
+        reason: 'the sandbox of this machine cannot mount the job’s environment: run `corpgrid doctor` there',
+        machineFailed: true,
+      };
+    }
+    if ([...argv, ...Object.entries(process?.env ?? {}).flat()].some((text) => text.includes('\0'))) {
       return { ok: false, reason: 'an argument or an environment variable contains a NUL character, which no program can be given' };
     }
     if (checkpoints === undefined) return runInSandbox(request);

@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises';
 
 import { createProxy } from '#agent/network/proxy.ts';
-import { type CommandEnd, PROGRAM_PATH } from '#agent/sandbox/process-tree.ts';
+import type { CommandEnd } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Outcome } from '../complete-output.ts';
@@ -9,6 +9,7 @@ import type { DriverHost, DriverRequest } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
 import { createTimeLimit } from '../time-limit.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
+import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { type Cause, exitReason, reasonFor, startReason } from './failure-reasons.ts';
 import { maskText } from './mask-secrets.ts';
@@ -57,13 +58,16 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
     ...measured,
   });
 
+  const layout = request.process?.environment?.layout;
   if (cause !== null) return failed(reasonFor(cause, limits), cause === 'disk');
   if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
-  if (end.startError !== null) return failed(startReason(end.startError, request.process?.argv?.[0]));
+  if (end.startError !== null) return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], layout));
   if (!isSuccess(end, request)) {
     // A program can kill itself, so its death is the machine's fault only if the kernel confirms a shortage.
     const isOomVictim = (end.signal === 'SIGKILL' || end.code === 128 + 9) && lease.oomKills?.areRecent() === true;
-    return isOomVictim ? failed('this machine ran out of memory and killed the program', true) : failed(exitReason(end, stderr, limits));
+    return isOomVictim
+      ? failed('this machine ran out of memory and killed the program', true)
+      : failed(exitReason(end, stderr, limits, layout));
   }
   const problem = await collect(lease, request);
   return problem === null ? { ok: true, ...measured } : failed(problem);
@@ -71,10 +75,6 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
 
 function isSuccess(end: CommandEnd, { process }: DriverRequest): boolean {
   return end.kind === 'exit' && end.code !== null && (process?.okExitCodes ?? [0]).includes(end.code);
-}
-
-export function argvOf({ process, args }: DriverRequest): readonly string[] {
-  return process?.argv ?? [PROGRAM_PATH, ...args];
 }
 
 async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus }: SandboxNeeds, store?: CheckpointStore): Promise<Ran> {
@@ -112,7 +112,7 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
   try {
     // If this rejects, the program has not started and nothing watches it.
     const end = await tree.run({
-      argv: argvOf(request),
+      ...commandOf(request),
       env: environmentOf(tree, request, gpus),
       entries: [...lease.own.entries.values()],
       stdinPath: request.inputPath,

@@ -102,6 +102,7 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
       program,
       checkpointFolder,
       gpus,
+      environment: request.process?.environment,
     });
     return { tree, shared, key, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
   }
@@ -134,5 +135,5 @@ async function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds):
   const shared = (process?.layers ?? []).filter(({ isOwn }) => !isOwn);
   // A cache may have removed a layer and extracted it again, while the sandbox still has the old folder mounted.
   const layers = await Promise.all(shared.map(async ({ folder, readOnly }) => [folder, readOnly, (await stat(folder)).ino]));
-  return JSON.stringify([job, modulePath, limits.memoryMiB, limits.processes, gpus?.devices, layers]);
+  return JSON.stringify([job, modulePath, limits.memoryMiB, limits.processes, gpus?.devices, process?.environment?.folder, layers]);
 }

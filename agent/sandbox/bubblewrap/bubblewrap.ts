@@ -5,6 +5,7 @@ import { librariesOfNode } from '#runtime/os/node-libraries.ts';
 
 import type { Cgroups } from '../cgroup.ts';
 import { type ConfinedProgram, DEFAULT_MEMORY_MIB, type Sandbox } from '../sandbox.ts';
+import type { HostPerl } from './host-perl.ts';
 import { JOB_USER } from './job-user.ts';
 import { createLauncher } from './launch.ts';
 import { type FilteredArch, singleProcessFilter } from './system-calls.ts';
@@ -56,6 +57,8 @@ function argumentsOf(
 export interface BubblewrapOptions {
   /** Perl's executable, below /usr. Without it there are no process trees. */
   readonly perl?: string | undefined;
+  /** Without it there are no images. */
+  readonly hostPerl?: HostPerl | undefined;
   readonly cgroups?: Cgroups | undefined;
 }
 
@@ -65,7 +68,7 @@ export interface BubblewrapOptions {
  *
  * @param bubblewrap its executable
  */
-export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl, cgroups }: BubblewrapOptions = {}): Sandbox {
+export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl, hostPerl, cgroups }: BubblewrapOptions = {}): Sandbox {
   const launch = createLauncher(bubblewrap);
   const filters = { plain: singleProcessFilter(arch), cuda: singleProcessFilter(arch, { loadsCuda: true }) };
   const libraries = librariesOfNode();
@@ -73,6 +76,7 @@ export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl,
   return {
     grade: cgroups === undefined ? 'limited' : 'strong',
     takesPrograms: perl !== undefined,
+    layouts: hostPerl === undefined ? ['prefix'] : ['prefix', 'root'],
     spawn(program) {
       const args = argumentsOf(program, libraries);
       const cgroup = cgroups?.create({ memoryBytes: Math.ceil(program.memoryMiB ?? DEFAULT_MEMORY_MIB) * MIB, tasks: MAX_THREADS });
@@ -87,7 +91,7 @@ export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl,
     exceededMemory: (child) => outOfMemory.has(child),
     async openTree(options) {
       if (perl === undefined) throw new Error('Perl is not installed');
-      return openTree({ launch, arch, perl, cgroups }, options);
+      return openTree({ launch, arch, perl, hostPerl, cgroups }, options);
     },
   };
 }

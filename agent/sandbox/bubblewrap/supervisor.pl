@@ -2,7 +2,7 @@
 # command, relays its output, and kills what the command leaves behind. supervisor-link.ts is the other end of the protocol.
 #
 # It is written in Perl because it needs raw system calls and a cheap fork, and Linux distributions ship Perl but no compiler. It loads no
-# module, so a minimal Perl is enough.
+# module, so a minimal Perl is enough. It must stay so: inside an image, a module would come from the image (host-perl.ts).
 #
 # The command runs as the same user but cannot interfere: process 1 receives no signals from its own namespace, its /proc entries are closed
 # by PR_SET_DUMPABLE, and the seccomp filter refuses to change its resource limits.
@@ -177,7 +177,7 @@ sub set_limit {
 sub other_processes { grep { /^\d+$/ && $_ != 1 } names('/proc') }
 
 sub start {
-  my ($argv, $environment, $file_limit, $errors, @streams) = @_;
+  my ($argv, $environment, $folder, $file_limit, $errors, @streams) = @_;
   my $pid = fork // die "cannot start a process: $!\n";
   return $pid if $pid;
   # A group of its own: the supervisor's group includes processes outside the sandbox.
@@ -186,6 +186,7 @@ sub start {
   call('sigprocmask', $SIG_UNBLOCK, $ONLY_SIGCHLD, 0, 8);
   set_limit('fsize', $file_limit);
   %ENV = @$environment;
+  $ENV{PWD} = $folder if $folder ne '' && chdir $folder;
   exec { $argv->[0] } @$argv;
   syswrite $errors, 0 + $!;
   exit 127;
@@ -200,7 +201,7 @@ sub readable {
 
 sub run {
   my @fields = @_;
-  my ($stdin_path, $stdout_path, $file_limit) = splice @fields, 0, 3;
+  my ($stdin_path, $stdout_path, $file_limit, $folder) = splice @fields, 0, 4;
   my @argv = take_list(\@fields);
   my @environment = take_list(\@fields);
   %own = ();
@@ -213,7 +214,7 @@ sub run {
   pipe $pipes{e}, my $stderr or die "pipe: $!\n";
   pipe my $start_errors, my $start_errors_end or die "pipe: $!\n";
   report('s', '');
-  my $main = start(\@argv, \@environment, $file_limit, $start_errors_end, $stdin, $stdout, $stderr);
+  my $main = start(\@argv, \@environment, $folder, $file_limit, $start_errors_end, $stdin, $stdout, $stderr);
   close $_ for $stdin, $stdout, $stderr, $start_errors_end;
 
   my ($status, $max_resident, $tasks, $is_empty, $is_stopped, $is_trickling) = (undef, 0, 0, 0, 0, 0);

@@ -67,9 +67,9 @@ export function sharedFolderMounts(folders: TreeOptions['sharedFolders'] = []): 
   return mounts.length === 0 ? [] : ['--dir', SHARED_FOLDERS_PATH, ...mounts];
 }
 
-/** GPU drivers identify their devices through /sys. */
-export function gpuMounts({ devices, libraries = [] }: GpuAccess): readonly string[] {
-  const outside = libraries.filter((file) => !isOfSystem(file));
+/** GPU drivers identify their devices through /sys. An image gets all of the driver's libraries, and brings its own NVRTC. */
+export function gpuMounts({ devices, libraries = [] }: GpuAccess, inImage = false): readonly string[] {
+  const outside = libraries.filter((file) => (inImage ? !path.basename(file).startsWith('libnvrtc') : !isOfSystem(file)));
   return [
     ...devices.flatMap((device) => ['--dev-bind', device, device]),
     ...(outside.length === 0 ? [] : ['/run', path.dirname(GPU_LIBRARY_PATH), GPU_LIBRARY_PATH].flatMap((folder) => ['--dir', folder])),

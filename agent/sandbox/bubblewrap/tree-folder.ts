@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
-import { CHECKPOINT_PATH, PROGRAM_PATH, type TreeCommand, type TreeOptions, type WorkFile } from '../process-tree.ts';
+import { CHECKPOINT_PATH, type GENERATED_ETC, PROGRAM_PATH, type TreeCommand, type TreeOptions, type WorkFile } from '../process-tree.ts';
 import { JOB_USER } from './job-user.ts';
 
 /**
@@ -22,7 +22,7 @@ import { JOB_USER } from './job-user.ts';
 const SUPERVISOR = readFileSync(new URL('supervisor.pl', import.meta.url), 'utf8');
 export const SUPERVISOR_PATH = '/corpgrid/in/supervisor.pl';
 
-const ETC: Readonly<Record<string, string>> = {
+const ETC: Readonly<Record<(typeof GENERATED_ETC)[number], string>> = {
   passwd: `root:x:0:0::/:/bin/false\njob:x:${JOB_USER}:${JOB_USER}::/tmp:/bin/sh\n`,
   group: `root:x:0:\njob:x:${JOB_USER}:\n`,
   hosts: '127.0.0.1 localhost job\n::1 localhost\n',

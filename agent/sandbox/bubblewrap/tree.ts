@@ -21,12 +21,14 @@ import {
   type TreeCommand,
   type TreeOptions,
 } from '../process-tree.ts';
+import { imageMounts, prefixMounts } from './environment-view.ts';
+import type { HostPerl } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf } from './launch.ts';
 import { type NetworkPort, receivePort } from './network-port.ts';
 import { encodeMessage, entryFields, listOf, readReports, type Report } from './supervisor-link.ts';
 import { type FilteredArch, processTreeFilter } from './system-calls.ts';
-import { authorityMounts, gpuMounts, sharedFolderMounts, systemPrograms } from './system-view.ts';
+import { authorityMounts, gpuMounts, sharedFolderMounts, systemPrograms, type SystemView } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
 import {
   countTasks,
@@ -63,6 +65,8 @@ export interface TreeTools {
   readonly launch: Launcher;
   readonly arch: FilteredArch;
   readonly perl: string;
+  /** Without it there are no images. */
+  readonly hostPerl: HostPerl | undefined;
   readonly cgroups: Cgroups | undefined;
 }
 
@@ -80,13 +84,14 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
   try {
     const { memoryBytes, tasks, entries, gpus, hasNetwork = false } = options;
     const groups = asNobody ? groupsOf(gpus?.devices ?? []) : [];
-    const args = optionsOf(options, folder, asNobody);
+    const system = systemOf(tools, options);
+    const args = optionsOf(options, system, folder, asNobody);
     const overhead = OVERHEAD_BYTES + entries.length * OVERHEAD_BYTES_PER_ENTRY;
     // One task more than allowed makes the excess visible. The others are bubblewrap and the supervisor.
     cgroup = tools.cgroups?.create({ memoryBytes: memoryBytes + overhead, tasks: tasks + 3 });
     child = tools.launch({
       // Options go through a pipe, because every user of the machine can read a command line.
-      args: ['--args', String(OPTIONS_PIPE), '--', tools.perl, SUPERVISOR_PATH, tools.arch],
+      args: ['--args', String(OPTIONS_PIPE), '--', ...system.perl, SUPERVISOR_PATH, tools.arch],
       filter: processTreeFilter(tools.arch, { hasCgroup: cgroup !== undefined, hasGpus: gpus !== undefined }),
       cgroup,
       extraPipes: 3,
@@ -113,24 +118,37 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
   }
 }
 
+/** The programs and libraries that a sandbox sees, and the command that starts Perl among them. */
+function systemOf(
+  { perl, hostPerl }: TreeTools,
+  { environment, hasNetwork, sharedFolders = [] }: TreeOptions,
+): SystemView & { readonly perl: readonly string[] } {
+  if (environment?.layout === 'root') {
+    if (hostPerl === undefined) throw new Error('this machine cannot run container images');
+    return { first: [...imageMounts(environment.folder, sharedFolders.length > 0), ...hostPerl.options], last: [], perl: hostPerl.argv };
+  }
+  const { first, last } = systemPrograms();
+  const parents = ['/etc', '/etc/ssl', '/var/cache', '/var/lib', '/corpgrid'].flatMap((folder) => ['--dir', folder]);
+  const prefix = environment === undefined ? [] : prefixMounts(environment.folder);
+  return { first: [...parents, ...first, ...(hasNetwork === true ? authorityMounts() : []), ...prefix], last, perl: [perl] };
+}
+
 function optionsOf(
-  { memoryBytes, gpus, hasNetwork, sharedFolders }: TreeOptions,
+  { memoryBytes, gpus, environment, sharedFolders }: TreeOptions,
+  system: SystemView,
   folder: TreeFolder,
   asNobody: boolean,
 ): readonly string[] {
-  const system = systemPrograms();
   return [
     // For a root agent the supervisor starts as root, and gives up these capabilities when it changes its user.
     asNobody
       ? ['--userns-block-fd', String(USERS_PIPE), '--cap-add', 'CAP_SETUID', '--cap-add', 'CAP_SETGID']
       : ['--uid', String(JOB_USER), '--gid', String(JOB_USER)],
     ['--as-pid-1', '--info-fd', String(INFO_PIPE)],
-    ['--dir', '/etc', '--dir', '/etc/ssl', '--dir', '/var/cache', '--dir', '/var/lib'],
     system.first,
-    hasNetwork === true ? authorityMounts() : [],
     ['--proc', '/proc', '--ro-bind', '/proc/sys', '/proc/sys', '--dev', '/dev'],
     ['--perms', '1777', '--size', String(memoryBytes + MIB), '--tmpfs', '/dev/shm'],
-    gpus === undefined ? [] : ['--dir', '/dev/dri', ...gpuMounts(gpus)],
+    gpus === undefined ? [] : ['--dir', '/dev/dri', ...gpuMounts(gpus, environment?.layout === 'root')],
     folder.mounts,
     sharedFolderMounts(sharedFolders),
     system.last,
@@ -254,7 +272,7 @@ function control({ child, supervisor, ended, cgroup, folder, port }: Started, { 
       const end = await new Promise<CommandEnd>((resolve) => {
         current = { command, resolve };
         port?.serve(command.connection);
-        const settings = [files.stdin, files.stdout, command.maxFileBytes];
+        const settings = [files.stdin, files.stdout, command.maxFileBytes, command.cwd ?? ''];
         const own = entryFields(command.entries, (file) => files.sourceOf(file));
         send(['run', ...settings, ...listOf(command.argv), ...listOf(Object.entries(command.env).flat()), ...own]);
       });

@@ -36,7 +36,7 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
     // Node itself closes the lower descriptors.
     const stdio = ['ignore', 'pipe', 'inherit', ...Array.from({ length: 20 }, () => 'ignore' as const), file] as const;
     const { stdout } = spawnSync(process.execPath, ['-e', script], { encoding: 'utf8', stdio: [...stdio] });
-    expect(JSON.parse(stdout)).toEqual({ sandbox: { grade: 'limited', takesPrograms: true } });
+    expect(JSON.parse(stdout)).toEqual({ sandbox: { grade: 'limited', takesPrograms: true, layouts: ['prefix', 'root'] } });
   });
 
   it('is weak if the probe escapes', async () => {

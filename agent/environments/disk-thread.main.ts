@@ -1,0 +1,32 @@
+import { rmSync } from 'node:fs';
+import { parentPort } from 'node:worker_threads';
+
+import { sweepStore, TreeBuilder } from './tree-builder.ts';
+
+/** The worker thread of one installation. disk-thread.ts is the other end. */
+
+const builder = new TreeBuilder();
+const operations = {
+  plan: builder.plan.bind(builder),
+  linkStored: builder.linkStored.bind(builder),
+  verifyStored: builder.verifyStored.bind(builder),
+  unpack: builder.unpack.bind(builder),
+  finish: builder.finish.bind(builder),
+  sweepStore,
+  remove: (folder: string): void => rmSync(folder, { recursive: true, force: true }),
+};
+
+export type Operations = typeof operations;
+/** A cloned error would lose its name and its code. */
+export type Reply = { readonly value: unknown } | { readonly error: Pick<NodeJS.ErrnoException, 'name' | 'message' | 'code'> };
+
+function perform(operation: keyof Operations, args: readonly unknown[]): Reply {
+  try {
+    return { value: Reflect.apply(operations[operation], undefined, args) };
+  } catch (error) {
+    const { name, message, code } = error as NodeJS.ErrnoException;
+    return { error: { name, message, code } };
+  }
+}
+
+parentPort?.on('message', ([operation, args]: Parameters<typeof perform>) => parentPort?.postMessage(perform(operation, args)));

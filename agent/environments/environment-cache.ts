@@ -1,0 +1,239 @@
+import { mkdir, mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
+import path from 'node:path';
+
+import { hasRoom, NoRoomError } from '#agent/bundle/disk-room.ts';
+import type { Environment } from '#agent/drivers/driver.ts';
+import { MAX_REPORTED_ENVIRONMENTS, type Vitals } from '#contract/agent/vitals.ts';
+import { MIB } from '#contract/primitives.ts';
+import { type ArchiveSource, readHead } from '#runtime/environments/archive.ts';
+import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
+import { EnvironmentError } from '#runtime/environments/manifest.ts';
+import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
+
+import { DiskThread } from './disk-thread.ts';
+import { fetchPacks } from './fetch-packs.ts';
+
+/**
+ * The environments on one machine:
+ *
+ *   TENANT/files/SHA256                   the store: each file once
+ *   TENANT/trees/KEY-BYTES-RANDOM/root    an environment, as hard links into the store
+ *
+ * Each tenant has a store of its own, so that naming a hash never yields another tenant's file.
+ *
+ * Only a tree that this process has built is mounted. Any other one, from an earlier run or an interrupted download, just keeps its files in
+ * the store until a new tree has linked and verified them. So nothing needs fsync, a crash leaves nothing to repair, and downloads resume.
+ */
+
+export interface EnvironmentCacheOptions {
+  readonly folder: string;
+  /** Environments that no attempt uses are deleted, least recently used first, when all together would take more. */
+  readonly maxBytes: number;
+  /** Wall clock, ms. */
+  readonly now: () => number;
+}
+
+export interface WantedEnvironment {
+  readonly tenant: string;
+  readonly id: string;
+  readonly archive: ArchiveSource;
+}
+
+/** Runs tasks one at a time, in the order of their arrival. */
+class Lock {
+  #last: Promise<unknown> = Promise.resolve();
+
+  run<T>(task: () => Promise<T>): Promise<T> {
+    const result = this.#last.then(task);
+    this.#last = result.catch(() => undefined);
+    return result;
+  }
+}
+
+interface Store {
+  /** The tenant's folder. */
+  readonly folder: string;
+  /** One installation at a time, so that no file is downloaded twice. */
+  readonly installing: Lock;
+  fileBytes: number;
+  /** What the running download will add. */
+  reservedBytes: number;
+  /** False if `fileBytes` must be measured again. */
+  isExact: boolean;
+}
+
+interface Tree {
+  readonly key: string;
+  readonly store: Store;
+  readonly folder: string;
+  /** The disk space that it takes besides its files. */
+  readonly ownBytes: number;
+  usedAt: number;
+  /** Null unless it may be mounted. */
+  environment: Environment | null;
+}
+
+const TREE_NAME = /^([0-9a-f]{32})-(\d+)-/;
+const FIX = 'give the agent more with --environments-disk, or use a smaller environment';
+
+const filesOf = ({ folder }: Store): string => path.join(folder, 'files');
+const treesOf = ({ folder }: Store): string => path.join(folder, 'trees');
+const partialOf = ({ folder }: Tree): string => path.join(folder, 'partial');
+const mib = (bytes: number): string => `${Math.ceil(bytes / MIB)} MiB`;
+
+export class EnvironmentCache {
+  readonly #options: EnvironmentCacheOptions;
+  readonly #stores = new Map<string, Store>();
+  readonly #trees = new Set<Tree>();
+  /** By key: the number of attempts that use the environment or wait for it. */
+  readonly #users = new Map<string, number>();
+  /** Held while stored files are linked or deleted, and while space is reserved. Never during a download. */
+  readonly #space = new Lock();
+
+  constructor(options: EnvironmentCacheOptions) {
+    this.#options = options;
+  }
+
+  /** Finds what earlier runs have left. Call it once, before the first use. */
+  async open(): Promise<this> {
+    const namesIn = (folder: string): Promise<string[]> => readdir(folder).catch(() => []);
+    for (const tenant of await namesIn(this.#options.folder)) {
+      const store = this.#storeAt(tenant);
+      for (const name of await namesIn(treesOf(store))) {
+        const [, key, ownBytes] = TREE_NAME.exec(name) ?? [];
+        if (key === undefined) continue;
+        const folder = path.join(treesOf(store), name);
+        const tree = { key, store, folder, ownBytes: Number(ownBytes), usedAt: (await stat(folder)).mtimeMs, environment: null };
+        await rm(partialOf(tree), { recursive: true, force: true });
+        this.#trees.add(tree);
+      }
+    }
+    return this;
+  }
+
+  /** The environments that this machine has in whole or in part, for placement. They are sorted, so the list changes only with its members. */
+  vitals(): Pick<Vitals, 'environments'> {
+    const keys = new Set([...this.#trees].sort((a, b) => b.usedAt - a.usedAt).map(({ key }) => key));
+    return keys.size === 0 ? {} : { environments: [...keys].slice(0, MAX_REPORTED_ENVIRONMENTS).sort() };
+  }
+
+  /**
+   * Calls `use` with the environment, which stays in the cache until that has settled. Concurrent callers share one download; if its caller
+   * is stopped, the next one continues it.
+   *
+   * @throws EnvironmentError, NoRoomError, or what reading the archive throws
+   */
+  async with<T>(wanted: WantedEnvironment, use: (environment: Environment) => Promise<T>): Promise<T> {
+    const key = cacheKeyOf(wanted.tenant, wanted.id);
+    const store = this.#storeAt(cacheKeyOf(wanted.tenant, ''));
+    this.#users.set(key, (this.#users.get(key) ?? 0) + 1);
+    try {
+      const install = async (): Promise<Environment> => (await this.#installed(key)) ?? this.#install(wanted, key, store);
+      return await use((await this.#installed(key)) ?? (await store.installing.run(install)));
+    } finally {
+      const users = (this.#users.get(key) ?? 1) - 1;
+      if (users === 0) this.#users.delete(key);
+      else this.#users.set(key, users);
+    }
+  }
+
+  #storeAt(name: string): Store {
+    const folder = path.join(this.#options.folder, name);
+    const store = this.#stores.get(name) ?? { folder, installing: new Lock(), fileBytes: 0, reservedBytes: 0, isExact: false };
+    this.#stores.set(name, store);
+    return store;
+  }
+
+  async #installed(key: string): Promise<Environment | null> {
+    const tree = [...this.#trees].find((each) => each.key === key && each.environment !== null);
+    if (tree === undefined) return null;
+    tree.usedAt = this.#options.now();
+    try {
+      await utimes(tree.folder, new Date(tree.usedAt), new Date(tree.usedAt));
+    } catch {
+      // The machine's owner has deleted it.
+      tree.environment = null;
+      tree.store.isExact = false;
+    }
+    return tree.environment;
+  }
+
+  async #install({ id, archive }: WantedEnvironment, key: string, store: Store): Promise<Environment> {
+    const thread = new DiskThread();
+    let tree: Tree | undefined;
+    try {
+      const head = await readHead(archive);
+      const { description, ownBytes, fileBytes } = await thread.call('plan', head, id);
+      const { maxBytes, now } = this.#options;
+      if (ownBytes + fileBytes > maxBytes) {
+        throw new NoRoomError(`the environment needs ${mib(ownBytes + fileBytes)}, and this machine's cache has ${mib(maxBytes)}: ${FIX}`);
+      }
+      for (const folder of [filesOf(store), treesOf(store)]) await mkdir(folder, { recursive: true, mode: 0o700 });
+      // A new name each time, because an idle sandbox may still have an evicted tree mounted.
+      const folder = await mkdtemp(path.join(treesOf(store), `${key}-${ownBytes}-`));
+      const created: Tree = { key, store, folder, ownBytes, usedAt: now(), environment: null };
+      const place = { store: filesOf(store), root: path.join(folder, 'root'), partial: partialOf(created) };
+      this.#trees.add((tree = created));
+      await mkdir(place.partial);
+      await this.#space.run(async () => {
+        const missingBytes = await thread.call('linkStored', place);
+        for (const earlier of this.#trees) if (earlier.key === key && earlier !== created) await this.#evict(earlier, thread);
+        await this.#makeRoom(missingBytes, thread);
+        store.reservedBytes = missingBytes;
+      });
+      await fetchPacks(archive, head, await thread.call('verifyStored'), (pack, frame) => thread.call('unpack', pack, frame));
+      await thread.call('finish');
+      return (tree.environment = { ...description, folder: place.root });
+    } catch (error) {
+      store.isExact = false;
+      if (tree !== undefined) await this.#abandon(tree, error, thread).catch(() => undefined);
+      throw error instanceof EnvironmentError ? new EnvironmentError(`the environment is invalid: ${error.message}`) : error;
+    } finally {
+      store.fileBytes += store.reservedBytes;
+      store.reservedBytes = 0;
+      await thread.close();
+    }
+  }
+
+  /** The verified files of an interrupted download stay for the next attempt. */
+  #abandon(tree: Tree, error: unknown, thread: DiskThread): Promise<void> {
+    const isFinal = error instanceof EnvironmentError || error instanceof NoRoomError || isOutOfSpace(error);
+    return isFinal ? this.#space.run(() => this.#evict(tree, thread)) : thread.call('remove', partialOf(tree));
+  }
+
+  async #makeRoom(bytes: number, thread: DiskThread): Promise<void> {
+    const { folder, maxBytes } = this.#options;
+    for (const store of this.#stores.values()) if (!store.isExact && store.reservedBytes === 0) await this.#sweep(store, thread);
+    for (;;) {
+      let [used, reserved] = [0, bytes];
+      for (const { ownBytes } of this.#trees) used += ownBytes;
+      for (const { fileBytes, reservedBytes } of this.#stores.values()) [used, reserved] = [used + fileBytes, reserved + reservedBytes];
+      const fitsCache = used + reserved <= maxBytes;
+      const disk = await diskOf(folder);
+      if (fitsCache && hasRoom(reserved, disk)) return;
+      const [oldest] = [...this.#trees].filter(({ key }) => !this.#users.has(key)).sort((a, b) => a.usedAt - b.usedAt);
+      if (oldest !== undefined) await this.#evict(oldest, thread);
+      else if (fitsCache) {
+        const shortage = `it needs ${mib(bytes)}, and only ${mib(disk.free)} are free`;
+        throw new NoRoomError(`this machine has too little disk space for the environment: ${shortage}; free space in ${folder}`);
+      } else {
+        const shortage = `it needs ${mib(bytes)} more, and running jobs use the rest of its ${mib(maxBytes)}`;
+        throw new NoRoomError(`this machine's cache is too full for the environment: ${shortage}; wait for them, ${FIX}`);
+      }
+    }
+  }
+
+  async #evict(tree: Tree, thread: DiskThread): Promise<void> {
+    tree.environment = null;
+    await thread.call('remove', tree.folder);
+    this.#trees.delete(tree);
+    await this.#sweep(tree.store, thread);
+  }
+
+  async #sweep(store: Store, thread: DiskThread): Promise<void> {
+    // The files of a running download are then counted twice, until the next sweep.
+    const isExact = store.reservedBytes === 0;
+    store.fileBytes = await thread.call('sweepStore', filesOf(store));
+    store.isExact = isExact;
+  }
+}

@@ -1,0 +1,58 @@
+import { downloadRange } from '#agent/bundle/fetch-object.ts';
+import type { Transfer } from '#agent/bundle/transfer.ts';
+import type { Body } from '#contract/primitives.ts';
+import type { ArchiveHead, ArchiveSource } from '#runtime/environments/archive.ts';
+
+/** Packs that may wait for the disk while the download goes on. */
+const MAX_QUEUED_PACKS = 4;
+
+/** An object of the grid's store as an archive. */
+export function remoteArchive(body: Body, transfer: Transfer): ArchiveSource {
+  return { size: body.size, read: (start, end, take) => downloadRange(body, { start, end }, transfer, take) };
+}
+
+/** Groups ascending numbers into runs without gaps. */
+function runsOf(numbers: readonly number[]): { first: number; end: number }[] {
+  const runs: { first: number; end: number }[] = [];
+  for (const number of numbers) {
+    const last = runs.at(-1);
+    if (last?.end === number) last.end += 1;
+    else runs.push({ first: number, end: number + 1 });
+  }
+  return runs;
+}
+
+/**
+ * Reads these packs, neighbours with one request, and passes each to `unpack` in order. No call of `unpack` is in progress when it settles.
+ */
+export async function fetchPacks(
+  source: ArchiveSource,
+  { packOffsets }: ArchiveHead,
+  packs: readonly number[],
+  unpack: (pack: number, frame: Uint8Array) => Promise<void>,
+): Promise<void> {
+  const offsetOf = (pack: number): number => packOffsets[pack] ?? source.size;
+  const queued: Promise<void>[] = [];
+  try {
+    for (const { first, end } of runsOf(packs)) {
+      const frameOf = (pack: number): Uint8Array => new Uint8Array(offsetOf(pack + 1) - offsetOf(pack));
+      let [pack, frame, filled] = [first, frameOf(first), 0];
+      await source.read(offsetOf(first), offsetOf(end), async (chunk) => {
+        for (let at = 0; at < chunk.length;) {
+          const part = chunk.subarray(at, at + frame.length - filled);
+          frame.set(part, filled);
+          at += part.length;
+          if ((filled += part.length) < frame.length) continue;
+          const unpacked = unpack(pack, frame);
+          // Its failure is reported when its turn comes.
+          unpacked.catch(() => undefined);
+          [pack, frame, filled] = [pack + 1, frameOf(pack + 1), 0];
+          if (queued.push(unpacked) > MAX_QUEUED_PACKS) await queued.shift();
+        }
+      });
+    }
+    for (const unpacked of queued) await unpacked;
+  } finally {
+    await Promise.allSettled(queued);
+  }
+}
