@@ -46,6 +46,20 @@ const TOOLS: readonly Tool[] = [
     without: 'a real cgroup, in a virtual machine with the kernel that CORPGRID_TEST_GUEST names (docs/testing.md)',
     files: ['tests/integration/cgroup-guest.slow.test.ts'],
   },
+  {
+    name: 'umoci',
+    command: 'umoci',
+    args: ['--version'],
+    without: 'flattened images against those that umoci unpacks',
+    files: ['tests/unit/runtime/environments/umoci.slow.test.ts'],
+  },
+  {
+    name: 'busybox',
+    command: '/bin/sh',
+    args: ['-c', 'gcc --version && /bin/busybox true && ! ldd /bin/busybox'],
+    without: 'jobs in a container image, which is made of a static BusyBox',
+    files: ['tests/unit/agent/drivers/process/environments.slow.test.ts', 'tests/integration/built-environments.slow.test.ts'],
+  },
   { name: 'script', command: 'script', args: ['--version'], without: 'Ctrl-C in a real terminal (tests/integration)' },
   {
     name: 'redis-server',

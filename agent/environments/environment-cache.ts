@@ -147,15 +147,20 @@ export class EnvironmentCache {
   async #installed(key: string): Promise<Environment | null> {
     const tree = [...this.#trees].find((each) => each.key === key && each.environment !== null);
     if (tree === undefined) return null;
-    tree.usedAt = this.#options.now();
     try {
-      await utimes(tree.folder, new Date(tree.usedAt), new Date(tree.usedAt));
+      await this.#touch(tree);
     } catch {
       // The machine's owner has deleted it.
       tree.environment = null;
       tree.store.isExact = false;
     }
     return tree.environment;
+  }
+
+  /** The folder's time keeps the order of eviction across restarts. */
+  #touch(tree: Tree): Promise<void> {
+    tree.usedAt = this.#options.now();
+    return utimes(tree.folder, new Date(tree.usedAt), new Date(tree.usedAt));
   }
 
   async #install({ id, archive }: WantedEnvironment, key: string, store: Store): Promise<Environment> {
@@ -183,6 +188,7 @@ export class EnvironmentCache {
       });
       await fetchPacks(archive, head, await thread.call('verifyStored'), (pack, frame) => thread.call('unpack', pack, frame));
       await thread.call('finish');
+      await this.#touch(tree);
       return (tree.environment = { ...description, folder: place.root });
     } catch (error) {
       store.isExact = false;

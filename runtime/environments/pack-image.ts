@@ -16,6 +16,7 @@ import { type ArchiveTarget, type PackedEnvironment, writeArchive } from './writ
 const BOMB_BYTES = 1024 ** 3;
 const BOMB_RATIO = 100;
 
+const BLOCK_BYTES = 512;
 const FILE_TYPES: ReadonlySet<string> = new Set(['File', 'OldFile', 'ContiguousFile']);
 
 export interface ImageToPack extends ArchiveTarget {
@@ -66,7 +67,8 @@ class Flattener {
   async addLayer(archive: AsyncIterable<Buffer>): Promise<void> {
     this.tree.startLayer();
     const parser = new Parser({ strict: true, brotli: false, zstd: false });
-    let [hasEnded, size, start] = [false, 0, Buffer.alloc(0)];
+    let [hasStarted, hasEnded] = [false, false];
+    let rest: Buffer = Buffer.alloc(0);
     parser.on('entry', (entry: ReadEntry) => this.#add(entry));
     parser.on('eof', () => void (hasEnded = true));
     parser.on('ignoredEntry', ({ path }: ReadEntry) => {
@@ -76,18 +78,23 @@ class Flattener {
       if (/^\d+ GNU\.sparse\./m.test(text)) throw new EnvironmentError('it contains a sparse file');
     });
     for await (const chunk of archive) {
-      if (start.length < 4) start = Buffer.concat([start, chunk.subarray(0, 4)]);
-      // The parser would decompress it by itself, without a bound.
-      if (compressionOf(start) !== null) throw new Error('compressed twice');
-      size += chunk.length;
       this.#checkSize((this.#expandedBytes += chunk.length));
-      if (!hasEnded) parser.write(chunk);
+      if (hasEnded) continue;
+      // The parser gets whole blocks, so that `remain` below does not depend on how the data was split.
+      const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
+      const blocks = bytes.subarray(0, bytes.length - (bytes.length % BLOCK_BYTES));
+      rest = bytes.subarray(blocks.length);
+      if (blocks.length === 0) continue;
+      // The parser would decompress it by itself, without a bound.
+      if (!hasStarted && compressionOf(blocks) !== null) throw new Error('compressed twice');
+      hasStarted = true;
+      parser.write(blocks);
     }
     if (hasEnded) return;
     // Some tools write neither the end mark nor the padding of the last file.
     const { remain = 0 } = this.#unfinished ?? {};
-    if (remain > size % 512 || (remain === 0 && size % 512 !== 0)) throw new Error('cut off');
-    if (remain > 0) parser.write(Buffer.alloc(512 - (size % 512)));
+    if (remain > rest.length || (remain === 0 && rest.length > 0)) throw new Error('cut off');
+    if (remain > 0) parser.write(Buffer.concat([rest], BLOCK_BYTES));
   }
 
   contentsOf(sha256: string, size: number): AsyncIterable<Uint8Array> {

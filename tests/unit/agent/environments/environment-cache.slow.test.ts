@@ -1,0 +1,206 @@
+import { randomBytes } from 'node:crypto';
+import { globSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { describe, expect, it, onTestFinished } from 'vitest';
+
+import { failureOf } from '#agent/attempt/attempt-failure.ts';
+import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
+import { remoteArchive } from '#agent/environments/fetch-packs.ts';
+import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
+import { MIB } from '#contract/primitives.ts';
+import { type ArchiveSource, PACK_BYTES } from '#runtime/environments/archive.ts';
+import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
+import { realHost } from '#runtime/host.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { describeTree, fileEntry, forgedArchive, packFiles, PREFIX, type TreeFiles } from '#tests/support/environments.ts';
+import { serveFile } from '#tests/support/file-server.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+type Archive = ArchiveSource & { readonly id: string };
+
+async function sceneOf(maxBytes = 100 * MIB) {
+  const parent = await temporaryFolder('environments');
+  const folder = path.join(parent, 'cache');
+  let now = 1e12;
+  const open = (): Promise<EnvironmentCache> => new EnvironmentCache({ folder, maxBytes, now: () => (now += 1000) }).open();
+  let cache = await open();
+  const use = <T>(archive: Archive, then: (root: string) => T | Promise<T>, tenant = 'a'): Promise<T> =>
+    cache.with({ tenant, id: archive.id, archive }, async (environment) => then(environment.folder));
+  return {
+    folder,
+    use,
+    pack: (files: TreeFiles) => packFiles(parent, files),
+    treeOf: (archive: Archive, tenant?: string) => use(archive, (root) => describeTree(root), tenant),
+    restart: async () => void (cache = await open()),
+    cached: () => cache.vitals().environments ?? [],
+    stored: () => globSync('*/files/*', { cwd: folder }).map((name) => path.join(folder, name)),
+  };
+}
+
+/** Fails once `bytes` of the archive have been read. */
+function breaking(archive: Archive, bytes: number): Archive {
+  let left = bytes;
+  const read: Archive['read'] = (start, end, take) =>
+    archive.read(start, end, (chunk) => {
+      if ((left -= chunk.length) < 0) throw new Error('stopped');
+      return take(chunk);
+    });
+  return { ...archive, read };
+}
+
+const packages = (count: number): TreeFiles =>
+  Object.fromEntries(Array.from({ length: count }, (_, n) => [`lib/${10 + n}/data`, randomBytes(MIB)]));
+const keysOf = (...archives: Archive[]): string[] => archives.map(({ id }) => cacheKeyOf('a', id)).sort();
+
+describe('the cache of environments', { timeout: 60_000 }, () => {
+  it('installs the packed tree with fixed modes and times, from one download for all who ask at once', async () => {
+    const scene = await sceneOf();
+    const large = randomBytes(2 * PACK_BYTES + 5);
+    const files = {
+      'bin/tool': '#!',
+      'bin/out': '-> /etc/passwd',
+      'lib/A': large,
+      'lib/a': large,
+      'lib/empty': '',
+      'lib/z': 'z',
+      share: null,
+    };
+    const archive = await scene.pack(files);
+    const trees = await Promise.all(Array.from({ length: 10 }, () => scene.treeOf(archive)));
+    for (const tree of trees) expect(tree).toEqual(describeTree(archive.folder));
+    expect([archive.sent, scene.stored().length, scene.cached()]).toEqual([archive.size, 3, keysOf(archive)]);
+    const stats = await scene.use(archive, (root) =>
+      ['bin', 'bin/tool', 'lib/a', 'lib/empty'].map((name) => statSync(path.join(root, name))),
+    );
+    expect(stats.map(({ mode, mtimeMs }) => [mode & 0o7777, mtimeMs])).toEqual(
+      [0o755, 0o755, 0o644, 0o644].map((mode) => [mode, FILE_TIME * 1000]),
+    );
+  });
+
+  it('stores equal contents twice if only one of the files is executable', async () => {
+    const scene = await sceneOf();
+    const archive = forgedArchive([PREFIX, fileEntry('a', 'x'), { ...fileEntry('b', 'x'), executable: true }], [Buffer.from('x')]);
+    expect(await scene.treeOf(archive)).toEqual({ a: sha256Hex(Buffer.from('x')), b: `${sha256Hex(Buffer.from('x'))} x` });
+  });
+
+  it('downloads only the packs of the files that changed', async () => {
+    const scene = await sceneOf();
+    const files = packages(12);
+    await scene.treeOf(await scene.pack(files));
+    const changed = await scene.pack({ ...files, 'lib/14/added': 'new', 'lib/21/data': 'shorter' });
+    expect(await scene.treeOf(changed)).toEqual(describeTree(changed.folder));
+    expect(changed.sent).toBeLessThan(2 * PACK_BYTES);
+  });
+
+  it('gives no tenant a file of another one for its hash, or an environment for its id', async () => {
+    const scene = await sceneOf();
+    const secret = await scene.pack({ key: 'secret' });
+    await scene.treeOf(secret);
+    const guess = forgedArchive([PREFIX, fileEntry('key', 'secret')], [Buffer.from('guess!')]);
+    expect(guess.id).toBe(secret.id);
+    const error: unknown = await scene.treeOf(guess, 'b').catch((thrown: unknown) => thrown);
+    expect(failureOf(error)).toEqual({
+      reason: 'the environment is invalid: "key": its contents do not match their SHA-256',
+      fault: 'program',
+    });
+    expect([scene.cached(), scene.stored().length, globSync('*/trees/*', { cwd: scene.folder }).length]).toEqual([keysOf(secret), 1, 1]);
+    expect(await scene.treeOf(secret, 'b')).toEqual(describeTree(secret.folder));
+  });
+
+  it('evicts the least recently used environment with its files, and counts shared files once', async () => {
+    const scene = await sceneOf(5.5 * MIB);
+    const shared = packages(3);
+    const [a, b, c] = await Promise.all(['a', 'b', 'c'].map((name) => scene.pack({ ...shared, [name]: randomBytes(MIB) })));
+    for (const archive of [a, b, a]) await scene.treeOf(archive);
+    expect(scene.cached()).toEqual(keysOf(a, b));
+    await scene.restart();
+    await scene.treeOf(c);
+    expect([scene.cached(), scene.stored().length]).toEqual([keysOf(a, c), 5]);
+    await scene.treeOf(await scene.pack(packages(5)), 'b');
+    expect([scene.cached().length, scene.stored().length]).toEqual([1, 5]);
+  });
+
+  it('refuses an environment that does not fit, as a fault of the machine, and evicts none that is in use', async () => {
+    const scene = await sceneOf(3.5 * MIB);
+    const [first, second, large] = await Promise.all([2, 2, 4].map((count) => scene.pack(packages(count))));
+    const failure = (archive: Archive) => scene.treeOf(archive).then(() => null, failureOf);
+    await scene.use(first, async (root) => {
+      expect(await failure(large)).toEqual({
+        reason:
+          "the environment needs 5 MiB, and this machine's cache has 4 MiB: give the agent more with --environments-disk, or use a smaller environment",
+        fault: 'machine',
+      });
+      expect(await failure(second)).toEqual({
+        reason: expect.stringMatching(/too full.*2 MiB more.*running jobs/) as string,
+        fault: 'machine',
+      });
+      expect([describeTree(root), scene.cached()]).toEqual([describeTree(first.folder), keysOf(first)]);
+    });
+    expect([await failure(second), scene.cached()]).toEqual([null, keysOf(second)]);
+  });
+
+  it('continues an interrupted download, for a waiting attempt and after a restart', async () => {
+    const scene = await sceneOf();
+    const archive = await scene.pack(packages(12));
+    await expect(scene.treeOf(breaking(archive, 5 * MIB))).rejects.toThrow('stopped');
+    await scene.restart();
+    const [stopped, waiting] = await Promise.allSettled([scene.treeOf(breaking(archive, 5 * MIB)), scene.treeOf(archive)]);
+    expect([stopped.status, waiting]).toEqual(['rejected', { status: 'fulfilled', value: describeTree(archive.folder) }]);
+    expect(archive.sent).toBeLessThan(archive.size + 2 * PACK_BYTES);
+    expect(globSync('*/trees/*', { cwd: scene.folder })).toHaveLength(1);
+  });
+
+  it('verifies its files after a restart, and downloads only the damaged ones', async () => {
+    const scene = await sceneOf();
+    const archive = await scene.pack(packages(8));
+    const root = await scene.use(archive, (folder) => folder);
+    truncateSync(path.join(root, 'lib/10/data'));
+    writeFileSync(path.join(root, 'lib/11/data'), Buffer.alloc(MIB));
+    writeFileSync(path.join(root, 'added'), '');
+    await scene.restart();
+    archive.sent = 0;
+    expect(await scene.treeOf(archive)).toEqual(describeTree(archive.folder));
+    expect(archive.sent).toBeLessThan(PACK_BYTES + 10_000);
+  });
+
+  it('installs an environment again after the owner has deleted the cache', async () => {
+    const scene = await sceneOf(3.5 * MIB);
+    const archive = await scene.pack(packages(3));
+    await scene.treeOf(archive);
+    rmSync(scene.folder, { recursive: true });
+    expect(await scene.treeOf(archive)).toEqual(describeTree(archive.folder));
+  });
+
+  it('creates more equal files than an inode can have names', async () => {
+    const scene = await sceneOf();
+    const archive = forgedArchive(
+      [PREFIX, ...Array.from({ length: 65_100 }, (_, n) => fileEntry(String(100_000 + n), 'x'))],
+      [Buffer.from('x')],
+    );
+    expect(await scene.use(archive, (root) => readFileSync(path.join(root, '165099'), 'utf8'))).toBe('x');
+  });
+
+  it('reads ranges over HTTP, resumes broken ones, and does not retry a damaged pack', async () => {
+    const scene = await sceneOf();
+    const { bytes, id, folder } = await scene.pack(packages(5));
+    const server = await serveFile(bytes);
+    onTestFinished(() => server.close());
+    const { scheduler } = realHost();
+    const transfer = {
+      gridUrl: server.url,
+      signal: new AbortController().signal,
+      after: (ms: number, run: () => void) => scheduler.after(ms, run),
+      random: () => 0,
+    };
+    const body = { sha256: sha256Hex(bytes), size: bytes.length, get: { method: 'GET' as const, url: '/archive', headers: {} } };
+    const archive = { ...remoteArchive(body, transfer), id };
+    server.cutAfter = 3 * MIB;
+    expect(await scene.treeOf(archive)).toEqual(describeTree(folder));
+    server.cutAfter = undefined;
+    server.file = Buffer.from(bytes).fill(0, MIB, MIB + 8);
+    const before = server.requests.length;
+    await expect(scene.treeOf(archive, 'b')).rejects.toThrow(/"lib\/1.\/data": its contents do not match/);
+    expect(server.requests.length - before).toBe(3);
+  });
+});
