@@ -58,7 +58,7 @@ const TOOLS: readonly Tool[] = [
     command: '/bin/sh',
     args: ['-c', 'gcc --version && /bin/busybox true && ! ldd /bin/busybox'],
     without: 'jobs in a container image, which is made of a static BusyBox',
-    files: ['tests/unit/agent/drivers/process/environments.slow.test.ts', 'tests/integration/built-environments.slow.test.ts'],
+    files: ['tests/unit/agent/drivers/process/environments.slow.test.ts'],
   },
   { name: 'script', command: 'script', args: ['--version'], without: 'Ctrl-C in a real terminal (tests/integration)' },
   {
