@@ -77,7 +77,10 @@ describe('an image', { timeout: 60_000 }, () => {
     expect((await outputOf({ run, process: { environment } }))?.split(/\n+/)).toEqual([
       'job',
       '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
-      ...['/data:', 'shown', '/tmp:', '/work:'],
+      '/data:',
+      'shown',
+      '/tmp:',
+      '/work:',
       'ls: /usr/bin/perl: No such file or directory',
       '3',
       '',
