@@ -1,7 +1,6 @@
 import type { ChildProcess } from 'node:child_process';
-import { constants } from 'node:os';
 
-import type { ConfinedProgram } from '#agent/sandbox/sandbox.ts';
+import { type ConfinedProgram, signalIn } from '#agent/sandbox/sandbox.ts';
 import { lowerSessionPriority } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
@@ -80,12 +79,6 @@ export function runConfined(
       settle({ code: by === null ? code : null, signal: by, how: by ?? `exit code ${code}` }, FROM_OUTSIDE.has(by));
     });
   });
-}
-
-/** Bubblewrap reports the signal that ended its program as the exit code 128 + N. */
-function signalIn(code: number | null): NodeJS.Signals | null {
-  const number = (code ?? 0) - 128;
-  return (Object.entries(constants.signals).find(([, each]) => each === number)?.[0] ?? null) as NodeJS.Signals | null;
 }
 
 /** Keeps the last `limit` bytes of a stream. */

@@ -2,11 +2,13 @@ import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 
 import { checkAdapter } from '#contract/gguf/gguf-adapter.ts';
 import { BadGguf, type ByteSource } from '#contract/gguf/gguf-bytes.ts';
-import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
+import { type GgufFrame, readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { type GgufHeader, parseGgufHeader } from '#contract/gguf/gguf-header.ts';
 import { checkProjector } from '#contract/gguf/gguf-projector.ts';
 import { type ModelPurpose, purposeOf } from '#contract/gguf/gguf-purpose.ts';
 import { type GgufTokens, readGgufTokens } from '#contract/gguf/gguf-tokens.ts';
+import { layoutOf } from '#contract/gguf/model-layout.ts';
+import type { SliceFacts } from '#contract/gguf/slice-memory.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**
@@ -26,6 +28,22 @@ export function readModelPurpose(path: string): ModelPurpose {
 /** @throws GridError MODEL_FAILED as `readGgufHeader` does */
 export function readModelTokens(path: string): GgufTokens {
   return readFrom(path, readGgufTokens);
+}
+
+/** @throws GridError MODEL_FAILED as `readGgufHeader` does */
+export function readModelFrame(path: string): GgufFrame {
+  return readFrom(path, readGgufFrame);
+}
+
+/** Reads the sizes of a slice, which may have no vocabulary. @throws GridError MODEL_FAILED as `readGgufHeader` does */
+export function readSliceFacts(path: string): SliceFacts {
+  return readFrom(path, (source) => {
+    const frame = readGgufFrame(source);
+    const layout = layoutOf(frame);
+    if (layout === null) throw new BadGguf('metadata', 'it does not describe its layers');
+    const tokens = frame.entries.get('tokenizer.ggml.tokens');
+    return { weightBytes: frame.weightBytes, vocabularySize: typeof tokens === 'object' ? tokens.length : 1, layout };
+  });
 }
 
 /**

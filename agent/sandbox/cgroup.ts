@@ -16,6 +16,7 @@ const REMOVE_TRIES = 200;
 const REMOVE_EVERY_MS = 25;
 
 export interface CgroupLimits {
+  readonly hasNormalPriority?: boolean;
   readonly memoryBytes: number;
   readonly tasks: number;
 }
@@ -99,7 +100,7 @@ function moveToLeaf(folder: string): void {
 
 let created = 0;
 
-function createCgroup(parent: string, { memoryBytes, tasks }: CgroupLimits): Cgroup {
+function createCgroup(parent: string, { memoryBytes, tasks, hasNormalPriority }: CgroupLimits): Cgroup {
   const folder = path.join(parent, `job-${process.pid}-${(created += 1)}`);
   const fileOf = (name: string): string => path.join(folder, name);
   const count = (name: string, key: string): number =>
@@ -109,7 +110,7 @@ function createCgroup(parent: string, { memoryBytes, tasks }: CgroupLimits): Cgr
     const required = { 'memory.max': memoryBytes, 'memory.oom.group': 1, 'pids.max': tasks };
     for (const [name, value] of Object.entries(required)) writeFileSync(fileOf(name), String(value));
     // These exist only with swap accounting and with the cpu controller.
-    const optional = { 'memory.swap.max': 0, 'cpu.weight': CPU_WEIGHT };
+    const optional = { 'memory.swap.max': 0, ...(hasNormalPriority !== true && { 'cpu.weight': CPU_WEIGHT }) };
     for (const [name, value] of Object.entries(optional)) if (existsSync(fileOf(name))) writeFileSync(fileOf(name), String(value));
   } catch (error) {
     tryRemove(folder);

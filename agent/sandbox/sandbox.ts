@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process';
+import { constants } from 'node:os';
 
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
@@ -25,6 +26,8 @@ export interface ConfinedProgram {
   readonly gpus?: GpuAccess;
   /** It loads NVIDIA's CUDA driver, which does not start without shared memory, a local socket and the right to name its threads. */
   readonly loadsCuda?: boolean;
+  /** Runs it at normal instead of low priority. An AppContainer ignores this. */
+  readonly hasNormalPriority?: boolean;
 }
 
 /**
@@ -50,15 +53,21 @@ export interface Sandbox {
   openTree(options: TreeOptions): Promise<ProcessTree>;
 }
 
+/** Bubblewrap reports the signal that ended its program as the exit code 128 + N. */
+export function signalIn(code: number | null): NodeJS.Signals | null {
+  const number = (code ?? 0) - 128;
+  return (Object.entries(constants.signals).find(([, each]) => each === number)?.[0] ?? null) as NodeJS.Signals | null;
+}
+
 /** No isolation by the operating system. */
 export const bareProcess: Sandbox = {
   grade: 'weak',
   takesPrograms: false,
-  spawn({ file, args, cwd, gpus }) {
+  spawn({ file, args, cwd, gpus, hasNormalPriority }) {
     // A process group of its own: Ctrl-C is for the agent, which ends its attempts in its own order.
     const detached = process.platform !== 'win32';
     const child = spawn(file, args, { env: { ...gpus?.environment }, cwd, stdio: ['pipe', 'pipe', 'pipe'], detached, windowsHide: true });
-    lowerPriority(child.pid);
+    if (hasNormalPriority !== true) lowerPriority(child.pid);
     return child;
   },
   refused: () => false,

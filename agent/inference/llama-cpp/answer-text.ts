@@ -6,7 +6,7 @@ import { continuesText } from '../chat/model-chat.ts';
 import { OutputReader } from '../chat/output-reader.ts';
 import { plainText, type ShownText, thoughtfulText } from '../shown-text.ts';
 import type { Place } from '../thoughts.ts';
-import type { LoadedModel } from './engine.ts';
+import type { LoadedModel } from './loaded-model.ts';
 import { readOverlong } from './overlong.ts';
 import { nativeFor } from './prompt.ts';
 import { createTextDecoder, REPLACEMENT } from './text-decoder.ts';

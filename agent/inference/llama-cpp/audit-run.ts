@@ -1,4 +1,4 @@
-import type { ControlledEvaluateInputItem, LlamaContextSequence, Token } from 'node-llama-cpp';
+import type { Token } from 'node-llama-cpp';
 
 import { type GenerationRequest, positionSeed, type SamplingOptions } from '#contract/inference/generation.ts';
 import { textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
@@ -9,14 +9,15 @@ import { PenaltyHistory } from '../penalty-history.ts';
 import { type Distribution, isPenalised } from '../token-sampler.ts';
 import { wholeText } from './answer-text.ts';
 import { type AuditTask, createReplay, type ReplayOptions } from './audit-replay.ts';
-import type { LoadedModel } from './engine.ts';
+import type { LoadedModel } from './loaded-model.ts';
 import { Failure } from './failure.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import { prefill } from './prefill.ts';
 import type { PromptTokens } from './prompt.ts';
-import type { Turns } from './rounds.ts';
+import { ALIKE, type Turns } from './rounds.ts';
+import type { Row, Sequence } from './sequence.ts';
 import type { SequencePool } from './sequence-pool.ts';
-import { repetitionOptions, samplerOptions } from './token-source.ts';
+import { distributionSettings, samplerSettings } from './token-source.ts';
 
 export interface AuditOptions extends ReplayOptions {
   readonly pool: SequencePool;
@@ -31,11 +32,6 @@ export interface AuditOptions extends ReplayOptions {
 
 /** The maximum total size of the distributions in memory. Each has one entry per token of the vocabulary. */
 const ENTRIES_AT_ONCE = 4_000_000;
-/**
- * The largest batch whose rows are computed exactly as each would be alone. From 64 rows on, llama.cpp sums attention differently
- * (`ggml_compute_forward_flash_attn_ext_tiled`), and the logits of an 8-bit model differ by up to 0.15.
- */
-const ALIKE = 63;
 
 /** The number of distributions that may be requested in one batch. */
 export function distributionsAtOnce(loaded: LoadedModel): number {
@@ -74,11 +70,10 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
     await prefill(sequence, before, options);
     for (const piece of piecesOf(beside, read, distributionsAtOnce(loaded))) {
       if (cancelled.aborted) break;
-      const start = sequence.nextTokenIndex;
+      const start = sequence.length;
       const drawn = await draws(sequence, piece, sampler, options);
       const doubtful = drawn.flatMap((token, n) => (token !== null && replay.expects(piece.from + n, token) ? [] : [n]));
-      const end = sequence.nextTokenIndex;
-      if (doubtful.length > 0 && end > start) await sequence.eraseContextTokenRanges([{ start, end }]);
+      if (doubtful.length > 0 && sequence.length > start) await sequence.truncate(start);
       const raw = await distributions(sequence, piece, { ...sampler, places: doubtful }, options);
       const gaps = drawn.map((token, n) => replay.gap(token, raw.get(n)));
       values({ from: piece.from, gaps, ...(piece.from === 0 ? digestsOf(task, { tokens: prompt, place }, loaded) : {}) });
@@ -155,39 +150,38 @@ function samplerOf({ request: { sampling }, tokens }: AuditTask, prompt: readonl
 
 /** The token that the engine's sampler draws at each position of a piece, or null where the draw cannot be reproduced. */
 async function draws(
-  sequence: LlamaContextSequence,
+  sequence: Sequence,
   { tokens, unread, from }: Piece,
   { sampling, historyAt }: Sampler,
-  { loaded, rounds }: AuditOptions,
+  { rounds }: AuditOptions,
 ): Promise<(number | null)[]> {
   const read = tokens.slice(unread);
   if (sampling.temperature > 0 && (sampling.logprobs !== undefined || sampling.seedPerPosition !== true)) return read.map(() => null);
-  const rows = read.map((token, n): ControlledEvaluateInputItem => {
+  const rows = read.map((token, n): Row => {
     const seed = positionSeed(sampling.seed, from + n);
-    const options = samplerOptions({ model: loaded.model, sampling: { ...sampling, seed }, history: historyAt(from + n) });
-    return [token, { generateNext: { token: true, options } }];
+    return { token, read: { result: 'token', sampler: samplerSettings({ ...sampling, seed }, historyAt(from + n)) } };
   });
-  const results = await rounds.take(tokens.length, () => sequence.controlledEvaluate([...tokens.slice(0, unread), ...rows]), true);
-  return rows.map((_, n) => results[unread + n]?.next.token ?? null);
+  const unneeded = tokens.slice(0, unread).map((token) => ({ token }));
+  const results = await rounds.take(tokens.length, () => sequence.predict([...unneeded, ...rows]), true);
+  return rows.map((_, n) => results[unread + n]?.token ?? null);
 }
 
 /** Computes a piece and returns the full distributions at the given positions. */
 async function distributions(
-  sequence: LlamaContextSequence,
+  sequence: Sequence,
   { tokens, unread, from }: Piece,
   { sampling, historyAt, places }: Sampler & { readonly places: readonly number[] },
   { rounds }: AuditOptions,
 ): Promise<ReadonlyMap<number, Distribution>> {
   if (places.length === 0) return new Map();
-  const rows = tokens.map((token, n): ControlledEvaluateInputItem => {
-    if (!places.includes(n - unread)) return token;
-    const options = { temperature: 1, topK: 0, topP: 1, minP: 0, ...repetitionOptions(sampling, historyAt(from + n - unread)) };
-    return [token, { generateNext: { probabilities: true, options } }];
+  const rows = tokens.map((token, n): Row => {
+    if (!places.includes(n - unread)) return { token };
+    return { token, read: { result: 'distribution', sampler: distributionSettings(sampling, historyAt(from + n - unread)) } };
   });
-  const results = await rounds.take(rows.length, () => sequence.controlledEvaluate(rows), true);
+  const results = await rounds.take(rows.length, () => sequence.predict(rows), true);
   return new Map(
     places.map((place) => {
-      const raw = results[unread + place]?.next.probabilities;
+      const raw = results[unread + place]?.distribution;
       if (raw === undefined) throw new Error('the engine left a token out');
       return [place, raw];
     }),

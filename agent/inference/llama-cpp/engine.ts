@@ -6,58 +6,31 @@ import {
   type LlamaContext,
   LlamaLogLevel,
   LlamaLogLevelGreaterThan,
-  type LlamaEmbeddingContext,
-  type LlamaModel,
-  type LlamaRankingContext,
   readGgufFileInfo,
-  type Token,
 } from 'node-llama-cpp';
 
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
-import { traitWords } from '#contract/inference/model-settings.ts';
-import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
-import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { sha256 } from '#runtime/identity/digest.ts';
 
 import { readModelPurpose } from '../gguf-header.ts';
 import type { LoadOptions } from '../host-protocol.ts';
 import { createBatchOrder, queuedSequenceIds, type RowOrder } from './batch-order.ts';
 import type { Evaluating } from './evaluating.ts';
 import { findGpuPackages } from './gpu-packages.ts';
-import { createGrammars, type GrammarState } from './grammar.ts';
+import { createGrammars } from './grammar.ts';
+import { librarySequence } from './library-sequence.ts';
+import { type LoadedModel, modelTextOf } from './loaded-model.ts';
 import { createNumberContexts, type Taken, takenBy } from './number-contexts.ts';
-import { type ChatTemplate, createChatTemplate } from './prompt.ts';
-import { bytesOfPiece } from './token-bytes.ts';
-import { Tokenizer } from './tokenizer.ts';
+import { BATCH_SIZE, Rounds } from './rounds.ts';
 import { warmUp } from './warm-up.ts';
 
-/** The number of rows in one batch. Smaller batches react to a cancellation sooner, and larger ones read prompts faster. */
-const BATCH_SIZE = 512;
 /** The minimal text context of a model that generates no text. */
 const UNUSED = { contextSize: 64, sequences: 1 };
 
 const CACHE_TYPES: Readonly<Record<KvCacheType, GgmlType>> = { f16: GgmlType.F16, q8_0: GgmlType.Q8_0, q4_0: GgmlType.Q4_0 };
 
-/** A model in memory, ready to generate. */
-export interface LoadedModel {
-  readonly model: LlamaModel;
-  readonly purpose: ModelPurpose;
-  readonly context: LlamaContext;
-  readonly rows: RowOrder;
-  readonly template: ChatTemplate;
-  readonly tokenizer: Tokenizer;
-  /** Compiles a GBNF grammar. @throws Error if it is invalid */
-  readonly grammar: (text: string) => GrammarState;
-  /** The bytes of one token. For an unknown kind of vocabulary, a partial character becomes U+FFFD. */
-  readonly bytesOf: (token: Token) => Uint8Array;
-  /** The embedding context, created on first use. */
-  embedder(): Promise<LlamaEmbeddingContext>;
-  /** The reranking context, created on first use. @throws Error if the model is not a reranker */
-  ranker(): Promise<LlamaRankingContext>;
-  readonly options: LoadOptions;
-  /** The engine's description and the hash of the chat template. Both are signed in each completion's receipt. */
-  readonly origin: { readonly engine: string; readonly template: string };
+/** A whole model in this process. */
+export interface WholeModel extends LoadedModel {
   /** The bytes that the model and its contexts take, in GPU memory or else in main memory. */
   readonly memoryBytes: number;
   dispose(): Promise<void>;
@@ -77,7 +50,7 @@ export interface EngineOptions {
 export interface Engine {
   /** Estimates a model's memory in bytes, by a dry run of the engine's allocations. */
   estimate(options: LoadOptions): Promise<number>;
-  load(options: LoadOptions): Promise<LoadedModel>;
+  load(options: LoadOptions): Promise<WholeModel>;
   /** Sets the number of CPU threads for all later batches. */
   useThreads(threads: number): void;
   dispose(): Promise<void>;
@@ -105,14 +78,14 @@ async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
   return bytesOf([own, { ram: cache.cpuRam, vram: cache.gpuVram }], options);
 }
 
-async function load(llama: Llama, given: LoadOptions, { evaluating, grown, onLoadProgress }: EngineOptions): Promise<LoadedModel> {
+async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown, onLoadProgress }: EngineOptions): Promise<WholeModel> {
   const { adapter, offload, kvCache = 'f16' } = given;
   const purpose = readModelPurpose(given.modelPath);
   // The ledger has reserved GPU memory for these layers. Metal may get only a part of main memory, so there the library chooses.
   const layers = given.gpu === 'cuda' || given.gpu === 'vulkan' ? { gpuLayers: offload?.gpuLayers ?? ('max' as const) } : {};
   const model = await llama.loadModel({ modelPath: given.modelPath, checkTensors: true, onLoadProgress, ...layers });
   try {
-    const template = createChatTemplate(model);
+    const text = modelTextOf(llama, model, { ...given, gpu: llama.gpu });
     // Embedding and reranking models have a fixed position table, and the engine would read past its end.
     const options =
       purpose === 'text' ? given : { ...given, contextSize: Math.min(given.contextSize, model.trainContextSize ?? given.contextSize) };
@@ -150,28 +123,16 @@ async function load(llama: Llama, given: LoadOptions, { evaluating, grown, onLoa
       await context.dispose();
       await model.dispose();
     };
-    const encoder = new TextEncoder();
-    const vocabulary = model.fileInfo.metadata.tokenizer?.ggml;
+    const rounds = new Rounds({ host, evaluating, size: context.batchSize, sequences: options.sequences, order: rows });
     return {
-      model,
+      ...text,
       purpose,
-      context,
-      rows,
-      template,
-      tokenizer: new Tokenizer(model),
       options,
-      origin: {
-        engine: [
-          `llama.cpp ${llama.llamaCppRelease.release} ${process.platform}-${process.arch}`,
-          ...traitWords({ kvCache, isOffloaded: offload !== undefined, hasNewAttention: !model.flashAttentionSupported }),
-          llama.gpu === false ? 'cpu' : llama.gpu,
-        ].join(' '),
-        template: textDigestOf(model.fileInfo.metadata.tokenizer?.chat_template ?? '', sha256),
-      },
+      openSequence: () => librarySequence(context.getSequence()),
+      turnsOf: ({ canWait }) => (canWait ? rounds.later : rounds),
       embedder: () => numbers.embedder(),
       ranker: () => numbers.ranker(),
       grammar: createGrammars(llama, model),
-      bytesOf: (token) => bytesOfPiece(vocabulary?.tokens[token] ?? '', vocabulary?.model) ?? encoder.encode(model.detokenize([token])),
       get memoryBytes() {
         return memoryBytes();
       },

@@ -1,4 +1,4 @@
-import type { LlamaContextSequence, Token } from 'node-llama-cpp';
+import type { Token } from 'node-llama-cpp';
 
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 
@@ -7,8 +7,8 @@ import { PenaltyHistory } from '../penalty-history.ts';
 import type { Place } from '../thoughts.ts';
 import type { TokenBatcher } from '../token-batcher.ts';
 import { createAnswerText } from './answer-text.ts';
-import type { LoadedModel } from './engine.ts';
-import type { GrammarState } from './grammar.ts';
+import type { LoadedModel } from './loaded-model.ts';
+import type { GrammarState, Sequence } from './sequence.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import { likelihoodOf } from './likelihood.ts';
 import { prefill } from './prefill.ts';
@@ -97,14 +97,13 @@ interface Beginning {
   readonly before: readonly Token[];
 }
 
-async function generate(sequence: LlamaContextSequence, beginning: Beginning, options: RunOptions): Promise<Said> {
-  const { model } = options.loaded;
+async function generate(sequence: Sequence, beginning: Beginning, options: RunOptions): Promise<Said> {
   const { sampling } = options.request;
   const history = new PenaltyHistory(sampling, options.prompt, beginning.before);
   const { grammar } = options;
-  const held = createTokenSource({ model, sequence, sampling, grammar, history });
+  const held = createTokenSource({ sequence, sampling, grammar, history });
   // The grammar does not apply to the reasoning.
-  const free = grammar === undefined ? held : createTokenSource({ model, sequence, sampling, grammar: undefined, history });
+  const free = grammar === undefined ? held : createTokenSource({ sequence, sampling, grammar: undefined, history });
   try {
     return await sample({ held, free }, history, beginning, options);
   } finally {

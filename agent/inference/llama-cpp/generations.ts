@@ -9,15 +9,14 @@ import { Credit } from '../credit.ts';
 import { type ComputeCommand, type FromHost, type GenerateCommand, type GenerationEnd, shortReason } from '../host-protocol.ts';
 import { createTokenBatcher } from '../token-batcher.ts';
 import { biasProblem } from '../token-sampler.ts';
-import type { LoadedModel } from './engine.ts';
+import type { LoadedModel } from './loaded-model.ts';
 import type { Evaluating } from './evaluating.ts';
 import { grammarFor } from './answer-text.ts';
 import { Failure } from './failure.ts';
 import { runGeneration } from './generation-run.ts';
-import type { GrammarState } from './grammar.ts';
+import type { GrammarState } from './sequence.ts';
 import { checkTokens, plainPrompt } from './plain-prompt.ts';
 import { chatPrompt, type PromptRequest, type PromptTokens, type WrittenPrompt } from './prompt.ts';
-import { Rounds } from './rounds.ts';
 import { SequencePool } from './sequence-pool.ts';
 import { runTask } from './task-run.ts';
 
@@ -54,16 +53,13 @@ export class Generations {
   readonly #all = new Map<string, Generation>();
   readonly #waiting: Generation[] = [];
   readonly #pool: SequencePool;
-  readonly #rounds: Rounds;
   #running = 0;
   #onIdle: (() => void) | undefined;
 
   constructor(options: GenerationsOptions) {
     this.#options = options;
-    const { host, evaluating, loaded } = options;
-    const { sequences } = loaded.options;
-    this.#pool = new SequencePool(loaded.context, sequences);
-    this.#rounds = new Rounds({ host, evaluating, size: loaded.context.batchSize, sequences, order: loaded.rows });
+    const { loaded } = options;
+    this.#pool = new SequencePool(() => loaded.openSequence(), loaded.options.sequences);
   }
 
   get running(): number {
@@ -182,13 +178,14 @@ export class Generations {
         promptOf: (asked, room) => this.#prompt(asked, room),
         grammarOf: (request, place) => this.#grammar(request, place),
         cancelled,
-        rounds: this.#rounds,
+        rounds: loaded.turnsOf({ canWait: false, cancelled }),
         evaluating: (work) => evaluating.during(work),
         pause: () => turn(host),
         count: (tokens) => (promptTokens += tokens),
         values: (values) => send({ type: 'values', id, values }),
       });
     } catch (error) {
+      if (cancelled.aborted && error === cancelled.reason) return { outcome: 'cancelled', promptTokens, completionTokens: 0 };
       const code = error instanceof Failure ? error.code : 'ENGINE';
       if (error instanceof Failure) promptTokens = error.promptTokens;
       return { outcome: 'failed', code, reason: shortReason(error), promptTokens, completionTokens: 0 };
@@ -216,7 +213,7 @@ export class Generations {
       promptTokens = prompt.length;
       const grammar = this.#grammar(request, place);
       const pool = this.#pool;
-      const rounds = (request.priority ?? 0) < 0 ? this.#rounds.later : this.#rounds;
+      const rounds = loaded.turnsOf({ canWait: (request.priority ?? 0) < 0, cancelled: cancel.signal });
       const { likelihoods, ...result } = await runGeneration({
         loaded, pool, tenant, prompt, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
       }); // prettier-ignore
@@ -224,6 +221,7 @@ export class Generations {
       return { ...result, promptTokens, proof };
     } catch (error) {
       batcher.flush();
+      if (cancel.signal.aborted && error === cancel.signal.reason) return { outcome: 'cancelled', promptTokens, completionTokens };
       const code = error instanceof Failure ? error.code : 'ENGINE';
       if (error instanceof Failure) promptTokens = error.promptTokens;
       return { outcome: 'failed', code, reason: shortReason(error), promptTokens, completionTokens };

@@ -35,6 +35,15 @@ export function missingLibrary(engine: ModelEngine): string | null {
   return null;
 }
 
+/** The back end's library, and then its build for an older CUDA runtime. */
+export function backEndFiles(engine: 'cuda' | 'vulkan'): string[] {
+  const binary = binaryOf(engine);
+  if (engine === 'vulkan') return [binary];
+  const name = path.basename(path.dirname(binary));
+  const extension = path.join(engineFolder(engine), 'node_modules', '@node-llama-cpp', `${name}-ext`);
+  return [binary, path.join(extension, 'bins', name, 'fallback', path.basename(binary))];
+}
+
 function binaryOf(engine: 'cuda' | 'vulkan'): string {
   const system = process.platform === 'win32' ? 'win' : process.platform;
   const name = `${system}-${process.arch}-${engine}`;

@@ -1,13 +1,14 @@
 import { type Llama, LlamaGrammar, LlamaGrammarEvaluationState, type LlamaModel, type Token } from 'node-llama-cpp';
 
-/** A completion's position in its grammar. */
-export interface GrammarState {
-  /** The state for the engine's sampler, which advances it with each sampled token. */
+import type { GrammarState } from './sequence.ts';
+
+interface LibraryGrammar extends GrammarState {
   readonly state: LlamaGrammarEvaluationState;
-  /** Advances by a token that was chosen elsewhere. @throws Error if the grammar does not allow the token */
-  accept(token: number): void;
-  /** Whether the grammar allows this token next. */
-  allows(token: number): boolean;
+}
+
+/** The state for the library's sampler, which advances it with each sampled token. @param grammar from `createGrammars` */
+export function engineStateOf(grammar: GrammarState): LlamaGrammarEvaluationState {
+  return (grammar as LibraryGrammar).state;
 }
 
 /**
@@ -15,7 +16,7 @@ export interface GrammarState {
  *
  * @throws Error from the compiler if a grammar is invalid
  */
-export function createGrammars(llama: Llama, model: LlamaModel): (text: string) => GrammarState {
+export function createGrammars(llama: Llama, model: LlamaModel): (text: string) => LibraryGrammar {
   const compiled = new Map<string, LlamaGrammar>();
   return (text) => {
     let grammar = compiled.get(text);

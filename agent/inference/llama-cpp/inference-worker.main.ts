@@ -5,7 +5,7 @@ import { expose } from 'comlink';
 import { realHost } from '#runtime/host.ts';
 
 import { type FromHost, type LoadOptions, shortReason, type ToHost } from '../host-protocol.ts';
-import { type Engine, type LoadedModel, startEngine } from './engine.ts';
+import { type Engine, startEngine, type WholeModel } from './engine.ts';
 import { Evaluating } from './evaluating.ts';
 import { Generations } from './generations.ts';
 
@@ -46,7 +46,7 @@ export async function serve({ control, stream }: WorkerPorts): Promise<void> {
   const grown = (memoryBytes: number): void => send({ type: 'grown', memoryBytes });
   const onLoadProgress = (share: number): void => send({ type: 'loadProgress', share: Math.min(share, 1) });
   let engine: Engine | undefined;
-  let loaded: LoadedModel | undefined;
+  let loaded: WholeModel | undefined;
   let generations: Generations | undefined;
 
   // If this thread died during a batch, the process would abort before it could report the error.

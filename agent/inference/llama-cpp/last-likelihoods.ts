@@ -1,8 +1,9 @@
-import type { LlamaContextSequence, Token } from 'node-llama-cpp';
+import type { Token } from 'node-llama-cpp';
 
 import { MAX_LIKELIHOODS } from '#contract/receipts/answer-receipt.ts';
 
 import type { Turns } from './rounds.ts';
+import type { Sequence } from './sequence.ts';
 import { FAR } from './token-deviation.ts';
 
 const LIKELIEST = { temperature: 1, topK: MAX_LIKELIHOODS, topP: 1, minP: 0 };
@@ -24,19 +25,12 @@ export interface LastToken {
  *
  * Undefined for recurrent and hybrid models, which would have to reread everything to erase one token.
  */
-export async function lastLikelihoods(
-  sequence: LlamaContextSequence,
-  { token, at }: LastToken,
-  rounds: Turns,
-): Promise<number[] | undefined> {
-  const { isRecurrent, isHybrid } = sequence.model.fileInsights;
-  if (isRecurrent || isHybrid) return undefined;
-  const end = sequence.nextTokenIndex;
-  if (end > at) await sequence.eraseContextTokenRanges([{ start: at, end }]);
-  if (sequence.nextTokenIndex !== at) return undefined;
-  const wanted = { generateNext: { probabilities: true, options: LIKELIEST } };
-  const [result] = await rounds.take(1, () => sequence.controlledEvaluate([[token, wanted]]));
-  const found = [...(result?.next.probabilities?.values() ?? [])].sort((a, b) => b - a);
+export async function lastLikelihoods(sequence: Sequence, { token, at }: LastToken, rounds: Turns): Promise<number[] | undefined> {
+  if (sequence.isRecurrent) return undefined;
+  if (sequence.length > at) await sequence.truncate(at);
+  if (sequence.length !== at) return undefined;
+  const [result] = await rounds.take(1, () => sequence.predict([{ token, read: { result: 'distribution', sampler: LIKELIEST } }]));
+  const found = [...(result?.distribution?.values() ?? [])].sort((a, b) => b - a);
   return found.map((probability) => Math.min(0, Math.round(Math.log(Math.max(probability, LEAST)) * PRECISION) / PRECISION));
 }
 

@@ -4,6 +4,13 @@ import type { RowOrder } from './batch-order.ts';
 import type { Evaluating } from './evaluating.ts';
 import { RowCosts } from './row-costs.ts';
 
+/** The number of rows in one batch. Smaller batches react to a cancellation sooner, and larger ones read prompts faster. */
+export const BATCH_SIZE = 512;
+/**
+ * The largest batch whose rows are computed exactly as each would be alone. From 64 rows on, llama.cpp sums attention differently
+ * (`ggml_compute_forward_flash_attn_ext_tiled`), and the logits of an 8-bit model differ by up to 0.15.
+ */
+export const ALIKE = 63;
 /** The maximum number of prompt tokens in one piece, which bounds the delay of a cancellation. */
 const LONGEST_PIECE = 256;
 /** Low-priority work joins at least one in this many rounds. */
@@ -32,6 +39,12 @@ interface Turn {
   readonly isFirst: boolean;
   /** Never rejects. */
   readonly begin: () => Promise<void>;
+}
+
+/** Splits a prompt into pieces that fit into a batch beside all streams. Rounding depends on them, so all engines use the same. */
+export function promptPieces<T>(tokens: readonly T[], { size, sequences }: Pick<RoundsOptions, 'size' | 'sequences'>): (readonly T[])[] {
+  const most = Math.max(1, Math.min(LONGEST_PIECE, size - sequences));
+  return Array.from({ length: Math.ceil(tokens.length / most) }, (_, n) => tokens.slice(n * most, (n + 1) * most));
 }
 
 /** The part of `Rounds` that one generation uses. */
@@ -68,11 +81,8 @@ export class Rounds {
     this.#options = options;
   }
 
-  /** Splits a prompt into pieces that fit into a batch beside all streams. */
   piecesOf<T>(tokens: readonly T[]): (readonly T[])[] {
-    const { size, sequences } = this.#options;
-    const most = Math.max(1, Math.min(LONGEST_PIECE, size - sequences));
-    return Array.from({ length: Math.ceil(tokens.length / most) }, (_, n) => tokens.slice(n * most, (n + 1) * most));
+    return promptPieces(tokens, this.#options);
   }
 
   /**

@@ -1,4 +1,6 @@
-import type { LlamaContext, LlamaContextSequence, Token } from 'node-llama-cpp';
+import type { Token } from 'node-llama-cpp';
+
+import type { Sequence } from './sequence.ts';
 
 /** A shorter common prefix is not worth evicting a cached prompt for, because nearly all prompts share their first few tokens. */
 const WORTH_TOKENS = 16;
@@ -6,7 +8,7 @@ const WORTH_TOKENS = 16;
 const CHEAP_TOKENS = 128;
 
 interface Slot {
-  sequence: LlamaContextSequence;
+  sequence: Sequence;
   /** A logical timestamp of the last use. */
   used: number;
 }
@@ -20,7 +22,7 @@ interface Match {
 
 /** A sequence that may already hold a prefix of the prompt. */
 export interface Acquired {
-  readonly sequence: LlamaContextSequence;
+  readonly sequence: Sequence;
   /** The number of cached prompt tokens. The last token is never among them, because its logits are needed. */
   readonly cached: number;
 }
@@ -34,47 +36,43 @@ export interface Acquired {
  * weights. A neighbour of a running sequence is therefore preferred to the least recently used one, if it holds few tokens.
  */
 export class SequencePool {
-  readonly #context: LlamaContext;
+  readonly #open: () => Sequence;
   readonly #idle: Slot[] = [];
   /** The tenant whose prompt each sequence holds. */
-  readonly #tenants = new WeakMap<LlamaContextSequence, string | undefined>();
+  readonly #tenants = new WeakMap<Sequence, string | undefined>();
   /** The sequence ids, which the engine does not expose. It reuses freed ids in order, and otherwise counts up from 0. */
-  readonly #ids = new Map<LlamaContextSequence, number>();
+  readonly #ids = new Map<Sequence, number>();
   readonly #freedIds: number[] = [];
   readonly #sequences: number;
   #clock = 0;
 
-  constructor(context: LlamaContext, sequences: number) {
-    this.#context = context;
+  constructor(open: () => Sequence, sequences: number) {
+    this.#open = open;
     this.#sequences = sequences;
   }
 
   /** @param fresh reuses no cached tokens, because their rounding depends on how they were batched */
   async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean): Promise<Acquired> {
     const { sequence } = this.#choose(fresh ? undefined : this.#bestMatch(prompt, tenant));
-    const isForeign = sequence.nextTokenIndex > 0 && this.#tenants.get(sequence) !== tenant;
+    const isForeign = sequence.length > 0 && this.#tenants.get(sequence) !== tenant;
     this.#tenants.set(sequence, tenant);
     try {
-      if (fresh || isForeign) await sequence.clearHistory();
-      else {
-        const keep = Math.min(commonLength(sequence.contextTokens, prompt), prompt.length - 1);
-        if (keep < sequence.nextTokenIndex) await sequence.eraseContextTokenRanges([{ start: keep, end: sequence.nextTokenIndex }]);
-      }
+      await sequence.keepAtMost(fresh || isForeign ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1));
     } catch (error) {
       await this.discard(sequence);
       throw error;
     }
-    // A model with a sliding window may have erased more tokens than requested.
-    return { sequence, cached: Math.min(sequence.nextTokenIndex, prompt.length - 1) };
+    // A model with a sliding window or recurrent layers may have kept fewer tokens.
+    return { sequence, cached: Math.min(sequence.length, prompt.length - 1) };
   }
 
   /** Returns a sequence to the pool with its cached tokens. */
-  release(sequence: LlamaContextSequence): void {
+  release(sequence: Sequence): void {
     this.#idle.push({ sequence, used: ++this.#clock });
   }
 
   /** Disposes of a sequence after a failure, because its cache may be corrupt. */
-  async discard(sequence: LlamaContextSequence): Promise<void> {
+  async discard(sequence: Sequence): Promise<void> {
     await sequence.dispose();
     this.#freedIds.push(this.#ids.get(sequence) ?? 0);
     this.#ids.delete(sequence);
@@ -83,7 +81,7 @@ export class SequencePool {
   #choose(best: Match | undefined): Slot {
     // A prompt that shares only a prefix with another chat, such as the system message, takes an empty sequence and keeps that chat cached.
     if ((best === undefined || !best.continues) && this.#ids.size < this.#sequences) {
-      const sequence = this.#context.getSequence();
+      const sequence = this.#open();
       this.#ids.set(sequence, this.#freedIds.shift() ?? this.#ids.size);
       return { sequence, used: 0 };
     }
@@ -97,7 +95,7 @@ export class SequencePool {
     let best: { index: number; steps: number; used: number; continues: boolean } | undefined;
     for (const [index, { sequence, used }] of this.#idle.entries()) {
       if (this.#tenants.get(sequence) !== tenant) continue;
-      const held = sequence.contextTokens;
+      const held = sequence.tokens;
       const common = commonLength(held, prompt);
       const steps = Math.floor(common / WORTH_TOKENS);
       if (steps === 0) continue;
@@ -113,7 +111,7 @@ export class SequencePool {
     const running = new Set([...this.#ids].flatMap(([sequence, id]) => (idle.has(sequence) ? [] : [id])));
     const neighbour = this.#idle.findIndex(({ sequence }) => {
       const id = this.#ids.get(sequence) ?? 0;
-      return sequence.nextTokenIndex <= CHEAP_TOKENS && (running.has(id - 1) || running.has(id + 1));
+      return sequence.length <= CHEAP_TOKENS && (running.has(id - 1) || running.has(id + 1));
     });
     return Math.max(0, neighbour);
   }

@@ -5,12 +5,13 @@ import { MAX_TOKENIZED, type ModelTask } from '#contract/inference/generation.ts
 import { type GenerationEnd, shortReason, type TaskValues } from '../host-protocol.ts';
 import { unitVector } from '../unit-vector.ts';
 import { audit, type AuditOptions, distributionsAtOnce } from './audit-run.ts';
-import type { LoadedModel } from './engine.ts';
+import type { LoadedModel } from './loaded-model.ts';
 import { Failure } from './failure.ts';
 import { logprobOf } from './likelihood.ts';
 import { prefill } from './prefill.ts';
 import type { PromptRequest, PromptTokens } from './prompt.ts';
 import type { Turns } from './rounds.ts';
+import { UNFILTERED } from './sequence.ts';
 import type { SequencePool } from './sequence-pool.ts';
 import { runTokenizerTask } from './tokenizer-task.ts';
 
@@ -108,12 +109,12 @@ async function score(task: ScoreTask, options: TaskOptions): Promise<void> {
     const before = [...prompt.slice(last), ...tokens.slice(0, -1)];
     for (let from = 0; from < tokens.length && !cancelled.aborted; from += atOnce) {
       const rows = before.slice(from, from + atOnce);
-      const wanted = { generateNext: { probabilities: true, options: { temperature: 1, topK: 0, topP: 1, minP: 0 } } };
-      const results = await rounds.take(rows.length, () => sequence.controlledEvaluate(rows.map((token) => [token, wanted])), true);
+      const read = { result: 'distribution', sampler: UNFILTERED } as const;
+      const results = await rounds.take(rows.length, () => sequence.predict(rows.map((token) => ({ token, read }))), true);
       const logprobs: number[] = [];
       const gaps: number[] = [];
       for (const [i, result] of results.entries()) {
-        const raw = result?.next.probabilities;
+        const raw = result?.distribution;
         const token = tokens[from + i];
         if (raw === undefined || token === undefined) throw new Error('the engine left a token out');
         const logprob = logprobOf(raw, token);

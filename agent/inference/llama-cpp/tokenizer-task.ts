@@ -2,7 +2,7 @@ import { MAX_TOKENIZED, type TokenizerTask } from '#contract/inference/generatio
 
 import type { TaskValues } from '../host-protocol.ts';
 import { sizeProblem, TOO_MANY_TOKENS } from '../tokenizer-limits.ts';
-import type { LoadedModel } from './engine.ts';
+import type { LoadedModel } from './loaded-model.ts';
 import { Failure } from './failure.ts';
 import { checkTokens } from './plain-prompt.ts';
 

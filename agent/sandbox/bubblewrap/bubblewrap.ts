@@ -79,8 +79,9 @@ export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl,
     layouts: hostPerl === undefined ? ['prefix'] : ['prefix', 'root'],
     spawn(program) {
       const args = argumentsOf(program, libraries);
-      const cgroup = cgroups?.create({ memoryBytes: Math.ceil(program.memoryMiB ?? DEFAULT_MEMORY_MIB) * MIB, tasks: MAX_THREADS });
-      const child = launch({ args, filter: program.loadsCuda === true ? filters.cuda : filters.plain, cgroup });
+      const { memoryMiB = DEFAULT_MEMORY_MIB, hasNormalPriority = false } = program;
+      const cgroup = cgroups?.create({ memoryBytes: Math.ceil(memoryMiB) * MIB, tasks: MAX_THREADS, hasNormalPriority });
+      const child = launch({ args, filter: program.loadsCuda === true ? filters.cuda : filters.plain, cgroup, hasNormalPriority });
       child.once(child.pid === undefined ? 'error' : 'exit', () => {
         if (cgroup?.exceededMemory() === true) outOfMemory.add(child);
         void cgroup?.remove();

@@ -34,6 +34,7 @@ export interface Launch {
   readonly extraPipes?: number;
   /** Adds Node's IPC channel, over which the program can pass a descriptor. */
   readonly hasChannel?: boolean | undefined;
+  readonly hasNormalPriority?: boolean;
 }
 
 /** Starts bubblewrap at low priority as the leader of a new session. */
@@ -43,7 +44,7 @@ export function createLauncher(bubblewrap: string): Launcher {
   const inherited = inheritedDescriptors();
   // Node cannot close a descriptor for a child, only replace it. This one stays open as long as the agent runs.
   const nothing = inherited.length === 0 ? 'ignore' : openSync('/dev/null', 'r');
-  return ({ args, filter, cgroup, extraPipes = 0, hasChannel = false }) => {
+  return ({ args, filter, cgroup, extraPipes = 0, hasChannel = false, hasNormalPriority = false }) => {
     const pipes = FIRST_EXTRA_PIPE + extraPipes;
     const stdio = Array.from({ length: Math.max(hasChannel ? CHANNEL : pipes - 1, ...inherited) + 1 }, (_, n) => {
       if (n < pipes) return 'pipe';
@@ -51,7 +52,7 @@ export function createLauncher(bubblewrap: string): Launcher {
       return inherited.includes(n) ? nothing : 'ignore';
     });
     // The priority is set first, because bubblewrap may start the program before the agent could lower it.
-    const nice = ['nice', '-n', String(constants.priority.PRIORITY_BELOW_NORMAL)];
+    const nice = hasNormalPriority ? [] : ['nice', '-n', String(constants.priority.PRIORITY_BELOW_NORMAL)];
     const command = [...nice, bubblewrap, ...ISOLATION, '--seccomp', String(FILTER), ...args];
     // A program could read bubblewrap's environment in /proc.
     const child = spawn('/bin/sh', ['-c', SCRIPT, 'sh', cgroup?.procsFile ?? '', ...command], { env: {}, cwd: '/', stdio, detached: true });

@@ -53,14 +53,14 @@ export function createSeatbelt({ sandboxExec, library, system }: SeatbeltTools):
   return {
     grade: 'limited',
     takesPrograms: system !== undefined,
-    spawn({ file, args, cwd, reads, writes, memoryMiB = DEFAULT_MEMORY_MIB, gpus }) {
+    spawn({ file, args, cwd, reads, writes, memoryMiB = DEFAULT_MEMORY_MIB, gpus, hasNormalPriority }) {
       const [program = file] = realPaths([file]);
       const readable = [...libraries, ...realPaths([...reads, ...(gpus?.libraries ?? [])])];
       const sandbox = sandboxArguments({ program, reads: readable, writes: realPaths(writes), hasGpus: gpus !== undefined });
       // Node does not start if OpenSSL is refused its configuration file, which Homebrew keeps among private files.
       const env = { OPENSSL_CONF: '/dev/null', ...gpus?.environment };
       const child = spawn(sandboxExec, [...sandbox, program, ...args], { env, cwd, stdio: 'pipe', detached: true });
-      lowerPriority(child.pid);
+      if (hasNormalPriority !== true) lowerPriority(child.pid);
       if (child.pid !== undefined) watch(child, child.pid, memoryMiB * MIB);
       return child;
     },

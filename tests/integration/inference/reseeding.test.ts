@@ -3,7 +3,8 @@ import path from 'node:path';
 import { getLlama, type LlamaContextSequence, LlamaLogLevel, type Token } from 'node-llama-cpp';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
-import { createTokenSource, samplerOptions } from '#agent/inference/llama-cpp/token-source.ts';
+import { libraryOptions, librarySequence } from '#agent/inference/llama-cpp/library-sequence.ts';
+import { createTokenSource, samplerSettings } from '#agent/inference/llama-cpp/token-source.ts';
 import { PenaltyHistory } from '#agent/inference/penalty-history.ts';
 import { positionSeed } from '#contract/inference/generation.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
@@ -22,7 +23,6 @@ it('one engine run with reseeding samples the same tokens as the fallback of one
   const model = await llama.loadModel({ modelPath });
   const sequence = (await model.createContext({ contextSize: 256, threads: 1 })).getSequence();
   const options = {
-    model,
     sampling: sampling({ temperature: 1.5, seed: 7, seedPerPosition: true }),
     grammar: undefined,
     history: new PenaltyHistory(sampling(), PROMPT),
@@ -37,7 +37,7 @@ it('one engine run with reseeding samples the same tokens as the fallback of one
     return tokens;
   };
   const answerOn = async (given: LlamaContextSequence): Promise<Token[]> => {
-    const source = createTokenSource({ ...options, sequence: given });
+    const source = createTokenSource({ ...options, sequence: librarySequence(given) });
     const tokens = await answerBy(async (previous, position) => (await source.next(previous, position))?.token);
     await source.end();
     return tokens;
@@ -49,7 +49,11 @@ it('one engine run with reseeding samples the same tokens as the fallback of one
 
   // By the engine's API alone, on the same sequence: nothing of the reseeding is left on it.
   const expected = await answerBy(async (previous, position) => {
-    const run = sequence.evaluate(previous, { ...samplerOptions(options), yieldEogToken: true, seed: positionSeed(7, position) });
+    const run = sequence.evaluate(previous, {
+      ...libraryOptions(model, samplerSettings(options.sampling, options.history)),
+      yieldEogToken: true,
+      seed: positionSeed(7, position),
+    });
     const { value } = await run.next();
     await run.return();
     return value;

@@ -28,6 +28,8 @@ export interface TinyLlamaOptions {
   readonly seed?: number;
   /** The training context length that the file declares. Default 2048. */
   readonly contextLength?: number;
+  /** Default 2. */
+  readonly layers?: number;
   /** Heads of 32 instead of 16 values, which a quantized KV cache needs. Default false. */
   readonly wideHeads?: boolean;
   /** The text to generate. Its tokens must all be different. The model repeats it unless `ends` is set. */
@@ -124,7 +126,7 @@ function metadata(options: TinyLlamaOptions): [string, GgufValue][] {
     ['general.file_type', u32(0)],
     ['llama.context_length', u32(options.contextLength ?? 2048)],
     ['llama.embedding_length', u32(WIDTH)],
-    ['llama.block_count', u32(LAYERS)],
+    ['llama.block_count', u32(options.layers ?? LAYERS)],
     ['llama.feed_forward_length', u32(HIDDEN)],
     ['llama.attention.head_count', u32(HEADS / merged)],
     ['llama.attention.head_count_kv', u32(KEY_HEADS / merged)],
@@ -156,7 +158,7 @@ export function tinyLlama(options: TinyLlamaOptions = {}): GgufContent {
       { name: 'token_embd.weight', dimensions: [WIDTH, vocabulary], values: input },
       { name: 'output_norm.weight', dimensions: [WIDTH], values: new Float32Array(WIDTH).fill(1) },
       { name: 'output.weight', dimensions: [WIDTH, vocabulary], values: output },
-      ...Array.from({ length: LAYERS }, (_, index) => layer(index, random, loudness)).flat(),
+      ...Array.from({ length: options.layers ?? LAYERS }, (_, index) => layer(index, random, loudness)).flat(),
     ],
   };
 }

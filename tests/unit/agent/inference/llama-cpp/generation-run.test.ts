@@ -1,9 +1,10 @@
-import type { SequenceEvaluateOptions, Token } from 'node-llama-cpp';
+import type { LlamaContextSequence, SequenceEvaluateOptions, Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
 import { Credit } from '#agent/inference/credit.ts';
 import { createAnswerText, type AnswerTextOptions } from '#agent/inference/llama-cpp/answer-text.ts';
 import { runGeneration, type RunOptions } from '#agent/inference/llama-cpp/generation-run.ts';
+import { librarySequence } from '#agent/inference/llama-cpp/library-sequence.ts';
 
 const SAID = '<think>a</think><think>b</think>c';
 const PROMPT = [1 as Token];
@@ -32,7 +33,11 @@ it('a grammar applies only to the text, however often the model reasons before i
       template: { stopTokens: new Set(), stopTexts: [], thoughts: null },
       options: { contextSize: 512 },
     },
-    pool: { acquire: async () => ({ sequence, cached: 0 }), release() {}, discard: async () => {} },
+    pool: {
+      acquire: async () => ({ sequence: librarySequence(sequence as unknown as LlamaContextSequence), cached: 0 }),
+      release() {},
+      discard: async () => {},
+    },
     rounds: {
       piecesBeforeAnswer: (tokens: Token[]) => [tokens],
       take: async (_size: number, run: () => unknown) => run(),
@@ -89,7 +94,11 @@ it('the text has no partial character when the machine is reclaimed in the middl
         template: { stopTokens: new Set(), stopTexts: [], thoughts: null },
         options: { contextSize: 512 },
       },
-      pool: { acquire: async () => ({ sequence, cached: 0 }), release() {}, discard: async () => {} },
+      pool: {
+        acquire: async () => ({ sequence: librarySequence(sequence as unknown as LlamaContextSequence), cached: 0 }),
+        release() {},
+        discard: async () => {},
+      },
       rounds: {
         piecesBeforeAnswer: (tokens: Token[]) => [tokens],
         take: async (_: number, work: () => unknown) => work(),

@@ -1,20 +1,21 @@
-import type { LlamaContext, LlamaContextSequence, Token } from 'node-llama-cpp';
+import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
+import type { Sequence } from '#agent/inference/llama-cpp/sequence.ts';
 import { SequencePool } from '#agent/inference/llama-cpp/sequence-pool.ts';
 
 /** A pool whose sequences have all been used, in this order of their ids, and hold so many tokens each. */
 async function usedPool(order: readonly number[], held: number): Promise<() => Promise<number>> {
-  const made: LlamaContextSequence[] = [];
-  const getSequence = (): LlamaContextSequence => {
-    const sequence = { contextTokens: [], nextTokenIndex: held, clearHistory: async () => {}, eraseContextTokenRanges: async () => {} };
-    made.push(sequence as unknown as LlamaContextSequence);
-    return sequence as unknown as LlamaContextSequence;
+  const made: Sequence[] = [];
+  const getSequence = (): Sequence => {
+    const sequence = { tokens: [], length: held, keepAtMost: async () => {} };
+    made.push(sequence as unknown as Sequence);
+    return sequence as unknown as Sequence;
   };
-  const pool = new SequencePool({ getSequence } as unknown as LlamaContext, order.length);
+  const pool = new SequencePool(getSequence, order.length);
   const acquire = async (): Promise<number> => made.indexOf((await pool.acquire([1, 2] as Token[], 'tenant', false)).sequence);
   for (const _ of order) await acquire();
-  for (const id of order) pool.release(made[id] as LlamaContextSequence); // as many were made
+  for (const id of order) pool.release(made[id] as Sequence); // as many were made
   return acquire;
 }
 

@@ -1,0 +1,82 @@
+import type { Token } from 'node-llama-cpp';
+
+import type { Distribution } from '../token-sampler.ts';
+
+/**
+ * What generations, audits and scoring need from a model's context. library-sequence.ts implements it on node-llama-cpp, and
+ * ../stages/stage-sequence.ts on the stages of a split model. Both give the same results.
+ */
+
+/** A completion's position in its grammar. It belongs to the engine that compiled it. */
+export interface GrammarState {
+  /** Advances by a token that was chosen elsewhere. @throws Error if the grammar does not allow the token */
+  accept(token: number): void;
+  /** Whether the grammar allows this token next. */
+  allows(token: number): boolean;
+}
+
+/** The settings of llama.cpp's samplers, which apply in this order. The functions are called for each token. */
+export interface SamplerSettings {
+  readonly biases?: () => ReadonlyMap<number, number>;
+  readonly repetition?: {
+    readonly penalty: number;
+    readonly frequencyPenalty?: number;
+    readonly presencePenalty?: number;
+    /** The tokens that are penalised. */
+    readonly tokens: () => readonly number[];
+  };
+  /** 0 sorts all tokens by probability. Null leaves them in the order of their ids. */
+  readonly topK: number | null;
+  readonly topP: number;
+  readonly minP: number;
+  /** 0 takes the likeliest token, without the three filters. */
+  readonly temperature: number;
+  readonly seed?: number;
+}
+
+/** Settings that leave the distribution unchanged. */
+export const UNFILTERED: SamplerSettings = { temperature: 1, topK: 0, topP: 1, minP: 0 };
+
+/** A token to compute, and what to read from the logits after it, if anything. */
+export interface Row {
+  readonly token: Token;
+  readonly read?: { readonly result: 'token' | 'distribution'; readonly sampler: SamplerSettings };
+}
+
+export interface Prediction {
+  readonly token?: Token | undefined;
+  /** In descending order. */
+  readonly distribution?: Distribution | undefined;
+}
+
+/** One sampler that draws token after token, and advances its grammar. */
+export interface SamplerRun {
+  /**
+   * Computes `previous`, which after the first call is the last drawn token, and draws the next one. Null if there is none.
+   *
+   * @param seed restarts the random numbers
+   */
+  next(previous: readonly Token[], seed?: number): Promise<Token | null>;
+  /** Releases the sampler. Others may then continue the sequence, and a later `next` starts a new one. */
+  end(): Promise<void>;
+}
+
+/** The tokens of one conversation and their cache. Only one call may be pending at a time. */
+export interface Sequence {
+  readonly tokens: readonly Token[];
+  readonly length: number;
+  /** Whether removing one token may cost reading many again, because the model has recurrent layers. */
+  readonly isRecurrent: boolean;
+  /** Keeps exactly the first `length` tokens, and reads them again if the cache cannot return to there. */
+  truncate(length: number): Promise<void>;
+  /** Keeps at most the first `length` tokens. */
+  keepAtMost(length: number): Promise<void>;
+  /** Appends tokens whose logits are not needed. It may resolve before they are computed. */
+  append(tokens: readonly Token[]): Promise<void>;
+  /** Appends the rows' tokens in one batch. The result has an entry at the index of each row with `read`. */
+  predict(rows: readonly Row[]): Promise<(Prediction | undefined)[]>;
+  /** Appends tokens and returns the distribution after the last, among the tokens that the grammar allows. The grammar does not advance. */
+  distributionAfter(tokens: readonly Token[], sampler: SamplerSettings, grammar: GrammarState | undefined): Promise<Distribution | null>;
+  startRun(sampler: SamplerSettings, grammar: GrammarState | undefined): SamplerRun;
+  dispose(): Promise<void>;
+}

@@ -1,0 +1,112 @@
+import type { Host } from '#runtime/actor/host.ts';
+
+import type { FromHost, LoadOptions } from '../../host-protocol.ts';
+import { Evaluating } from '../../llama-cpp/evaluating.ts';
+import { Generations } from '../../llama-cpp/generations.ts';
+import type { LoadedModel, ModelText } from '../../llama-cpp/loaded-model.ts';
+import { BATCH_SIZE, promptPieces, type Turns } from '../../llama-cpp/rounds.ts';
+import type { ToStage } from '../stage-protocol.ts';
+import type { RingOutlet } from './inner-stage.ts';
+import type { Libllama } from './libllama.ts';
+import type { LoadedSlice } from './loaded-slice.ts';
+import { NativeSampler } from './native-sampler.ts';
+import { Lane, Pipeline, type Turn } from './pipeline.ts';
+import { stageSequence } from './stage-sequence.ts';
+import { openTokenEmbeddings } from './token-embeddings.ts';
+
+export { openVocabulary } from './open-vocabulary.ts';
+
+export interface HeadOptions extends RingOutlet {
+  readonly host: Host;
+  readonly lib: Libllama;
+  readonly slice: LoadedSlice;
+  readonly text: ModelText;
+  readonly options: LoadOptions;
+  readonly hasAllLayers: boolean;
+  readonly heartbeatMs: number;
+  send(message: FromHost): void;
+}
+
+export type HeadCommand = Exclude<ToStage, { type: 'load' | 'unload' | 'threads' }>;
+
+export interface Head {
+  receive(frame: Uint8Array): void;
+  command(command: HeadCommand): void;
+  /** Cancels all generations, and resolves when they have ended. */
+  drain(): Promise<void>;
+}
+
+/** The last stage. It runs the same generations and tasks as a whole model, on sequences that span all stages. */
+export function createHead(head: HeadOptions): Head {
+  const { host, lib, options, hasAllLayers, heartbeatMs } = head;
+  const send = (message: FromHost): void => head.send(message);
+  const evaluating = new Evaluating(host, (count, computes) => send({ type: 'tick', evaluating: count, computes }));
+  const embed = hasAllLayers ? undefined : openTokenEmbeddings(lib, options.modelPath);
+  const pipeline = new Pipeline({ ...head, embed, onBatch: () => evaluating.batch() });
+  const generations = new Generations({ host, loaded: splitModel(head, pipeline, evaluating), evaluating, send });
+
+  // Waiting for other machines is no hang of this engine. The route has a deadline of its own.
+  (function reportWaiting(): void {
+    if (generations.running > 0 && pipeline.isWaitingForRing) evaluating.batch();
+    host.scheduler.after(heartbeatMs, reportWaiting);
+  })();
+
+  return {
+    receive: (frame) => pipeline.receive(frame),
+    command(command) {
+      if (command.type === 'reroute') pipeline.reroute(command.route, command.stages, command.timeoutMs);
+      else if (command.type === 'hold') pipeline.hold();
+      else if (command.type === 'credit') generations.credit(command.id, command.tokens);
+      else if (command.type === 'cancel') {
+        generations.cancel(command.id);
+        pipeline.poll();
+      } else generations.enqueue(command);
+    },
+    drain() {
+      // The other stages may be gone already.
+      pipeline.hold();
+      return generations.drain();
+    },
+  };
+}
+
+function splitModel({ lib, slice, text, options }: HeadOptions, pipeline: Pipeline, evaluating: Evaluating): LoadedModel {
+  const { sequences, contextSize } = options;
+  const sampler = new NativeSampler(lib, slice.vocabulary);
+  const freeLanes = Array.from({ length: sequences }, (_, id) => new Lane(id));
+  const unsupported = (): Promise<never> => Promise.reject(new Error('a split model only generates text'));
+  /** Set while the work of a turn begins, which submits its tokens before it first waits. */
+  let current: Turn | undefined;
+  const turn = (): Turn => {
+    if (current === undefined) throw new Error('tokens were submitted outside of a turn');
+    return current;
+  };
+
+  function turnsOf({ canWait, cancelled }: Omit<Turn, 'alone'>): Turns {
+    const piecesOf: Turns['piecesOf'] = (tokens) => promptPieces(tokens, { size: Math.min(BATCH_SIZE, contextSize), sequences });
+    const take = <T>(_rows: number, work: () => Promise<T>, alone = false): Promise<T> => {
+      current = { alone, canWait, cancelled };
+      try {
+        return evaluating.during(work());
+      } finally {
+        current = undefined;
+      }
+    };
+    return { piecesOf, piecesBeforeAnswer: piecesOf, take, takeFirst: (work) => take(1, work) };
+  }
+
+  return {
+    ...text,
+    purpose: 'text',
+    options,
+    turnsOf,
+    openSequence() {
+      const lane = freeLanes.shift();
+      if (lane === undefined) throw new Error('no sequence is free');
+      return stageSequence({ pipeline, lane, sampler, isRecurrent: slice.cache.isRecurrent, turn, onDispose: () => freeLanes.push(lane) });
+    },
+    grammar: (source) => sampler.grammar(source),
+    embedder: unsupported,
+    ranker: unsupported,
+  };
+}

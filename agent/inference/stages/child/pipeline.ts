@@ -1,0 +1,295 @@
+import { isDeepStrictEqual } from 'node:util';
+
+import type { Token } from 'node-llama-cpp';
+
+import {
+  BadFrame,
+  FrameReader,
+  FrameWriter,
+  MAX_BATCH_ROWS,
+  MAX_BYTES_IN_FLIGHT,
+  routeOf,
+  rowCountOf,
+  type Segment,
+} from '#contract/inference/stage-frame.ts';
+import type { Host } from '#runtime/actor/host.ts';
+
+import type { RouteFailure } from '../stage-protocol.ts';
+import { createWatchdog, type Watchdog } from '../../watchdog.ts';
+import { badFrameFailure, type RingOutlet } from './inner-stage.ts';
+import type { LoadedSlice, SliceBatch } from './loaded-slice.ts';
+import type { SliceCache } from './slice-cache.ts';
+import { TokenHistory } from './token-history.ts';
+
+/**
+ * The head's scheduler. It sends batches around the ring of stages, and computes its own layers when they come back.
+ *
+ *   held ──reroute()──► routed ──hold(), a bad frame, or no frame in time──► held
+ *
+ * A head with all layers is always routed, and sends nothing. Otherwise up to one batch more than there are stages is in flight, so that all
+ * stages work at once: on the pieces of a prompt, or on different streams. When a route ends, its batches and all caches are abandoned.
+ * Requests stay pending, and each is preceded in the next route by the earlier tokens of its sequence.
+ */
+
+/** Low-priority work gets at least one in this many batches. */
+const SHARE = 16;
+
+export interface PipelineOptions extends RingOutlet {
+  readonly host: Pick<Host, 'clock' | 'scheduler'>;
+  readonly slice: Pick<LoadedSlice, 'shape' | 'finish' | 'logits'> & { readonly cache: Pick<SliceCache, 'clear' | 'reachable'> };
+  /** Turns tokens into the first stage's rows. Undefined if the head has all layers. */
+  readonly embed: ((tokens: readonly number[]) => Float32Array) | undefined;
+  /** Called before the head computes a batch. */
+  readonly onBatch: () => void;
+}
+
+/** How a request is scheduled. */
+export interface Turn {
+  /** It shares its batches with no other sequence. */
+  readonly alone: boolean;
+  readonly canWait: boolean;
+  /** While the pipeline is held, a cancelled request is rejected with this signal's reason. */
+  readonly cancelled: AbortSignal;
+}
+
+/** The logits that a request needs. They are valid only during the call. */
+export interface Outputs {
+  /** Indices into the request's tokens. */
+  readonly rows: readonly number[];
+  read(row: number, logits: Float32Array): void;
+}
+
+/** One sequence of all stages. */
+export class Lane {
+  readonly id: number;
+  readonly history = new TokenHistory();
+  /** The number of its tokens that the stages have, or will have after the batches in flight. */
+  sent = 0;
+
+  constructor(id: number) {
+    this.id = id;
+  }
+}
+
+/** Asks for the last tokens of a lane's history, from `start` on, to be computed. A lane has at most one. */
+interface Request extends Turn {
+  readonly lane: Lane;
+  readonly start: number;
+  readonly outputs: Outputs | undefined;
+  readonly resolve: () => void;
+  readonly reject: (reason: unknown) => void;
+}
+
+interface Flight {
+  readonly segments: readonly Segment[];
+  /** For each segment, the request that waits for its logits. */
+  readonly readers: readonly (Request | undefined)[];
+  /** The input of the head's layers, once it has come back. */
+  input: SliceBatch | undefined;
+}
+
+interface Route {
+  readonly stages: number;
+  /** Undefined if the head has all layers. */
+  readonly ring?: { readonly writer: FrameWriter; readonly reader: FrameReader; readonly deadline: Watchdog };
+}
+
+export class Pipeline {
+  readonly #options: PipelineOptions;
+  readonly #lanes = new Set<Lane>();
+  #route: Route | undefined;
+  /** In the order in which they get their next batch. */
+  #waiting: Request[] = [];
+  #flights: Flight[] = [];
+  /** Called whenever flights have ended. */
+  #onLanded: (() => void)[] = [];
+  #isScheduled = false;
+  #passedBy = 0;
+
+  constructor(options: PipelineOptions) {
+    this.#options = options;
+    if (options.embed === undefined) this.#route = { stages: 1 };
+  }
+
+  /** Whether the head depends on other machines to go on. */
+  get isWaitingForRing(): boolean {
+    return this.#route === undefined || this.#flights.some(({ input }) => input === undefined);
+  }
+
+  /** Appends tokens to a lane. It resolves when their logits have been read, or without `outputs` when they have been sent. */
+  submit(lane: Lane, tokens: readonly Token[], outputs: Outputs | undefined, turn: Turn): Promise<void> {
+    const start = lane.history.tokens.length;
+    if (tokens.length === 0 || tokens.length > MAX_BATCH_ROWS || start + tokens.length > this.#options.slice.shape.contextSize)
+      return Promise.reject(new RangeError(`${tokens.length} tokens cannot be computed at position ${start}`));
+    // A later prompt usually differs from this one in its last piece, and an audit may compute a piece twice.
+    lane.history.add(tokens, { checkpoint: outputs !== undefined && tokens.length > 1, isExact: turn.alone });
+    this.#lanes.add(lane);
+    return new Promise((resolve, reject) => {
+      this.#waiting.push({ ...turn, lane, start, outputs, resolve, reject });
+      this.poll();
+    });
+  }
+
+  /** Shortens a lane to `length` tokens, and returns how many of them the stages need not read again. */
+  async truncate(lane: Lane, length: number): Promise<number> {
+    if (length < lane.sent) {
+      // The head's cache tells how far the stages can go back, once it has seen the same batches.
+      const mustWait = (): boolean =>
+        length > 0 && this.#flights.some(({ segments }) => segments.some(({ sequence }) => sequence === lane.id));
+      while (mustWait()) await new Promise<void>((resolve) => void this.#onLanded.push(resolve));
+      lane.sent = this.#options.slice.cache.reachable(lane.id, length);
+    }
+    lane.history.truncate(length);
+    return lane.sent;
+  }
+
+  /** Takes a frame from the stage before the head. */
+  receive(frame: Uint8Array): void {
+    const ring = this.#route?.ring;
+    if (ring === undefined) return;
+    try {
+      if (routeOf(frame) < ring.reader.route) return;
+      const batch = ring.reader.read(frame);
+      ring.deadline.feed();
+      if (batch === undefined) return;
+      const flight = this.#flights.find(({ input }) => input === undefined);
+      if (flight === undefined || !isDeepStrictEqual(batch.segments, flight.segments))
+        throw new BadFrame('it is not the next batch that was sent');
+      flight.input = batch;
+      if (!this.isWaitingForRing) ring.deadline.disarm();
+      this.poll();
+    } catch (error) {
+      if (!(error instanceof BadFrame)) throw error;
+      this.#fail(badFrameFailure(ring.reader.route, error));
+    }
+  }
+
+  reroute(route: number, stages: number, timeoutMs: number): void {
+    const { host, slice, embed } = this.#options;
+    if (embed === undefined) return;
+    this.hold();
+    const deadline = createWatchdog(host, timeoutMs, () =>
+      this.#fail({ route, code: 'ROUTE_SILENT', reason: `no frame came back to the head for ${timeoutMs} ms` }),
+    );
+    const ring = { writer: new FrameWriter(route, slice.shape.width), reader: new FrameReader(route, slice.shape), deadline };
+    this.#route = { stages, ring };
+  }
+
+  hold(): void {
+    if (this.#options.embed === undefined) return;
+    this.#route?.ring?.deadline.disarm();
+    this.#route = undefined;
+    this.#options.slice.cache.clear();
+    for (const lane of this.#lanes) lane.sent = 0;
+    this.#waiting = [...this.#flights.flatMap(({ readers }) => readers.filter((request) => request !== undefined)), ...this.#waiting];
+    this.#flights = [];
+    this.#landed();
+    this.poll();
+  }
+
+  /** Schedules a step. Call it after a cancellation too. */
+  poll(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    // Each step has a turn of the event loop, in which the streams submit their next tokens and the agent's messages are read.
+    this.#options.host.scheduler.yieldThen(() => {
+      this.#isScheduled = false;
+      if (this.#step()) this.poll();
+    });
+  }
+
+  #fail(failure: RouteFailure): void {
+    this.hold();
+    this.#options.routeFailed(failure);
+  }
+
+  #landed(): void {
+    for (const resolve of this.#onLanded.splice(0)) resolve();
+  }
+
+  /** Returns whether it did anything. Sending comes first, so that the other stages have work while the head computes. */
+  #step(): boolean {
+    const route = this.#route;
+    if (route === undefined) {
+      for (const request of this.#waiting) if (request.cancelled.aborted) request.reject(request.cancelled.reason);
+      this.#waiting = this.#waiting.filter(({ cancelled }) => !cancelled.aborted);
+      return false;
+    }
+    return this.#send(route) || this.#finish(route);
+  }
+
+  #send({ stages, ring }: Route): boolean {
+    const { slice, embed } = this.#options;
+    if (this.#waiting.length === 0 || this.#flights.length >= (ring === undefined ? 1 : stages + 1)) return false;
+    const requests = this.#nextRequests(stages);
+    const segments = requests.map((request) => segmentOf(request));
+    const rows = rowCountOf([...this.#flights.flatMap((flight) => flight.segments), ...segments]);
+    if (this.#flights.length > 0 && rows * slice.shape.width * Float32Array.BYTES_PER_ELEMENT > MAX_BYTES_IN_FLIGHT) return false;
+
+    this.#passedBy = requests.some(({ canWait }) => canWait) ? 0 : this.#passedBy + 1;
+    this.#waiting = this.#waiting.filter((request) => !requests.includes(request));
+    const tokens: Token[] = [];
+    const readers = requests.map((request) => {
+      const { lane, outputs } = request;
+      const end = lane.sent + segmentOf(request).rows;
+      tokens.push(...lane.history.tokens.slice(lane.sent, end));
+      lane.sent = end;
+      const isComplete = lane.sent === lane.history.tokens.length;
+      if (!isComplete) this.#waiting.push(request);
+      else if (outputs === undefined) request.resolve();
+      return isComplete && outputs !== undefined ? request : undefined;
+    });
+    this.#flights.push({ segments, readers, input: ring === undefined ? { segments, tokens } : undefined });
+    if (ring === undefined || embed === undefined) return true;
+    for (const frame of ring.writer.framesOf({ segments, rows: embed(tokens) })) this.#options.sendFrame(frame);
+    ring.deadline.arm();
+    return true;
+  }
+
+  /** The oldest request, with other streams if it is one. Streams are spread over as many batches as there are stages. */
+  #nextRequests(stages: number): Request[] {
+    const urgent = this.#waiting.filter(({ canWait }) => !canWait);
+    const eligible = urgent.length === 0 || this.#passedBy >= SHARE ? this.#waiting : urgent;
+    const [first] = eligible;
+    const isStream = (request: Request): boolean => !request.alone && segmentOf(request).rows === 1;
+    if (first === undefined || !isStream(first)) return eligible.slice(0, 1);
+    const streams = eligible.filter(isStream);
+    const inFlight = this.#flights.flatMap(({ segments }) => segments).filter(({ rows }) => rows === 1).length;
+    const size = Math.min(MAX_BATCH_ROWS, Math.ceil((streams.length + inFlight) / stages));
+    // llama.cpp computes rows together only if their sequences are consecutive.
+    const distance = ({ lane }: Request): number => Math.abs(lane.id - first.lane.id);
+    return streams
+      .sort((a, b) => distance(a) - distance(b))
+      .slice(0, size)
+      .sort((a, b) => a.lane.id - b.lane.id);
+  }
+
+  #finish({ ring }: Route): boolean {
+    const { slice, onBatch } = this.#options;
+    const [flight] = this.#flights;
+    if (flight?.input === undefined) return false;
+    onBatch();
+    // Several segments have one row each, so a segment's index is that of its first row.
+    const outputs = flight.readers.flatMap((request, first) => request?.outputs?.rows.map((row) => first + row) ?? []);
+    slice.finish(flight.input, outputs);
+    this.#flights.shift();
+    for (const [first, request] of flight.readers.entries()) {
+      try {
+        for (const row of request?.outputs?.rows ?? []) request?.outputs?.read(row, slice.logits(first + row));
+        request?.resolve();
+      } catch (error) {
+        request?.reject(error);
+      }
+    }
+    // Frames that arrived during the batch have not been read yet.
+    ring?.deadline.feed();
+    this.#landed();
+    return true;
+  }
+}
+
+/** The request's own tokens, or the next of the earlier ones that the stages lack. */
+function segmentOf({ lane, start }: Request): Segment {
+  const { id: sequence, sent: position, history } = lane;
+  return { sequence, position, ...history.pieceAt(position, position < start ? start : history.tokens.length) };
+}

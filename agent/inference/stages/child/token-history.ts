@@ -1,0 +1,43 @@
+import type { Token } from 'node-llama-cpp';
+
+import { ALIKE } from '../../llama-cpp/rounds.ts';
+
+interface Piece {
+  end: number;
+  readonly checkpoint: boolean;
+  /** It consists of single tokens, and may grow. */
+  readonly isMerged: boolean;
+}
+
+/**
+ * The tokens of a sequence, and the batches in which they were computed. Rounding depends on the batches, so the tokens are read again in
+ * the same ones. Only single tokens are merged, up to the size at which a batch is computed like single rows.
+ */
+export class TokenHistory {
+  readonly tokens: Token[] = [];
+  readonly #pieces: Piece[] = [];
+
+  /** @param isExact keeps a single token in a batch of its own */
+  add(tokens: readonly Token[], { checkpoint, isExact }: { readonly checkpoint: boolean; readonly isExact: boolean }): void {
+    this.tokens.push(...tokens);
+    const end = this.tokens.length;
+    const isMerged = tokens.length === 1 && !isExact;
+    const last = this.#pieces.at(-1);
+    if (isMerged && last !== undefined && last.isMerged && end - (this.#pieces.at(-2)?.end ?? 0) <= ALIKE) last.end = end;
+    else this.#pieces.push({ end, checkpoint, isMerged });
+  }
+
+  truncate(length: number): void {
+    if (length >= this.tokens.length) return;
+    this.tokens.length = length;
+    this.#pieces.length = length === 0 ? 0 : this.#pieces.findIndex(({ end }) => end >= length) + 1;
+    const last = this.#pieces.at(-1);
+    if (last !== undefined) last.end = length;
+  }
+
+  /** The batch that begins at `position`, cut off at `limit`. */
+  pieceAt(position: number, limit: number): { readonly rows: number; readonly checkpoint: boolean } {
+    const { end = limit, checkpoint = false } = this.#pieces.find((piece) => piece.end > position) ?? {};
+    return { rows: Math.min(end, limit) - position, checkpoint };
+  }
+}

@@ -1,0 +1,63 @@
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+import { engineFolder } from '#agent/engines/engines.ts';
+import type { ConfinedProgram, GpuAccess } from '#agent/sandbox/sandbox.ts';
+import { MIB } from '#contract/primitives.ts';
+import { ROOT } from '#runtime/programs/locations.js';
+
+import type { LoadOptions } from '../host-protocol.ts';
+import { ENGINE_ENVIRONMENT, engineFlags } from '../llama-cpp/installed-engine.ts';
+
+const PROGRAM = fileURLToPath(new URL('./child/stage.main.ts', import.meta.url));
+/** The modules that the program imports. The rest of an installation's folder may hold the agent's state. */
+const SOURCES = ['../..', '../../../contract', '../../../runtime', '../../../package.json'].map((relative) =>
+  path.resolve(import.meta.dirname, relative),
+);
+
+/** The folder of the libllama that node-llama-cpp loads on this machine without a GPU package. */
+export function libraryFolder(): string {
+  const system = process.platform === 'win32' ? 'win' : process.platform === 'darwin' ? 'mac' : process.platform;
+  const name = `${system}-${process.arch}${system === 'mac' && process.arch === 'arm64' ? '-metal' : ''}`;
+  return path.join(engineFolder('cpu'), 'node_modules', '@node-llama-cpp', name, 'bins', name);
+}
+
+export interface StageAccess {
+  readonly slicePath: string;
+  readonly gpu: LoadOptions['gpu'];
+  /** The machine's GPUs. They are used only if `gpu` is set. */
+  readonly gpus: GpuAccess | undefined;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly memoryBytes: number;
+  readonly isDedicated: boolean;
+}
+
+/** A stage's process may read its slice, its code and the system's libraries. It may write nothing. */
+export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, isDedicated }: StageAccess): ConfinedProgram {
+  const engines = gpu === 'cuda' || gpu === 'vulkan' ? (['cpu', gpu] as const) : (['cpu'] as const);
+  const packages = [...engines.map((engine) => path.join(engineFolder(engine), 'node_modules')), ...dependencyFolders()];
+  // Its presence tells a clone from an installed package.
+  const lockfile = path.join(ROOT, 'package-lock.json');
+  const own = gpu === false ? undefined : gpus;
+  return {
+    file: process.execPath,
+    args: ['--no-warnings', ...engineFlags(), PROGRAM],
+    cwd: path.parse(PROGRAM).root,
+    reads: [...new Set([...SOURCES, path.join(ROOT, 'package.json'), lockfile, ...packages])]
+      .filter((file) => existsSync(file))
+      .concat(slicePath),
+    writes: [],
+    memoryMiB: memoryBytes / MIB,
+    // Also without a GPU, because this shows the system's C++ library to the process.
+    gpus: { devices: [], ...own, environment: { ...environment, ...ENGINE_ENVIRONMENT, ...own?.environment } },
+    loadsCuda: gpu === 'cuda',
+    hasNormalPriority: isDedicated,
+  };
+}
+
+/** npm may have installed the dependencies in the package, or beside it. */
+function dependencyFolders(): string[] {
+  const holder = path.dirname(ROOT);
+  return [path.join(ROOT, 'node_modules'), ...(path.basename(holder) === 'node_modules' ? [holder] : [])];
+}
