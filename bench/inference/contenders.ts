@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { getLlama, LlamaLogLevel, type Token } from 'node-llama-cpp';
 
-import { createInferenceHost } from '#agent/inference/inference-host.ts';
+import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { untilLoaded } from '#bench/failover-stream-fleet.ts';
 import { realHost } from '#runtime/host.ts';
@@ -54,6 +54,11 @@ export async function ourHost(modelPath: string): Promise<Contender> {
   const host = createInferenceHost({
     host: realHost(), modelPath, name: MODEL, contextSize: CONTEXT, sequences: SEQUENCES, threads: THREADS, log: { info() {}, warn() {} }, onState() {},
   }); // prettier-ignore
+  return hostContender(host);
+}
+
+/** Loads the host's model. */
+export async function hostContender(host: InferenceHost): Promise<Contender> {
   await host.load();
   return {
     generate: (prompt, maxTokens) =>

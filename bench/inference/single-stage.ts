@@ -1,0 +1,66 @@
+import { readSliceFacts } from '#agent/inference/gguf-header.ts';
+import { createStage } from '#agent/inference/stages/stage.ts';
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { realHost } from '#runtime/host.ts';
+
+import { MODEL } from './completions-client.ts';
+import { type Contender, hostContender, llamaServer, SEQUENCES } from './contenders.ts';
+import { CONTEXT, FIRST_WORD } from './random-model.ts';
+
+const PROMPT_TOKENS = 8;
+
+export interface SingleStageResult {
+  /** Tokens per second of one stream: the medians of the rounds. */
+  readonly stage: number;
+  readonly llamaServer: number;
+  /** The median of the rounds' ratios. */
+  readonly ratio: number;
+}
+
+/**
+ * Compares one stage that has all layers with llama-server, on one thread each and in alternating rounds.
+ *
+ * @param modelPath from `writeRandomModel` with `wordsOnly`
+ */
+export async function compareSingleStage(modelPath: string, program: string, { rounds = 7, tokens = 64 } = {}): Promise<SingleStageResult> {
+  const stage = await singleStage(modelPath);
+  try {
+    const server = await llamaServer(modelPath, program);
+    try {
+      let nextWord = FIRST_WORD;
+      const speedOf = async (contender: Contender): Promise<number> => {
+        // Each prompt is new, so that no cached prefix helps.
+        const prompt = Array.from({ length: PROMPT_TOKENS }, () => nextWord++);
+        const from = performance.now();
+        return (1000 * (await contender.generate(prompt, tokens))) / (performance.now() - from);
+      };
+      const pairs: { ours: number; theirs: number }[] = [];
+      for (let round = 0; round <= rounds; round++) pairs.push({ ours: await speedOf(stage), theirs: await speedOf(server) });
+      // The first round warms both up.
+      const median = (of: (pair: (typeof pairs)[number]) => number): number =>
+        pairs
+          .slice(1)
+          .map(of)
+          .sort((a, b) => a - b)[rounds >> 1] ?? 0;
+      return {
+        stage: median(({ ours }) => ours),
+        llamaServer: median(({ theirs }) => theirs),
+        ratio: median(({ ours, theirs }) => ours / theirs),
+      };
+    } finally {
+      await server.end();
+    }
+  } finally {
+    await stage.end();
+  }
+}
+
+async function singleStage(path: string): Promise<Contender> {
+  const modelLayers = readSliceFacts(path).layout.layers.length;
+  const { sandbox } = await findSandbox();
+  const { model } = createStage({
+    host: realHost(), slice: { path, layers: { from: 0, to: modelLayers }, modelLayers }, sandbox, name: MODEL, contextSize: CONTEXT,
+    sequences: SEQUENCES, threads: 1, log: { info() {}, warn() {} }, onState() {}, onFrame() {}, onRouteFailure() {},
+  }); // prettier-ignore
+  return hostContender(model);
+}
