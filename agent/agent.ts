@@ -106,10 +106,12 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const models = [...own.map((model) => sized(model, usableGpus, options)), ...others];
     const confinement = await confining;
     if (confinement !== undefined) logSandbox(confinement, log);
+    const offered = plan.gpus.map((gpu, at) => ({ ...gpu, isWithheld: usableGpus[at]?.withheld }));
+    const offersNoGpu = options.gpu === 'off' || (offered.length > 0 && offered.every(({ isWithheld }) => isWithheld === true));
     const drivers = createDrivers({
       host,
       sandbox: confinement?.sandbox ?? bareProcess,
-      gpus: confinement === undefined || options.gpu === 'off' ? null : gpuAccess(process.env, found.gpus, options.systemRoot),
+      gpus: confinement === undefined || offersNoGpu ? null : gpuAccess(process.env, offered, options.systemRoot),
       nativeKernels: options.nativeKernels,
       trialFolder: folder.work,
     });

@@ -15,11 +15,18 @@ const SHARED_DEVICES = { nvidia: /^(nvidia(ctl|-uvm|-uvm-tools|-modeset)|dxg)$/,
 const RENDER_NODE = /^renderD\d+$/;
 /** Environment variables that the operator may have set for a GPU driver's library. */
 const SETTINGS = ['VK_DRIVER_FILES', 'VK_ICD_FILENAMES', 'LD_LIBRARY_PATH', 'CORPGRID_SOFTWARE_GPU'];
+/** An invalid index hides all GPUs from CUDA. Windows treats an empty variable as unset. */
+const NO_CUDA_DEVICE = '-1';
+
+interface OfferedGpu extends FoundGpu {
+  /** The owner's selection leaves it out, so no job may use it. */
+  readonly isWithheld?: boolean | undefined;
+}
 
 /** Access to all GPUs of the machine. */
 export interface MachineGpus extends GpuAccess {
   /** In the order of `capabilities.gpus`, each with the device files that it needs. */
-  readonly each?: readonly (Pick<FoundGpu, 'name' | 'backend' | 'uuid'> & Pick<GpuAccess, 'devices'>)[];
+  readonly each?: readonly (OfferedGpu & Pick<GpuAccess, 'devices'>)[];
 }
 
 /**
@@ -29,7 +36,7 @@ export interface MachineGpus extends GpuAccess {
  */
 export function gpuAccess(
   environment: Readonly<Record<string, string | undefined>> = process.env,
-  found: readonly FoundGpu[] = [],
+  found: readonly OfferedGpu[] = [],
   root = '/',
 ): MachineGpus {
   const dev = path.join(root, 'dev');
@@ -72,20 +79,30 @@ function devicesOf({ backend, pci, migInstances = [] }: FoundGpu, all: readonly 
   return [...all.filter((file) => own.includes(path.basename(file)) || shared.test(path.basename(file))), ...migCapabilities];
 }
 
-/** Access to the granted GPUs and to no other. Without grants it is access to all. */
+/** Access to the granted GPUs and to no other. Without grants it is access to all that the owner offers. */
 export function grantedAccess(machine: MachineGpus, grants: readonly { readonly index: number }[] | undefined): GpuAccess {
   const { each = [], ...all } = machine;
-  if (grants === undefined) return all;
-  const granted = grants.flatMap(({ index }) => each[index] ?? []);
+  if (grants === undefined && each.every(({ isWithheld, migInstances }) => isWithheld !== true && migInstances === undefined)) return all;
+  const granted = grants?.flatMap(({ index }) => each[index] ?? []) ?? each.filter(({ isWithheld }) => isWithheld !== true);
   const uuids = granted.flatMap(({ backend, uuid }) => (backend === 'cuda' && uuid !== null ? [uuid] : []));
   return {
     ...all,
     devices: [...new Set(granted.flatMap(({ devices }) => devices))],
-    environment: { ...all.environment, CUDA_VISIBLE_DEVICES: uuids.join(',') },
+    environment: { ...all.environment, CUDA_VISIBLE_DEVICES: uuids.join(',') || NO_CUDA_DEVICE },
   };
 }
 
-/** The name by which WebGPU and Metal select a granted GPU, where there are several and no device files that could hide the others. */
-export function grantedName({ each = [] }: MachineGpus, index: number): string | undefined {
-  return process.platform === 'linux' || each.length < 2 ? undefined : each[index]?.name;
+/**
+ * The name by which WebGPU and Metal select a GPU, where there are several and no device files that could hide the others. Without a grant
+ * they choose for themselves, unless they might choose a withheld card.
+ */
+export function grantedName(
+  { each = [] }: MachineGpus,
+  grant: { readonly index: number } | undefined,
+  platform = process.platform,
+): string | undefined {
+  if (platform === 'linux' || each.length < 2) return undefined;
+  if (grant !== undefined) return each[grant.index]?.name;
+  const withholdsCard = each.some(({ isWithheld, integrated }) => isWithheld === true && !integrated);
+  return withholdsCard ? each.find(({ isWithheld }) => isWithheld !== true)?.name : undefined;
 }

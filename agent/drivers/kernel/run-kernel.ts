@@ -49,7 +49,7 @@ async function run(place: KernelPlace, language: KernelLanguage, request: Kernel
     if (typeof problem === 'string') log(`a checkpoint was not kept: ${problem}`);
   }
 
-  const gpuName = grant && grantedName(place.gpus, grant.index);
+  const gpuName = grantedName(place.gpus, grant);
   try {
     return await runKernelProcess(place, {
       backend: backendOf(language),

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { buildCudaDouble } from '#tests/support/gpu-doubles/build.ts';
-import type { Grid } from '#tests/support/grid.ts';
+import type { AgentProcess, Grid } from '#tests/support/grid.ts';
 import { piHits, piText } from '#tests/support/pi-example.ts';
 import { SOFTWARE_GPU } from '#tests/support/software-gpu.ts';
 
@@ -17,6 +17,17 @@ echo 'GPU-aaaa, 00000000:17:00.0, Small double, 580.1, 64, 1, 30'
 echo 'GPU-bbbb, 00000000:65:00.0, Large double, 580.1, 512, 1, 30'
 `;
 
+const PI = (await readFile(path.join(EXAMPLES, 'pi/job.yaml'), 'utf8')).replaceAll('./pi', path.join(EXAMPLES, 'pi/pi'));
+/** The driver's first choice is the small GPU, which cannot hold this job's buffer. */
+const LARGE = PI.replace('count: 16', 'count: 1').replace('bytes: 16384', 'bytes: 100000000');
+
+async function startCudaAgent(grid: Grid, ...flags: string[]): Promise<AgentProcess> {
+  await buildCudaDouble(grid.folder);
+  await writeFile(path.join(grid.folder, 'nvidia-smi'), NVIDIA_SMI, { mode: 0o755 });
+  const environment = { LD_LIBRARY_PATH: grid.folder, PATH: `${grid.folder}:${process.env['PATH']}` };
+  return grid.startAgent('cuda', { environment, more: ['--native-kernels', ...flags] });
+}
+
 async function submit(grid: Grid, yaml: string): Promise<{ id: string; state: string }> {
   const file = path.join(grid.folder, 'job.yaml');
   await writeFile(file, yaml);
@@ -25,16 +36,12 @@ async function submit(grid: Grid, yaml: string): Promise<{ id: string; state: st
 
 it('a CUDA machine and a WebGPU machine agree on a kernel and its merge step, and jobs run on the GPU that placement granted', async () => {
   const grid = await startTestGrid();
-  await buildCudaDouble(grid.folder);
-  await writeFile(path.join(grid.folder, 'nvidia-smi'), NVIDIA_SMI, { mode: 0o755 });
-  const environment = { LD_LIBRARY_PATH: grid.folder, PATH: `${grid.folder}:${process.env['PATH']}` };
-  const cuda = await grid.startAgent('cuda', { environment, more: ['--native-kernels'] });
+  const cuda = await startCudaAgent(grid);
   const webgpu = await grid.startAgent('webgpu', { environment: SOFTWARE_GPU });
   await untilPresent(grid, [cuda.device, webgpu.device]);
   const outputOf = async (id: string, shard: number): Promise<string> => (await grid.client.output(id, shard)).text();
 
-  const example = (await readFile(path.join(EXAMPLES, 'pi/job.yaml'), 'utf8')).replaceAll('./pi', path.join(EXAMPLES, 'pi/pi'));
-  const pi = await submit(grid, example.replace('count: 16', 'count: 2'));
+  const pi = await submit(grid, PI.replace('count: 16', 'count: 2'));
   expect([pi.state, await outputOf(pi.id, 2)]).toEqual([
     'done',
     piText(
@@ -46,11 +53,15 @@ it('a CUDA machine and a WebGPU machine agree on a kernel and its merge step, an
   await grid.corpgrid('results', pi.id, '--out', results);
   expect(await grid.corpgrid('verify', results, '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
 
-  // Without a grant the driver would choose the small GPU, which cannot hold this buffer.
-  const large = example.replace('count: 16', 'count: 1').replace('bytes: 16384', 'bytes: 100000000');
   const reserved = 'quorum: 1\nresources: { gpu: { vramMiB: 100 } }\n';
-  expect((await submit(grid, large + reserved)).state).toBe('done');
+  expect((await submit(grid, LARGE + reserved)).state).toBe('done');
 
   const command = await submit(grid, `version: 1\nname: visible\nworkdir: false\nrun: echo $CUDA_VISIBLE_DEVICES\n${reserved}`);
   expect(await outputOf(command.id, 0)).toBe('GPU-bbbb\n');
+});
+
+it('a kernel that reserves no GPU stays off the one that the owner withholds', async () => {
+  const grid = await startTestGrid();
+  await untilPresent(grid, [(await startCudaAgent(grid, '--gpu', '1')).device]);
+  expect((await submit(grid, `${LARGE}quorum: 1\n`)).state).toBe('done');
 });

@@ -184,7 +184,9 @@ async function compile(cu: DriverApi, device: number, program: KernelProgram, lo
   };
 }
 
-function faultOf(name: string): KernelError {
+/** A hardware error is a fault of the machine. */
+export function faultOf(name: string): KernelError {
+  if (name.endsWith('_UNCORRECTABLE')) return new KernelError('KERNEL_UNAVAILABLE', `the GPU has a hardware error: ${name}`);
   const advice = name === 'CUDA_ERROR_LAUNCH_TIMEOUT' ? SPLIT_INTO_STEPS : 'Check its indices against the sizes of its buffers';
   return new KernelError('KERNEL_FAULT', `the kernel failed on the GPU: ${name}. ${advice}`);
 }

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import { listKernelBackends, runKnownKernel } from '#agent/drivers/kernel/backends.ts';
+import { faultOf } from '#agent/drivers/kernel/child/cuda/cuda.ts';
 import { createKernelDriver } from '#agent/drivers/kernel/kernel-driver.ts';
 import { KNOWN_ARGS, KNOWN_LAUNCH, KNOWN_SOURCES } from '#agent/drivers/kernel/known-kernel.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
@@ -111,6 +112,15 @@ describe('the CUDA back end, in the sandbox', () => {
     expect(await on(0, 71)).toBe('KERNEL_MEMORY: the output has 70 MiB, and a buffer may have 64 MiB on this GPU');
     expect(await on(1, 70)).toMatch(/^KERNEL_MEMORY: .* take 71 MiB, and 70 MiB of GPU memory are reserved/);
   });
+
+  it('does not use a withheld GPU for a kernel without a grant', async () => {
+    const each = machine.gpus?.each?.map((gpu, at) => ({ ...gpu, isWithheld: at === 0 }));
+    const selective = createKernelDriver({ ...machine, gpus: machine.gpus && { ...machine.gpus, each } });
+    const kernel = { ...KNOWN_LAUNCH, languages: ['ptx'], outputBytes: 70 * MIB } satisfies KernelAttempt['kernel'];
+    expect((await runKernelAttempt(selective, KNOWN_SOURCES.ptx, { args: KNOWN_ARGS, input: new Uint8Array(12), kernel })).reason).toBe('');
+  });
+
+  it('blames the machine for a hardware error', () => expect(faultOf('CUDA_ERROR_ECC_UNCORRECTABLE').code).toBe('KERNEL_UNAVAILABLE'));
 
   it('takes more than 48 KiB of shared memory', async () => {
     expect((await run(KNOWN_SOURCES.ptx, { kernel: { sharedBytes: 98 * 1024 } })).reason).toBe('');
