@@ -53,15 +53,20 @@ export interface MetalDouble extends Pick<Driver, 'run'> {
   readonly backend: ReturnType<typeof loadMetal>;
   /** What the double has noted since the last call. */
   takeTrace(): string;
+  /** How many of its two GPUs it lists, and whether it has a default device. */
+  setDevices(count: number, hasDefault: 0 | 1): void;
+  readonly library: string;
 }
 
-/** Runs Metal kernels in this process, because the kernel process loads only the system's own runtime. */
+/** Runs Metal kernels in this process, where the test can read the double's trace. */
 export async function metalDouble(): Promise<MetalDouble> {
   const library = await buildMetalDouble(suiteFolder());
-  const backend = loadMetal({ objc: library, metal: library });
+  const backend = loadMetal({ objc: library, metal: library, coreGraphics: library });
   return {
     backend,
     takeTrace: koffi.load(library).func('const char *double_take_trace()'),
+    setDevices: koffi.load(library).func('void double_set_devices(int, int)'),
+    library,
     run: (request) =>
       completeOutput(request, async () => {
         const { kernel: launch, args, inputPath, outputPath } = request;

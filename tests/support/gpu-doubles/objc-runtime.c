@@ -36,7 +36,7 @@ typedef struct object {
 static struct object string_class = {.kind = STRING_CLASS};
 static struct object devices[] = {{.kind = DEVICE, .text = "Integrated double", .number = 1}, {.kind = DEVICE, .text = "Discrete double"}};
 static id autoreleased;
-static int pool_depth;
+static int pool_depth, listed_devices = 2, has_default_device;
 static char trace[1 << 16], taken_trace[sizeof trace];
 
 static void note(const char *format, ...) {
@@ -84,6 +84,10 @@ void objc_autoreleasePoolPop(void *pool) {
 const char *sel_registerName(const char *name) { return strdup(name); }
 id objc_getClass(const char *name) { return strcmp(name, "NSString") == 0 ? &string_class : NULL; }
 id MTLCopyAllDevices(void) { return create(ARRAY); }
+id MTLCreateSystemDefaultDevice(void) { return has_default_device ? &devices[1] : NULL; }
+
+/* The first `count` GPUs are listed from now on. */
+void double_set_devices(int count, int has_default) { listed_devices = count, has_default_device = has_default; }
 
 #define ON(class, name) if (self->kind == class && strcmp(selector, name) == 0)
 #define REQUIRE(condition) if (!(condition)) return note("VIOLATION: %s needs %s\n", selector, #condition), 0
@@ -95,7 +99,7 @@ static uintptr_t receive(id self, const char *selector, va_list arguments) {
   REQUIRE(self != NULL && !self->is_released);
   ON(STRING_CLASS, "stringWithUTF8String:") RETURN(with_text(STRING, va_arg(arguments, const char *)));
   ON(STRING, "UTF8String") RETURN(self->text);
-  ON(ARRAY, "count") return 2;
+  ON(ARRAY, "count") return listed_devices;
   ON(ARRAY, "objectAtIndex:") {
     COUNT(index);
     REQUIRE(index < 2);

@@ -40,9 +40,10 @@ export function listGpus(objc: ObjC): Gpu[] {
   const { send } = objc;
   return objc.pooled(() => {
     const all = objc.allDevices();
-    return Array.from({ length: send.count(all) }, (_, n) =>
-      checked(send['objectAtIndex:'](all, n), 'KERNEL_UNAVAILABLE', 'Metal lists a null GPU'),
-    )
+    const listed = Array.from({ length: send.count(all) }, (_, n) => send['objectAtIndex:'](all, n));
+    // Under Seatbelt the list can be empty although there is a default device. A daemon has only the list.
+    return (listed.length > 0 ? listed : [objc.defaultDevice()])
+      .filter((device) => device !== null)
       .sort((a, b) => Number(send.isLowPower(a)) - Number(send.isLowPower(b)))
       .map((device) => ({ device, name: objc.text(send.name(device)) }));
   });

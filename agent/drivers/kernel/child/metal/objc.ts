@@ -1,4 +1,4 @@
-import type { TypeObject } from 'koffi';
+import type { LibraryHandle, TypeObject } from 'koffi';
 
 import type { Size3 } from '../device.ts';
 import { checked, type Handle, koffi, loadLibrary, type Out } from '../ffi.ts';
@@ -11,9 +11,14 @@ import { checked, type Handle, koffi, loadLibrary, type Out } from '../ffi.ts';
 export interface MetalLibraries {
   readonly objc: string;
   readonly metal: string;
+  readonly coreGraphics: string;
 }
 
-const SYSTEM: MetalLibraries = { objc: '/usr/lib/libobjc.A.dylib', metal: '/System/Library/Frameworks/Metal.framework/Metal' };
+const SYSTEM: MetalLibraries = {
+  objc: '/usr/lib/libobjc.A.dylib',
+  metal: '/System/Library/Frameworks/Metal.framework/Metal',
+  coreGraphics: '/System/Library/Frameworks/CoreGraphics.framework/CoreGraphics',
+};
 
 type Id = Handle | null;
 /** An NSUInteger. Those of Metal are exact as numbers. */
@@ -105,6 +110,7 @@ export interface ObjC {
   readonly send: Messages;
   /** The NSArray of all GPUs. */
   allDevices(): Handle;
+  defaultDevice(): Id;
   /** Objects that `work` receives without owning them are released when it returns. It must be synchronous. */
   pooled<T>(work: () => T): T;
   /** An autoreleased NSString. */
@@ -112,10 +118,14 @@ export interface ObjC {
   text(string: Id): string;
 }
 
+const loaded: LibraryHandle[] = [];
+
 export function loadObjC(libraries: MetalLibraries = SYSTEM): ObjC {
   const objc = loadLibrary('the Objective-C runtime', [libraries.objc]);
   // This loads Foundation too.
   const metal = loadLibrary('Metal', [libraries.metal]);
+  // Apple requires it for `MTLCreateSystemDefaultDevice`. koffi unloads a library whose handle is garbage collected.
+  loaded.push(loadLibrary('Core Graphics', [libraries.coreGraphics]));
   const selectorOf = objc.func('void *sel_registerName(const char *)') as (name: string) => Id;
   const classOf = objc.func('void *objc_getClass(const char *)') as (name: string) => Id;
   const pushPool = objc.func('void *objc_autoreleasePoolPush()') as () => Id;
@@ -133,6 +143,7 @@ export function loadObjC(libraries: MetalLibraries = SYSTEM): ObjC {
   return {
     send,
     allDevices: () => checked(copyAllDevices(), 'KERNEL_UNAVAILABLE', 'Metal lists no GPUs'),
+    defaultDevice: metal.func('void *MTLCreateSystemDefaultDevice()') as () => Id,
     pooled(work) {
       const pool = pushPool();
       try {

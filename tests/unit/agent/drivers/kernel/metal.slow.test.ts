@@ -1,9 +1,11 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { KNOWN_ARGS, KNOWN_LAUNCH, KNOWN_SOURCES } from '#agent/drivers/kernel/known-kernel.ts';
+import { KNOWN_ARGS, KNOWN_INPUT, KNOWN_LAUNCH, KNOWN_OUTPUT, KNOWN_SOURCES } from '#agent/drivers/kernel/known-kernel.ts';
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { MIB } from '#contract/primitives.ts';
 import { metalDouble } from '#tests/support/gpu-doubles/drivers.ts';
-import { type FinishedKernel, type KernelAttempt, runKernelAttempt } from '#tests/support/run-kernel.ts';
+import { driverAt, metalPlace } from '#tests/support/gpu-doubles/places.ts';
+import { type FinishedKernel, type KernelAttempt, runKernelAttempt, wordsOf } from '#tests/support/run-kernel.ts';
 
 const metal = await metalDouble();
 
@@ -36,6 +38,26 @@ describe('the Metal back end', () => {
     });
     expect(metal.takeTrace()).toBe('queue on Integrated double\n');
     await expect(metal.backend.open({ ...options, name: 'Other' })).rejects.toMatchObject({ code: 'KERNEL_UNAVAILABLE' });
+  });
+
+  it('falls back to the default device if Metal lists none', async () => {
+    onTestFinished(() => metal.setDevices(2, 0));
+    metal.setDevices(0, 1);
+    expect(await metal.backend.devices()).toEqual(['Discrete double']);
+    metal.setDevices(0, 0);
+    expect(await metal.backend.devices()).toEqual([]);
+  });
+
+  it('runs in the kernel process, whose crash or timeout fails only the attempt', async () => {
+    const driver = driverAt(metalPlace((await findSandbox()).sandbox, metal.library), 'metal');
+    const attempt = { args: KNOWN_ARGS, input: Buffer.from(Uint32Array.from(KNOWN_INPUT).buffer) };
+    const inProcess = (source: string, entry: string, more: KernelAttempt = {}): Promise<FinishedKernel> =>
+      runKernelAttempt(driver, source, { ...attempt, ...more, kernel: { ...KNOWN_LAUNCH, entry, languages: ['metal'] } });
+    const { reason, output } = await inProcess(KNOWN_SOURCES.metal, 'known');
+    expect([reason, wordsOf(output)]).toEqual(['', KNOWN_OUTPUT]);
+    expect((await inProcess('kernel void crash() {}', 'crash')).reason).toMatch(/^KERNEL_CRASH: /);
+    const limits = { memoryMiB: 256, timeoutSeconds: 2, outputMiB: 1 };
+    expect((await inProcess('kernel void endless() {}', 'endless', { limits })).reason).toMatch(/^KERNEL_TIMEOUT: /);
   });
 
   it('passes both sizes by value, and threadgroup memory in units of 16 bytes', async () => {
