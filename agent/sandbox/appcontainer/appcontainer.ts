@@ -29,6 +29,7 @@ function environmentOf({ tmp }: TreeFolders): Record<string, string> {
     PATH: [system, systemRoot(), path.join(system, 'WindowsPowerShell', 'v1.0'), ...installed].join(path.delimiter),
     PATHEXT: '.COM;.EXE;.BAT;.CMD',
     ComSpec: path.join(system, 'cmd.exe'),
+    // Windows points these two to the container's own folder.
     TEMP: tmp,
     TMP: tmp,
     USERPROFILE: tmp,

@@ -18,9 +18,14 @@ const NOT_STARTED: CommandExit = { kind: 'exit', code: 127, signal: null, startE
 const START_ERRORS: ReadonlyMap<number | null, string> = new Map([
   [WIN.ERROR_FILE_NOT_FOUND, 'ENOENT'],
   [WIN.ERROR_PATH_NOT_FOUND, 'ENOENT'],
+  [WIN.ERROR_BAD_FORMAT, 'ENOEXEC'],
+  [WIN.ERROR_CHILD_NOT_COMPLETE, 'ENOEXEC'],
   [WIN.ERROR_BAD_EXE_FORMAT, 'ENOEXEC'],
   [WIN.ERROR_EXE_MACHINE_TYPE_MISMATCH, 'ENOEXEC'],
   [WIN.ERROR_FILENAME_EXCED_RANGE, 'E2BIG'],
+  [WIN.ERROR_VIRUS_INFECTED, 'the virus scanner blocks it'],
+  [WIN.ERROR_ELEVATION_REQUIRED, 'it requires an administrator'],
+  [WIN.ERROR_SXS_CANT_GEN_ACTCTX, 'its manifest is invalid, or names a library that is not installed'],
 ]);
 
 /**

@@ -31,6 +31,8 @@ function readLine(): string {
 /** Runs the ordered program, and returns the exit code for the launcher. `confine` gives the attributes that put a process into a container. */
 export function serveLaunch(confine: (win32: Win32, container: string) => Attribute[]): number {
   const report = (message: LaunchReport): void => void writeSync(LINK, `${JSON.stringify(message)}\n`);
+  // A launcher whose stdin is a file shares the agent's console. Ctrl-C there is for the agent, which then ends the attempt itself.
+  for (const signal of ['SIGINT', 'SIGBREAK']) process.on(signal, () => undefined);
   try {
     const win32 = loadWin32();
     const order = JSON.parse(readLine()) as LaunchOrder;

@@ -53,6 +53,7 @@ it('a crash on Windows is no exit code, and only a bad program is the job’s fa
   expect(endOf({ type: 'exit', code: 3, leftovers: 0 }, usage)).toMatchObject({ code: 3, signal: null, maxResidentBytes: 5 });
   expect(endOf({ type: 'exit', code: 0xc000_0005, leftovers: 0 }, usage)).toMatchObject({ code: null, signal: 'status 0xc0000005' });
   expect(endOf({ type: 'failed', reason: 'x', code: 193 }, usage)).toMatchObject({ kind: 'exit', startError: 'ENOEXEC' });
+  expect(endOf({ type: 'failed', reason: 'x', code: 740 }, usage)).toMatchObject({ startError: 'it requires an administrator' });
   expect(endOf({ type: 'failed', reason: 'no profile', code: null }, usage)).toMatchObject({ kind: 'lost', reason: 'no profile' });
   expect(endOf(undefined, usage)).toMatchObject({ kind: 'lost' });
 });
