@@ -1,24 +1,19 @@
 import { execFile } from 'node:child_process';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, realpath, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { parse } from 'yaml';
 
-import type { Driver } from '#agent/drivers/driver.ts';
-import { listKernelBackends } from '#agent/drivers/kernel/backends.ts';
-import { createKernelDriver } from '#agent/drivers/kernel/kernel-driver.ts';
-import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
-import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { KernelSettings } from '#contract/jobs/gpu-kernel.ts';
-import type { KernelBackend, KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import { backendOf } from '#contract/jobs/kernel-sources.ts';
 import { MIB } from '#contract/primitives.ts';
-import { realHost } from '#runtime/host.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
 import { type Benchmark, median, rounded, type Target } from './benchmark.ts';
 import type { BareOrder } from './kernels/bare.ts';
+import { findSubjects, type Subject } from './kernels/subjects.ts';
 
 /** The kernel of examples/pi through the job driver in its sandbox, and through the back end's bare API in a plain process. */
 
@@ -26,36 +21,22 @@ const EXAMPLE = path.join(ROOT, 'examples', 'pi');
 const STEP_MS = 10;
 const COPY_BYTES = 64 * MIB;
 
-interface Subject {
-  readonly backend: KernelBackend;
-  readonly language: KernelLanguage;
-  readonly driver: Driver;
-  readonly folder: string;
-}
-
 export const kernels: Benchmark = {
-  about: 'time per step and copy bandwidth of GPU kernels on each back end of this machine, beside the bare API',
-  async run({ quick, note }) {
-    const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-kernels-'));
+  about: 'time per step and copy bandwidth of GPU kernels on each back end, or on its substitute, beside the bare API',
+  inParts: true,
+  async run({ quick, note, share }) {
+    const folder = await realpath(await mkdtemp(path.join(tmpdir(), 'corpgrid-kernels-')));
     try {
-      const { sandbox } = await findSandbox();
-      const context = { host: realHost(), sandbox, gpus: gpuAccess(), nativeKernels: true, trialFolder: folder };
       const [figures, ratios]: [Record<string, number>, Record<string, number>] = [{}, {}];
       const targets: Record<string, Target> = {};
-      for (const report of await listKernelBackends(context)) {
-        const {
-          backend,
-          languages: [language = 'wgsl'],
-        } = report;
-        note(`${backend}: ${'missing' in report ? report.missing : report.devices.join(', ')}`);
-        if ('missing' in report) continue;
-        const found = await measure({ backend, language, driver: createKernelDriver(context), folder }, quick ? 3 : 9);
-        for (const [name, value] of Object.entries(found)) figures[`${backend}.${name}`] = rounded(value);
-        ratios[`${backend}.stepRate/bare`] = rounded(found.bareStepMs / found.stepMs);
-        ratios[`${backend}.copyRate/bare`] = rounded(found.copyMiBPerSecond / found.bareCopyMiBPerSecond);
-        targets[`${backend}.stepRate/bare`] = { atLeast: 0.9 };
+      for (const subject of share(await findSubjects(folder, note))) {
+        const found = await measure(subject, quick ? 1 : 7);
+        for (const [figure, value] of Object.entries(found)) figures[`${subject.name}.${figure}`] = rounded(value);
+        ratios[`${subject.name}.stepRate/bare`] = rounded(found.bareStepMs / found.stepMs);
+        ratios[`${subject.name}.copyRate/bare`] = rounded(found.copyMiBPerSecond / found.bareCopyMiBPerSecond);
+        targets[`${subject.name}.stepRate/bare`] = { atLeast: 0.9 };
       }
-      const absent = Object.keys(targets).length > 0 ? {} : { gpu: 'no kernel back end works here; docs/gpus.md names a software driver' };
+      const absent = Object.keys(targets).length > 0 ? {} : { gpu: 'no kernel back end works here; docs/gpus.md names the substitutes' };
       return { figures, ratios, targets, absent };
     } finally {
       await rm(folder, { recursive: true, force: true });
@@ -127,11 +108,12 @@ async function throughDriver(
   return { stepMs: stepsMs / (steps - 1), otherMs: 1000 * result.seconds - stepsMs };
 }
 
-async function throughBareApi({ backend, language }: Subject, load: Load): Promise<{ stepMs: number; copyMs: number }> {
-  const order: BareOrder = { backend, sourcePath: path.join(EXAMPLE, `pi.${language}`), ...load };
-  const { stdout } = await promisify(execFile)(process.execPath, [
-    path.join(import.meta.dirname, 'kernels', 'bare.ts'),
-    JSON.stringify(order),
-  ]);
+async function throughBareApi({ language, environment }: Subject, load: Load): Promise<{ stepMs: number; copyMs: number }> {
+  const order: BareOrder = { backend: backendOf(language), sourcePath: path.join(EXAMPLE, `pi.${language}`), ...load };
+  const { stdout } = await promisify(execFile)(
+    process.execPath,
+    [path.join(import.meta.dirname, 'kernels', 'bare.ts'), JSON.stringify(order)],
+    { env: { ...process.env, ...environment } },
+  );
   return JSON.parse(stdout) as { stepMs: number; copyMs: number };
 }
