@@ -41,6 +41,7 @@ interface SceneOptions {
   readonly epochs?: AgentHello['epochs'];
   /** Attempts that it holds when it connects. */
   readonly held?: readonly Pick<AttemptRow, 'fence' | 'job' | 'index'>[];
+  readonly heldGpus?: AgentHello['heldGpus'];
 }
 
 /** A session of a machine that serves models. */
@@ -52,6 +53,7 @@ export function session(
     graceSeconds = 0,
     vitals = VITALS,
     held = [],
+    heldGpus,
     epochs = {},
     has,
     placement = anybody(),
@@ -62,7 +64,7 @@ export function session(
   const shown: DeviceSummary[] = [];
   const ended: AttemptEvent[] = [];
   const capabilities = { kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100, ...has };
-  const hello = { capabilities, vitals, held: held.map(({ fence }) => fence), epochs } as unknown as AgentHello; // a machine of few words
+  const hello = { capabilities, vitals, held: held.map(({ fence }) => fence), heldGpus, epochs } as unknown as AgentHello; // a machine of few words
   const row = { id: 'dev-one', name: 'one', publicKey: 'ab'.repeat(32), state, capabilities, lastSeenAt: 0 };
   const args = {
     services: { log: logRecord(), presence: { set: async () => {}, remove: async () => {} } },

@@ -15,7 +15,10 @@ const native = (...languages: string[]): object => ({ kernel: { ...LAUNCH, block
 const kernelJob = (fields: object): ReturnType<typeof job> => job('j', { kind: 'kernel', kernel: LAUNCH, ...fields } as object);
 
 describe('a kernel job', () => {
-  const AGENTS = [['checkpoints'], ['kernels-2', 'kernel-wgsl'], ['kernels-2', 'kernel-ptx']];
+  /** The features of the agent of commit 89efb181. */
+  const RELEASED = `generation-2 batches checkpoints drain gives-way receipts receipts-2 text-audits adapters long-grammars unsorted-draws
+    thoughts many-stops control-tokens stop-epochs recall added-biases tenant-caches input-lists`.split(/\s+/);
+  const AGENTS = [RELEASED, ['kernels-2', 'kernel-wgsl'], ['kernels-2', 'kernel-ptx']];
   const OLD = 'agentVersion';
 
   it.each([
@@ -23,6 +26,11 @@ describe('a kernel job', () => {
     ['with checkpoints', { checkpoint: {} }, [OLD, null, 'kind']],
     ['with a merge step', { merge: { module: { sha256: '0'.repeat(64), size: 1 }, kernel: LAUNCH } }, [OLD, null, 'kind']],
     ['with named buffers', { kernel: { ...LAUNCH, buffers: [{ name: 'a', bytes: 4 }] } }, [OLD, null, 'kind']],
+    ['with scalars', { kernel: { ...LAUNCH, scalars: [{ name: 'a', type: 'u32' }] }, args: ['a=1'] }, [OLD, null, 'kind']],
+    ['with a block', { kernel: { ...LAUNCH, block: [1] } }, [OLD, null, 'kind']],
+    ['with shared memory', { kernel: { ...LAUNCH, sharedBytes: 16 } }, [OLD, null, 'kind']],
+    ['that names its language', { kernel: { ...LAUNCH, languages: ['wgsl'] } }, [OLD, null, 'kind']],
+    ['in Metal', native('metal'), [OLD, 'kind', 'kind']],
     ['in PTX', native('ptx'), [OLD, 'kind', null]],
     ['in CUDA C++', native('cu'), [OLD, 'kind', 'kind']],
     ['in PTX and WGSL', native('ptx', 'wgsl'), [OLD, null, null]],

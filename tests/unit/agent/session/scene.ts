@@ -27,6 +27,8 @@ export interface Scene {
   readonly folder: string;
   readonly session: SessionRef;
   readonly events: LinkEvents;
+  /** What it would send if it connected now. */
+  readonly hello: () => AgentHello;
   /** Its sensor readings, and how often it was told to unload all models. */
   readonly machine: { vitals: Vitals; unloads: number };
   /** While `isFull`, the link takes no message. */
@@ -84,7 +86,7 @@ export async function openScene({
   const logged: string[] = [];
   const note = (_fields: object, text: string): void => void logged.push(text);
   const log: Log = { debug: () => {}, info: note, warn: () => {}, error: () => {}, child: () => log };
-  let events: LinkEvents | undefined;
+  let link: Pick<Scene, 'events' | 'hello'> | undefined;
   const window = { isFull: false };
   const modelArgs = Promise.withResolvers<ModelsArgs>();
   const host = steppedHost();
@@ -154,8 +156,8 @@ export async function openScene({
       }),
       // The test doubles use none of it.
       modelArgs: {} as SessionArgs['modelArgs'],
-      openLink(heard: LinkEvents, _hello: () => AgentHello) {
-        events = heard;
+      openLink(events: LinkEvents, hello: () => AgentHello) {
+        link = { events, hello };
         const send = (message: FromAgent): 'accepted' | 'full' => {
           if (window.isFull) return 'full';
           if (message.type === 'beat') beats.push(message);
@@ -169,7 +171,7 @@ export async function openScene({
     },
   });
   await session.report(undefined, { timeoutMs: 5_000 });
-  if (events === undefined) throw new Error('the session opened no link');
+  if (link === undefined) throw new Error('the session opened no link');
   const idle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
   const pass = async (ms: number): Promise<void> => {
     for (let passed = 0; passed < ms; passed += 50) {
@@ -179,7 +181,7 @@ export async function openScene({
     await session.report(undefined, { timeoutMs: 5_000 });
   };
   const { logs } = await modelArgs.promise;
-  return { folder, session, machine, window, logs, events, began, asked, stood, told, beats, logged, pass };
+  return { folder, session, machine, window, logs, ...link, began, asked, stood, told, beats, logged, pass };
 }
 
 export const fence = (seq: number): { epoch: number; seq: number } => ({ epoch: 1, seq });
