@@ -14,6 +14,8 @@ import type { LaunchReport } from './serve-launch.ts';
 /** Runs a command in an AppContainer. Windows has no signals and cannot suspend a process tree. */
 
 const NOT_STARTED: CommandExit = { kind: 'exit', code: 127, signal: null, startError: 'ENOENT', maxResidentBytes: 0, leftovers: 0 };
+/** From the Windows SDK's winerror.h. mingw-w64's headers lack them, so they are not in `WIN`. */
+const [ERROR_VIRUS_INFECTED, ERROR_ELEVATION_REQUIRED] = [225, 740];
 /** The errors of `CreateProcessW` that the job has caused. */
 const START_ERRORS: ReadonlyMap<number | null, string> = new Map([
   [WIN.ERROR_FILE_NOT_FOUND, 'ENOENT'],
@@ -23,8 +25,8 @@ const START_ERRORS: ReadonlyMap<number | null, string> = new Map([
   [WIN.ERROR_BAD_EXE_FORMAT, 'ENOEXEC'],
   [WIN.ERROR_EXE_MACHINE_TYPE_MISMATCH, 'ENOEXEC'],
   [WIN.ERROR_FILENAME_EXCED_RANGE, 'E2BIG'],
-  [WIN.ERROR_VIRUS_INFECTED, 'the virus scanner blocks it'],
-  [WIN.ERROR_ELEVATION_REQUIRED, 'it requires an administrator'],
+  [ERROR_VIRUS_INFECTED, 'the virus scanner blocks it'],
+  [ERROR_ELEVATION_REQUIRED, 'it requires an administrator'],
   [WIN.ERROR_SXS_CANT_GEN_ACTCTX, 'its manifest is invalid, or names a library that is not installed'],
 ]);
 
