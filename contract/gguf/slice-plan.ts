@@ -94,6 +94,8 @@ function layerCounts(read: Read, { from, to }: LayerRange): Record<string, numbe
   const dense = read('leading_dense_block_count');
   return {
     block_count: to - from,
+    // Qwen3-VL adds image features in its first layers. A slice has no images, and the engine aborts if its last layer is one of those.
+    ...(read('n_deepstack_layers') !== undefined && { n_deepstack_layers: 0 }),
     ...(dense !== undefined && { leading_dense_block_count: Math.max(0, Math.min(dense, to) - from) }),
   };
 }
