@@ -15,7 +15,7 @@ export interface HistoryArgs {
   readonly store: GridHistoryMethods;
   readonly log: Pick<Log, 'warn'>;
   /** Of all coordinators. */
-  readonly placement: Pick<PlacementRef, 'ledgers'>;
+  readonly placement: Pick<PlacementRef, 'completeLedgers'>;
   /** Of this coordinator. */
   readonly devices: Pick<DevicesRef, 'live'>;
   /** From 0 to below 1. It spreads the coordinators' timers, so that usually only the first takes a sample. */
@@ -74,7 +74,7 @@ export const historyActor = defineActor({
 
     afterEach(SAMPLE_MS, async (at) => {
       if ((await store.historyBuckets(SAMPLE_MS, at, WHOLE_GRID)).some((bucket) => bucket.at === at)) return;
-      const [ledgers, tenants] = await Promise.all([placement.ledgers(undefined, ASK), store.tenantFigures(at, at + SAMPLE_MS)]);
+      const [ledgers, tenants] = await Promise.all([placement.completeLedgers(undefined, ASK), store.tenantFigures(at, at + SAMPLE_MS)]);
       await store.recordSample({ at, grid: gridFigures(ledgers), tenants }, STEPS);
     });
 

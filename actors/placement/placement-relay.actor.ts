@@ -39,14 +39,17 @@ export const placementRelayActor = defineActor({
   start(context, { cluster, local }: PlacementRelayArgs) {
     const all = (): PlacementRef[] => [local, ...cluster.others('placement', PlacementProtocol).values()];
 
-    /** Asks all coordinators without blocking the mailbox. One that does not reply is skipped: it will soon be declared dead. */
-    function gathered<T, R>(question: (placement: PlacementRef) => Promise<T>, merge: (answers: readonly T[]) => R): R {
+    /** Asks all coordinators without blocking the mailbox. Unless all are required, one that does not reply is skipped. */
+    function gathered<T, R>(
+      question: (placement: PlacementRef) => Promise<T>,
+      merge: (answers: readonly T[]) => R,
+      required: 'local' | 'all' = 'local',
+    ): R {
       return context.answerLater<R>((reply) => {
         context.pipe(Promise.allSettled(all().map(question)), (settled) => {
           const answers = settled.ok ? settled.value : [];
-          const [first] = answers;
-          // The local reply is required.
-          if (first?.status === 'rejected') return reply.reject(first.reason);
+          const missing = (required === 'all' ? answers : answers.slice(0, 1)).find((answer) => answer.status === 'rejected');
+          if (missing !== undefined) return reply.reject(missing.reason);
           return reply.resolve(merge(answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []))));
         });
       });
@@ -87,6 +90,12 @@ export const placementRelayActor = defineActor({
         gathered(
           (placement) => placement.ledgers(device, ASK),
           (all) => all.flat(),
+        ),
+      completeLedgers: () =>
+        gathered(
+          (placement) => placement.ledgers(undefined, ASK),
+          (all) => all.flat(),
+          'all',
         ),
       attemptCounts: () => gathered((placement) => placement.attemptCounts(undefined, ASK), sumByKey),
       blocks: (of) => gathered((placement) => placement.blocks(of, ASK), together),

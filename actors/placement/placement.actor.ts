@@ -346,6 +346,7 @@ export const placementActor = defineActor({
       ledgers(device) {
         return [...book.nodes.values()].filter((node) => device === undefined || node.device === device).map(nodeLedger);
       },
+      completeLedgers: () => [...book.nodes.values()].map(nodeLedger),
       attemptCounts() {
         const held = book.attemptsByJob();
         return new Map(Array.from(book.jobs.keys(), (job) => [job, held.get(job) ?? 0]));

@@ -79,6 +79,8 @@ export const PlacementProtocol = protocol('placement', {
   pardoned: tell<{ device: string; app: string }>(),
   /** The capacity and reservations of the connected devices. A device's id limits the list to it; older coordinators ignore the id. */
   ledgers: ask<string | undefined, readonly DeviceLedger[]>(),
+  /** The ledgers of all connected devices. Unlike `ledgers`, it fails if a coordinator does not reply. */
+  completeLedgers: ask<void, readonly DeviceLedger[]>(),
   /** The number of attempts that the connected devices hold, for each running job. */
   attemptCounts: ask<void, ReadonlyMap<string, number>>(),
   /**

@@ -4,6 +4,8 @@ import { readAvailability } from '#actors/history/availability.ts';
 import { historyActor, type HistoryArgs } from '#actors/history/history.actor.ts';
 import type { HistoryRef } from '#actors/history/history.protocol.ts';
 import { readHistory } from '#actors/history/read-history.ts';
+import { placementRelayActor, type PlacementRelayArgs } from '#actors/placement/placement-relay.actor.ts';
+import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { HOUR_MS, MINUTE_MS } from '#store/grid-history.ts';
 import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
@@ -20,7 +22,7 @@ interface Coordinator {
   isDatabaseDown: boolean;
 }
 
-function coordinator({ system }: Stage, database: MemoryDatabase, stagger: number): Coordinator {
+function coordinator({ system }: Stage, database: MemoryDatabase, stagger: number, placement?: PlacementRef): Coordinator {
   const { store } = database.connect();
   const connected = new Map<string, unknown>();
   const unlessDown = (write: () => Promise<void>): Promise<void> => (self.isDatabaseDown ? Promise.reject(new Error('down')) : write());
@@ -31,7 +33,7 @@ function coordinator({ system }: Stage, database: MemoryDatabase, stagger: numbe
   const args = {
     store: { ...store, ...writes },
     log: { warn() {} },
-    placement: { ledgers: async () => [LEDGER] },
+    placement: placement ?? { completeLedgers: async () => [LEDGER] },
     devices: { live: async () => connected },
     stagger,
   } as unknown as HistoryArgs;
@@ -58,6 +60,20 @@ it('records each period once with several coordinators, and leaves a gap where n
     expect(hour.series.failedAttempts.slice(-6)).toEqual([null, 0, 0, null, null, 0]);
     const { series } = await readHistory(store, 'month', null, stage.host.clock.wall());
     expect([series.coresClaimed.at(-1), series.gpusBusy.at(-1), series.gpusBusy.at(-2)]).toEqual([2, 1, null]);
+  }));
+
+it('leaves a gap, and no reduced figures, while another coordinator does not reply', () =>
+  withSystem(async (stage) => {
+    const database = createMemoryDatabase();
+    let isReplying = true;
+    const other = { ledgers: async () => (isReplying ? [LEDGER] : Promise.reject(new Error('timed out'))) };
+    const args = { local: { ledgers: async () => [LEDGER] }, cluster: { others: () => new Map([['other', other]]) } };
+    const relay = stage.system.spawn({ actor: placementRelayActor, restart: 'permanent', args: args as unknown as PlacementRelayArgs });
+    await nextHour(stage);
+    coordinator(stage, database, 0, relay);
+    for (isReplying of [true, false, true]) await stage.host.advance(10_000);
+    const { series } = await readHistory(database.connect().store, 'hour', null, stage.host.clock.wall());
+    expect(series.cores.slice(-3)).toEqual([16, null, 16]);
   }));
 
 it('deletes what no span reaches any more', () =>
