@@ -1,10 +1,10 @@
-import { maxErrorOf } from '#contract/jobs/job-spec.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import { barredFrom, boundClass } from '#store/claim-rules.ts';
-import { programOf } from '#store/program.ts';
-import type { DeviceRow, JobRow, ShardRow } from '#store/rows.ts';
+import type { DeviceRow, ShardRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
+
+import type { JobOutline } from './job-outline.ts';
 
 /** The number of shards that are read to find a waiting one. */
 const WINDOW = 2_000;
@@ -21,13 +21,13 @@ export async function wantingShard(store: Pick<Store, 'shardStates' | 'shardsOf'
 /** The devices that the claim rule bars from another attempt of the shard, and the machine class that it is bound to. */
 export async function barsOf(
   store: Pick<Store, 'attemptsOf' | 'reputations'>,
-  { id, spec }: JobRow,
+  { id, reputationApp }: JobOutline,
   shard: ShardRow | undefined,
   devices: readonly DeviceRow[],
 ): Promise<{ readonly barred: ReadonlyMap<string, DeviceReason>; readonly machineClass: string | null }> {
   if (shard === undefined) return { barred: new Map(), machineClass: null };
   const attempts = await store.attemptsOf(id, shard.index);
-  const standings = maxErrorOf(spec) === null ? null : await store.reputations({ app: programOf(spec).sha256 });
+  const standings = reputationApp === null ? null : await store.reputations({ app: reputationApp });
   const principals = new Map(devices.map((device) => [device.id, device.principal]));
   const known = standings && {
     asking: devices,

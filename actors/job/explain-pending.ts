@@ -1,11 +1,12 @@
 import type { Blocks } from '#actors/placement/placement.protocol.ts';
-import { mapShardCount, needsOf } from '#contract/jobs/job-spec.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import { REASON_TEXT, type DeviceReason, type JobHold, type WhyPending } from '#contract/jobs/why-pending.ts';
-import type { DeviceRow, JobRow } from '#store/rows.ts';
+import type { DeviceRow } from '#store/rows.ts';
+
+import type { JobOutline } from './job-outline.ts';
 
 export interface PendingFacts {
-  readonly job: JobRow;
+  readonly job: JobOutline;
   /** Null: any shard of the job that is pending. */
   readonly shard: { readonly index: number; readonly state: ShardState; readonly wanted: number; readonly retryAt?: number } | null;
   /** Wall clock, ms. */
@@ -46,19 +47,19 @@ function holdOf({
   blocks,
   at,
 }: Omit<PendingFacts, 'pending' | 'devices'>): { hold: JobHold; text: string } | null {
-  if (job.state === 'queued' && needsOf(job.spec).length > 0)
+  if (job.state === 'queued' && job.needsOtherJobs)
     return { hold: 'needs', text: job.reason ?? 'it is waiting for the jobs that it needs' };
   if (job.state === 'queued') return { hold: 'queued', text: job.reason ?? 'the job has not started yet' };
   if (job.state === 'paused') return { hold: 'paused', text: 'the job is paused: continue it with `corpgrid resume ID`' };
   if (job.state !== 'running') return { hold: 'ended', text: `the job is ${job.state}: no shard is waiting` };
   if (shard?.state === 'blocked') {
-    return { hold: 'merge', text: `it merges the results of the ${mapShardCount(job.spec)} others and waits for them` };
+    return { hold: 'merge', text: `it merges the results of the ${job.mapShards} others and waits for them` };
   }
   if (shard !== null && shard.wanted === 0) return { hold: 'none', text: `the shard is ${shard.state}: it is not waiting for a device` };
   if (shard !== null && shard.retryAt !== undefined && shard.retryAt > at) {
     return { hold: 'retry', text: `an attempt failed: the shard is retried in ${Math.ceil((shard.retryAt - at) / 1_000)} s` };
   }
-  const { maxParallel } = job.spec;
+  const { maxParallel } = job;
   if (maxParallel !== undefined && running >= maxParallel) {
     return { hold: 'parallel', text: `${running} shards are running, and the job allows ${maxParallel} at a time (maxParallel)` };
   }

@@ -23,6 +23,7 @@ import { isFinal, ShardTable } from './job.state.ts';
 import type { JobService, JobsRef, Submitter } from './jobs.protocol.ts';
 import { provingVotes } from './proving-votes.ts';
 import { readLogs } from './read-logs.ts';
+import { outlineOf } from './job-outline.ts';
 import { readWhy } from './read-why.ts';
 import { Receipts } from './receipts.ts';
 import { isMadeFrom } from './same-spec.ts';
@@ -229,7 +230,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       const job = await rowOf(id, tenant);
       const [devices, tallies] = await Promise.all([store.listDevices(), store.tallyJobs([id])]);
       const { counts } = tallies.get(id) ?? emptyTally();
-      return (await readWhy({ store, placement, clock }, { job, index, counts, devices })).why;
+      return (await readWhy({ store, placement, clock }, { job: outlineOf(job), index, counts, devices })).why;
     },
     outputs: outputsOf,
     async output(id, index, tenant) {

@@ -3,16 +3,17 @@ import type { ShardCounts } from '#contract/api/live.ts';
 import type { DeviceReason, WhyPending } from '#contract/jobs/why-pending.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { DeviceRow, JobRow } from '#store/rows.ts';
+import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { barsOf, wantingShard } from './asked-shard.ts';
 import { explainPending } from './explain-pending.ts';
+import type { JobOutline } from './job-outline.ts';
 
 const ASK = { timeoutMs: 10_000 };
 
 export interface WhyQuery {
-  readonly job: JobRow;
+  readonly job: JobOutline;
   /** Null: any shard that waits. */
   readonly index: number | null;
   readonly counts: Pick<ShardCounts, 'pending' | 'blocked' | 'leased'>;

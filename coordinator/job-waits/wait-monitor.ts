@@ -1,4 +1,5 @@
 import type { Audience } from '#actors/feed/feed.actor.ts';
+import { type JobOutline, outlineOf } from '#actors/job/job-outline.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import { readWhy } from '#actors/job/read-why.ts';
 import { demandOf, type Demand } from '#actors/placement/demand.ts';
@@ -8,7 +9,7 @@ import type { JobWait } from '#contract/jobs/why-pending.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
-import type { DeviceRow, JobRow } from '#store/rows.ts';
+import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { withDiskHold } from '../guard-job-service.ts';
@@ -35,7 +36,7 @@ export interface WaitMonitorArgs {
 }
 
 interface LoadedJob {
-  readonly row: JobRow;
+  readonly outline: JobOutline;
   readonly summary: JobSummary;
   readonly demand: Demand;
   /** Jobs with the same key wait for the same reason. */
@@ -139,16 +140,21 @@ export class WaitMonitor {
     const demand = demandOf(row.spec);
     // Devices are barred from a job, or back off from it, only after they have worked on it.
     const isUntouched = summary.counts.pending + summary.counts.blocked === summary.shards;
-    job.loaded = { row, summary, demand, key: isUntouched ? JSON.stringify([row.tenant, { ...demand, work: '' }]) : id };
+    job.loaded = {
+      outline: outlineOf(row),
+      summary,
+      demand,
+      key: isUntouched ? JSON.stringify([row.tenant, { ...demand, work: '' }]) : id,
+    };
   }
 
-  async #explain({ row, summary, demand }: LoadedJob, devices: readonly DeviceRow[]): Promise<JobWait | undefined> {
+  async #explain({ outline, summary, demand }: LoadedJob, devices: readonly DeviceRow[]): Promise<JobWait | undefined> {
     const { store, placement, host, diskFull } = this.#args;
     const counts = { ...summary.counts, leased: 0 };
-    const facts = await readWhy({ store, placement, clock: host.clock }, { job: row, index: null, counts, devices });
+    const facts = await readWhy({ store, placement, clock: host.clock }, { job: outline, index: null, counts, devices });
     // No shard needs a device: the last results are being recorded.
     if (facts.blocks === null || (counts.pending === 0 && facts.why.shard === null)) return undefined;
-    const ahead = await this.#jobAhead(row.tenant, facts.blocks.holders);
+    const ahead = await this.#jobAhead(outline.tenant, facts.blocks.holders);
     return describeWait({ ...facts, why: withDiskHold(facts.why, await diskFull()), demand, devices, ahead });
   }
 
@@ -156,7 +162,7 @@ export class WaitMonitor {
     for (const [id] of [...holders].sort(([, a], [, b]) => b - a).slice(0, MAX_EXPLANATIONS)) {
       const holder = this.#holders.get(id) ?? (await this.#args.jobs.summary(id, null).catch(() => null));
       if (holder === null) continue;
-      this.#holders.set(id, holder);
+      this.#holders.set(id, { name: holder.name, tenant: holder.tenant });
       if (holder.tenant === tenant) return { id, name: holder.name };
     }
     return undefined;

@@ -1,10 +1,12 @@
 import { describe, expect, it } from 'vitest';
 
 import { explainPending, type PendingFacts } from '#actors/job/explain-pending.ts';
+import { outlineOf } from '#actors/job/job-outline.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { DEVICE_REASONS, REASON_TEXT, WhyPending } from '#contract/jobs/why-pending.ts';
+import type { JobRow } from '#store/rows.ts';
 
-const JOB: PendingFacts['job'] = {
+const ROW: JobRow = {
   id: '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90',
   partition: 0,
   tenant: 'physics',
@@ -15,6 +17,7 @@ const JOB: PendingFacts['job'] = {
   submittedAt: 0,
   finishedAt: null,
 };
+const JOB = outlineOf(ROW);
 const DEVICES = ['a', 'b', 'c', 'd'].map((id) => ({ id, state: id === 'd' ? ('revoked' as const) : ('present' as const) }));
 const BLOCKS = { reasons: new Map([['slots', 1]] as const), eligible: 0, connected: ['a'], overQuota: false };
 const facts: PendingFacts = { job: JOB, shard: null, pending: 3, devices: DEVICES, blocks: BLOCKS, at: 5_000 };
@@ -39,7 +42,7 @@ describe('why a shard is pending', () => {
     expect(hold({ job: { ...JOB, state: 'done' } })).toBe('ended');
     expect(hold({ shard: { index: 3, state: 'blocked', wanted: 1 } })).toBe('merge');
     expect(hold({ blocks: { ...BLOCKS, overQuota: true } })).toBe('quota');
-    expect(hold({ job: { ...JOB, state: 'queued', spec: { ...JOB.spec, needs: [JOB.id] } } })).toBe('needs');
+    expect(hold({ job: outlineOf({ ...ROW, state: 'queued', spec: { ...ROW.spec, needs: [ROW.id] } }) })).toBe('needs');
     expect(hold({ shard: { index: 0, state: 'leased', wanted: 1, retryAt: 5_001 } })).toBe('retry');
     expect(hold({ shard: { index: 0, state: 'leased', wanted: 1, retryAt: 5_000 } })).toBe('none');
     expect(hold({})).toBe('none');

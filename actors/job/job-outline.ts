@@ -1,0 +1,25 @@
+import { mapShardCount, maxErrorOf, needsOf } from '#contract/jobs/job-spec.ts';
+import { programOf } from '#store/program.ts';
+import type { JobRow } from '#store/rows.ts';
+
+/** The facts about a job that explain a wait. Unlike a spec, which may list every shard's input, it has a fixed size. */
+export interface JobOutline extends Pick<JobRow, 'id' | 'tenant' | 'state' | 'reason'> {
+  readonly needsOtherJobs: boolean;
+  readonly mapShards: number;
+  readonly maxParallel: number | undefined;
+  /** The module whose reputations decide the shards; null with a fixed quorum. */
+  readonly reputationApp: string | null;
+}
+
+export function outlineOf({ id, tenant, state, reason, spec }: JobRow): JobOutline {
+  return {
+    id,
+    tenant,
+    state,
+    reason,
+    needsOtherJobs: needsOf(spec).length > 0,
+    mapShards: mapShardCount(spec),
+    maxParallel: spec.maxParallel,
+    reputationApp: maxErrorOf(spec) === null ? null : programOf(spec).sha256,
+  };
+}
