@@ -55,8 +55,8 @@ export class ResultsArchive {
   }
 
   /** @throws GridError OBJECT_MISSING, HASH_MISMATCH or BAD_BUNDLE if an output is lost or damaged */
-  async write(): Promise<void> {
-    const collides = layout.collisionTest(await this.#declaredPaths(), layout.foldedName);
+  async write(maxFiles = MAX_FILES): Promise<void> {
+    const collides = layout.collisionTest(await this.#declaredPaths(maxFiles), layout.foldedName);
     await this.#addRecord(layout.RECORDS.shards, jsonArray(this.#addShards(collides)));
     const receipts = await this.#source.jobs.receipts(this.#job.id, null, null).catch((error: unknown) => {
       if (this.#job.state !== 'done' && Refusal.is(error) && error.code === 'NOT_FOUND') return null;
@@ -77,13 +77,13 @@ export class ResultsArchive {
   }
 
   /** The place of a file depends on the files of all shards, so the listings are read first. */
-  async #declaredPaths(): Promise<string[]> {
+  async #declaredPaths(maxFiles: number): Promise<string[]> {
     if (this.#job.hasOutputs !== true) return [];
     const paths: string[] = [];
     const list = (report: Accepted): Promise<void> =>
       this.#readFiles(report, (files) => {
-        if (paths.length + files.length > MAX_FILES)
-          throw new GridError('BAD_REQUEST', `an archive holds at most ${MAX_FILES} output files`, { fix: 'use `corpgrid results`' });
+        if (paths.length + files.length > maxFiles)
+          throw new GridError('BAD_REQUEST', `an archive holds at most ${maxFiles} output files`, { fix: 'use `corpgrid results`' });
         for (const { path } of files) paths.push(path);
       });
     for await (const page of this.#pages()) {

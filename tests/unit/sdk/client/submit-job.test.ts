@@ -1,8 +1,11 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 
+import type { JobSummary } from '#contract/api/live.ts';
+import type { PackedJob } from '#sdk/client/pack-job.ts';
+import { type SubmitClient, submitPacked } from '#sdk/client/submit-job.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -28,4 +31,52 @@ it('`submit` stops the other uploads when one fails', async () => {
     code: 1,
     stderr: expect.stringContaining('the disk is full') as string,
   });
+});
+
+/** Submits two jobs that share an object, to a grid whose uploads the test ends. */
+function submitTwoJobs() {
+  const calls: string[] = [];
+  const uploads = new Map<string, PromiseWithResolvers<boolean>>();
+  const job = (id: string, hashes: string[]) =>
+    ({
+      id,
+      objects: hashes.map((sha256) => ({ ref: { sha256, size: 1 } })),
+      parts: [],
+      leftOut: [],
+      close: () => calls.push(`close ${id}`),
+    }) as unknown as PackedJob;
+  const client: SubmitClient = {
+    upload({ sha256 }) {
+      calls.push(`upload ${sha256}`);
+      const upload = Promise.withResolvers<boolean>();
+      uploads.set(sha256, upload);
+      return upload.promise;
+    },
+    async submit({ id }) {
+      calls.push(`submit ${id}`);
+      await Promise.resolve();
+      calls.push(`submitted ${id}`);
+      return { id } as JobSummary;
+    },
+  };
+  return { calls, uploads, submitted: submitPacked(client, [job('first', ['a', 'b', 'c']), job('second', ['c', 'd', 'e'])]) };
+}
+
+it('uploads each object once, four at a time, and then submits the jobs one after the other', async () => {
+  const { calls, uploads, submitted } = submitTwoJobs();
+  expect(calls.splice(0)).toEqual(['upload a', 'upload b', 'upload c', 'upload d']);
+  for (const upload of uploads.values()) upload.resolve(true);
+  await vi.waitFor(() => expect(uploads.has('e')).toBe(true));
+  expect(calls.splice(0)).toEqual(['upload e']);
+  uploads.get('e')?.resolve(true);
+  expect(await submitted).toEqual([{ id: 'first' }, { id: 'second' }]);
+  expect(calls).toEqual(['submit first', 'submitted first', 'submit second', 'submitted second', 'close first', 'close second']);
+});
+
+it('submits no job of a pipeline if an upload of a later job fails', async () => {
+  const { calls, uploads, submitted } = submitTwoJobs();
+  for (const hash of ['a', 'b', 'c']) uploads.get(hash)?.resolve(true);
+  uploads.get('d')?.reject(new Error('the disk is full'));
+  await expect(submitted).rejects.toThrow('the disk is full');
+  expect(calls.filter((call) => !call.startsWith('upload'))).toEqual(['close first', 'close second']);
 });
