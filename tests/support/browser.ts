@@ -24,6 +24,26 @@ export function lanUrlOf(url: string): string {
   return url.replace('127.0.0.1', LAN_NAME);
 }
 
+/** Chromium uses only the last `--disable-features`, so this list repeats those of Playwright's that apply to Chromium. */
+const DISABLED_FEATURES = [
+  'AimEnabled',
+  'AvoidCorsURLLoaderRestartOnRedirect',
+  'AvoidUnnecessaryBeforeUnloadCheckSync',
+  'DestroyProfileOnBrowserClose',
+  'HttpsFirstBalancedModeAutoEnable',
+  'HttpsUpgrades',
+  'LensOverlay',
+  'MediaRouter',
+  'NetworkTimeServiceQuerying',
+  'OptimizationHints',
+  'PaintHolding',
+  'PreconnectToSearch',
+  'ThirdPartyStoragePartitioning',
+  // Each new profile would load two hidden pages for its address bar, which takes more than a second of CPU time.
+  'WebUIOmniboxAimPopup',
+  'WebUIOmniboxPopup',
+];
+
 /** Starts the browser. The caller closes it. */
 export async function startBrowser(): Promise<Browser> {
   const executablePath = findBrowser();
@@ -35,6 +55,7 @@ export async function startBrowser(): Promise<Browser> {
       '--disable-gpu',
       '--disable-background-networking',
       '--disable-component-update',
+      `--disable-features=${DISABLED_FEATURES.join()}`,
       '--js-flags=--expose-gc',
       `--host-resolver-rules=MAP ${LAN_NAME} 127.0.0.1`,
     ],
