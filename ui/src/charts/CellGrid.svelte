@@ -1,45 +1,44 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
 
-  import { useThemes } from '../app/context.ts';
-  import { reactive } from '../live/reactive.svelte.ts';
   import type { CellKind } from './cell-kinds.ts';
-  import { cellAt, cellOfShard, layoutGrid, moveCursor, shardsOfCell, type GridLayout } from './grid-layout.ts';
-  import { paintGrid } from './grid-paint.ts';
-  import { readPalette } from './palette.ts';
+  import { cellAt, cellOfShard, cornerOf, layoutGrid, moveCursor, shardsOfCell, type GridLayout } from './grid-layout.ts';
+  import { type GridPicture, paintGrid } from './grid-paint.ts';
+  import { usePalette } from './palette.svelte.ts';
 
   /**
-   * Shards or machines as cells on a canvas, from one to a million. Click or Enter chooses one; where a cell stands for many, it
-   * chooses the first of them. The arrow keys move a cursor that a screen reader hears.
+   * Up to a million shards as cells on a canvas. A click or Enter selects a cell's first shard. The arrow keys move a cursor, whose cell is
+   * announced to screen readers.
    */
   interface Props {
-    /** One byte for each of them: a place in `kinds`. */
+    /** One index into `kinds` per shard. */
     states: Uint8Array;
     kinds: readonly CellKind[];
-    /** Grows whenever `states` was written to. */
+    /** Increases whenever `states` changes. */
     version: number;
     first?: number;
     count: number;
-    /** Height in CSS pixels that the grid should not exceed. */
+    /** In CSS pixels. */
     maxHeight?: number;
     selected: number | null;
     label: string;
-    /** What a cell shows, in words: of those from `from` up to and without `to`. */
+    /** Describes the shards from `from` up to and without `to`. */
     describe: (from: number, to: number) => string;
-    onchoose: (one: number) => void;
-    /** How many one cell stands for, told after each layout. */
+    onchoose: (shard: number) => void;
+    /** Receives the number of shards per cell after each layout. */
     onscale?: (perCell: number) => void;
-    /** Stands below the grid at the left, such as a legend. */
+    /** Shown below the grid, such as a legend. */
     children?: Snippet;
   }
   const { states, kinds, version, first = 0, count, maxHeight = 380, selected, label, describe, onchoose, onscale, children }: Props = $props();
 
-  const theme = reactive(useThemes().theme);
+  const palette = usePalette();
   let canvas: HTMLCanvasElement;
   let cssWidth = $state(0);
   let cursor = $state<number | null>(null);
   let focused = $state(false);
   let hovered = $state<number | null>(null);
+  let painted: GridPicture | null = null;
   const ratio = window.devicePixelRatio || 1;
 
   const layout = $derived<GridLayout | null>(
@@ -53,37 +52,27 @@
 
   $effect(() => {
     void version;
-    void theme.current;
-    if (!layout) return;
     const pen = canvas.getContext('2d');
-    if (!pen) return;
-    // Room for the frames of the selected and the current cell, which stand a little outside their cells.
-    const edge = Math.ceil(3 * ratio);
-    if (canvas.width !== layout.width + 2 * edge || canvas.height !== layout.height + 2 * edge) {
-      canvas.width = layout.width + 2 * edge;
-      canvas.height = layout.height + 2 * edge;
-    }
-    const style = getComputedStyle(document.documentElement);
-    const palette = readPalette((property) => style.getPropertyValue(property));
-    pen.setTransform(1, 0, 0, 1, 0, 0);
-    pen.clearRect(0, 0, canvas.width, canvas.height);
-    pen.setTransform(1, 0, 0, 1, edge, edge);
-    paintGrid(pen, { layout, states, kinds, palette, ratio, selected: selectedCell, cursor: focused ? cursor : null });
+    if (!layout || !pen) return;
+    if (painted?.layout !== layout) [canvas.width, canvas.height] = [layout.width, layout.height];
+    const picture = { layout, states: states.slice(layout.first, layout.first + layout.count), kinds, palette: palette.current, ratio };
+    paintGrid(pen, picture, painted);
+    painted = picture;
   });
 
-  function wordsFor(cell: number): string {
+  function textOf(cell: number): string {
     if (!layout) return '';
     const { from, to } = shardsOfCell(layout, cell);
     return describe(from, to);
   }
-  // `version` is read so that the words follow the states.
-  const spoken = $derived(version >= 0 && focused && cursor !== null ? wordsFor(cursor) : '');
-  const told = $derived(version >= 0 && hovered !== null ? wordsFor(hovered) : '');
+  // `version` is read so that the texts follow the states.
+  const announcement = $derived(version >= 0 && focused && cursor !== null ? textOf(cursor) : '');
+  const tooltip = $derived(version >= 0 && hovered !== null ? textOf(hovered) : '');
 
   function cellUnder(event: PointerEvent | MouseEvent): number | null {
     if (!layout) return null;
     const box = canvas.getBoundingClientRect();
-    return cellAt(layout, (event.clientX - box.left) * ratio - 3 * ratio, (event.clientY - box.top) * ratio - 3 * ratio);
+    return cellAt(layout, (event.clientX - box.left) * ratio, (event.clientY - box.top) * ratio);
   }
   function choose(cell: number | null): void {
     if (!layout || cell === null) return;
@@ -108,7 +97,15 @@
   }
 </script>
 
-<!-- `application` hands the arrow keys to us; fields, lists and tables beside the grid are the equal alternative. -->
+<!-- The frames are elements, so that moving one repaints no cell. -->
+{#snippet frame(cell: number | null, kind: 'selected' | 'cursor')}
+  {#if layout && cell !== null && cell < layout.cells}
+    {@const [x, y] = cornerOf(layout, cell)}
+    <i class={kind} style:left="{x / ratio}px" style:top="{y / ratio}px" style:width="{layout.side / ratio}px"></i>
+  {/if}
+{/snippet}
+
+<!-- With `application`, screen readers pass the arrow keys on. The field and the table beside the grid offer the same functions. -->
 <!-- svelte-ignore a11y_no_noninteractive_tabindex, a11y_no_noninteractive_element_interactions, a11y_click_events_have_key_events -->
 <div
   class="grid"
@@ -123,21 +120,19 @@
   onpointermove={(event) => (hovered = cellUnder(event))}
   onpointerleave={() => (hovered = null)}
 >
-  <canvas
-    bind:this={canvas}
-    style:width={layout ? `${(layout.width + 2 * Math.ceil(3 * ratio)) / ratio}px` : '100%'}
-    style:height={layout ? `${(layout.height + 2 * Math.ceil(3 * ratio)) / ratio}px` : `${maxHeight / 3}px`}
-    style:margin="{-Math.ceil(3 * ratio) / ratio}px"
-  ></canvas>
+  <canvas bind:this={canvas} style:width={layout ? `${layout.width / ratio}px` : '100%'} style:height="{layout ? layout.height / ratio : maxHeight / 3}px"></canvas>
+  {@render frame(selectedCell, 'selected')}
+  {@render frame(focused && cursor !== selectedCell ? cursor : null, 'cursor')}
 </div>
 <div class="foot">
   {@render children?.()}
-  <p class="told" aria-hidden="true">{focused && !told ? spoken : told}&nbsp;</p>
+  <p class="tooltip" aria-hidden="true">{focused && !tooltip ? announcement : tooltip}&nbsp;</p>
 </div>
-<p class="hidden" aria-live="polite">{spoken}</p>
+<p class="hidden" aria-live="polite">{announcement}</p>
 
 <style>
   .grid {
+    position: relative;
     cursor: pointer;
     min-width: 0;
   }
@@ -147,6 +142,23 @@
   canvas {
     display: block;
   }
+  i {
+    position: absolute;
+    aspect-ratio: 1;
+    pointer-events: none;
+  }
+  .selected {
+    box-shadow:
+      inset 0 0 0 1px var(--bg),
+      0 0 0 2px var(--ink),
+      0 0 0 3px var(--bg);
+  }
+  .cursor {
+    box-shadow:
+      0 0 0 1px var(--bg),
+      0 0 0 2px var(--ink),
+      0 0 0 3px var(--bg);
+  }
   .foot {
     display: flex;
     flex-wrap: wrap;
@@ -154,7 +166,7 @@
     gap: 4px var(--sp-4);
     margin-top: var(--sp-3);
   }
-  .told {
+  .tooltip {
     min-width: 18ch;
     text-align: right;
     color: var(--ink-2);

@@ -1,15 +1,15 @@
 import { CELL_KINDS, type CellKind } from './cell-kinds.ts';
-import { cornerOf, shardsOfCell, type GridLayout } from './grid-layout.ts';
+import { cornerOf, type GridLayout } from './grid-layout.ts';
 import type { Palette } from './palette.ts';
 
-/** What the painter needs of a canvas; a 2D context has it. */
+/** The part of a canvas's 2D context that the painter uses. */
 export interface Pen {
   fillStyle: unknown;
   strokeStyle: unknown;
   lineWidth: number;
   clearRect(x: number, y: number, width: number, height: number): void;
   beginPath(): void;
-  rect(x: number, y: number, width: number, height: number): void;
+  fillRect(x: number, y: number, width: number, height: number): void;
   moveTo(x: number, y: number): void;
   lineTo(x: number, y: number): void;
   closePath(): void;
@@ -20,45 +20,45 @@ export interface Pen {
 
 export interface GridPicture {
   readonly layout: GridLayout;
-  /** One byte for each thing that there is: a place in `kinds`. */
+  /** One index into `kinds` per shard of the layout, starting with its first. It must not change after it was painted. */
   readonly states: Uint8Array;
   readonly kinds: readonly CellKind[];
   readonly palette: Palette;
+  /** Device pixels per CSS pixel. */
   readonly ratio: number;
-  /** Cell that is selected, and cell under the keyboard's cursor. */
-  readonly selected: number | null;
-  readonly cursor: number | null;
 }
 
-type Place = (cell: number) => readonly [x: number, y: number];
-
-/** Draws the grid. One path per colour, so 20,000 cells cost about a dozen fills. */
-export function paintGrid(pen: Pen, picture: GridPicture): void {
-  const { layout } = picture;
-  pen.clearRect(0, 0, layout.width, layout.height);
-  const place: Place = (cell) => cornerOf(layout, cell);
-  if (layout.perCell === 1) paintEach(pen, picture, place);
-  else paintHeaps(pen, picture, place);
-  paintMarks(pen, picture, place);
+/** Draws the cells that differ from `before`, which must be what the canvas shows. */
+export function paintGrid(pen: Pen, picture: GridPicture, before: GridPicture | null): void {
+  const { layout, states, kinds, palette } = picture;
+  const isPatch = before?.layout === layout && before.palette === palette && before.kinds.join() === kinds.join();
+  const cells = isPatch ? changedCells(layout, before.states, states) : Array.from({ length: layout.cells }, (_, cell) => cell);
+  if (isPatch) for (const cell of cells) pen.clearRect(...cornerOf(layout, cell), layout.side, layout.side);
+  else pen.clearRect(0, 0, layout.width, layout.height);
+  if (layout.perCell === 1) paintSingleShards(pen, picture, cells);
+  else paintGroups(pen, picture, cells);
 }
 
-/** One cell, one thing: grouped by kind, each kind with its own pattern. */
-function paintEach(pen: Pen, { layout, states, kinds, palette, ratio }: GridPicture, place: Place): void {
-  const groups = new Map<CellKind, number[]>(CELL_KINDS.map((kind) => [kind, []]));
-  for (let cell = 0; cell < layout.cells; cell++) {
-    const kind = kinds[states[layout.first + cell] ?? 0] ?? 'waiting';
-    groups.get(kind)?.push(cell);
+function changedCells({ perCell }: GridLayout, before: Uint8Array, after: Uint8Array): number[] {
+  const cells: number[] = [];
+  for (let at = 0; at < after.length; at++) {
+    if (before[at] === after[at]) continue;
+    const cell = Math.floor(at / perCell);
+    if (cells.at(-1) !== cell) cells.push(cell);
   }
-  for (const [kind, cells] of groups) {
-    if (cells.length > 0) paintKind(pen, kind, cells.map(place), layout.side, palette, ratio);
-  }
+  return cells;
 }
 
+function paintSingleShards(pen: Pen, { layout, states, kinds, palette, ratio }: GridPicture, cells: readonly number[]): void {
+  const groups = new Map<CellKind, (readonly [number, number])[]>(CELL_KINDS.map((kind) => [kind, []]));
+  for (const cell of cells) groups.get(kinds[states[cell] ?? 0] ?? 'waiting')?.push(cornerOf(layout, cell));
+  for (const [kind, corners] of groups) if (corners.length > 0) paintKind(pen, kind, corners, layout.side, palette, ratio);
+}
+
+/** Without a GPU, one path of many rectangles is much slower to fill than the single rectangles. */
 function fillRects(pen: Pen, colour: string, rects: Iterable<readonly [x: number, y: number, width: number, height: number]>): void {
   pen.fillStyle = colour;
-  pen.beginPath();
-  for (const [x, y, width, height] of rects) pen.rect(x, y, width, height);
-  pen.fill();
+  for (const [x, y, width, height] of rects) pen.fillRect(x, y, width, height);
 }
 
 /** Draws cells of one kind at these corners. */
@@ -156,35 +156,36 @@ function hatches(pen: Pen, colour: string, at: readonly (readonly [number, numbe
   pen.stroke();
 }
 
-/** One cell, many things: settled from the bottom, running above it; signal red all over when one failed, since one of fifty must be seen. */
-function paintHeaps(pen: Pen, { layout, states, kinds, palette }: GridPicture, place: Place): void {
+/** Each cell has several shards: accepted ones fill it from the bottom, and running ones above them. One failed shard colours all of it. */
+function paintGroups(pen: Pen, { layout, states, kinds, palette }: GridPicture, cells: readonly number[]): void {
   const base: (readonly [number, number, number, number])[] = [];
-  const settled: typeof base = [];
+  const accepted: typeof base = [];
   const working: typeof base = [];
   const failed: typeof base = [];
-  for (let cell = 0; cell < layout.cells; cell++) {
-    const { from, to } = shardsOfCell(layout, cell);
+  for (const cell of cells) {
+    const from = cell * layout.perCell;
+    const to = Math.min(from + layout.perCell, states.length);
     const tally = tallyCells(states, kinds, from, to);
-    const [x, y] = place(cell);
+    const [x, y] = cornerOf(layout, cell);
     const { side } = layout;
     const share = (shards: number): number => Math.round((shards / (to - from)) * side);
-    const done = share(tally.settled);
-    const doneAndWorking = share(tally.settled + tally.working);
+    const done = share(tally.accepted);
+    const doneAndWorking = share(tally.accepted + tally.working);
     base.push([x, y, side, side]);
-    if (done > 0) settled.push([x, y + side - done, side, done]);
+    if (done > 0) accepted.push([x, y + side - done, side, done]);
     if (doneAndWorking > done) working.push([x, y + side - doneAndWorking, side, doneAndWorking - done]);
     if (tally.failed > 0) failed.push([x, y, side, side]);
   }
   fillRects(pen, palette.line, base);
-  fillRects(pen, kinds.includes('accepted') ? palette.neutral : palette.verdigris, settled);
+  fillRects(pen, kinds.includes('accepted') ? palette.neutral : palette.verdigris, accepted);
   fillRects(pen, palette.copper, working);
   fillRects(pen, palette.signal, failed);
 }
 
-const HEAP_PART: Readonly<Record<CellKind, 'settled' | 'working' | 'failed' | 'waiting'>> = {
-  agreed: 'settled',
-  accepted: 'settled',
-  dissent: 'settled',
+const TALLY_FIELD: Readonly<Record<CellKind, 'accepted' | 'working' | 'failed' | 'waiting'>> = {
+  agreed: 'accepted',
+  accepted: 'accepted',
+  dissent: 'accepted',
   running: 'working',
   voting: 'working',
   retrying: 'working',
@@ -195,29 +196,14 @@ const HEAP_PART: Readonly<Record<CellKind, 'settled' | 'working' | 'failed' | 'w
   draining: 'waiting',
 };
 
-/** Counts a run of things by what a heap shows of them. */
+/** Counts the shards from `from` up to and without `to`. */
 export function tallyCells(
   states: Uint8Array,
   kinds: readonly CellKind[],
   from: number,
   to: number,
-): { settled: number; working: number; failed: number; waiting: number } {
-  const tally = { settled: 0, working: 0, failed: 0, waiting: 0 };
-  for (let at = from; at < to; at++) tally[HEAP_PART[kinds[states[at] ?? 0] ?? 'waiting']] += 1;
+): { accepted: number; working: number; failed: number; waiting: number } {
+  const tally = { accepted: 0, working: 0, failed: 0, waiting: 0 };
+  for (let at = from; at < to; at++) tally[TALLY_FIELD[kinds[states[at] ?? 0] ?? 'waiting']] += 1;
   return tally;
-}
-
-/** The selected cell in a frame of ink, the cursor's in a thinner one with a gap. */
-function paintMarks(pen: Pen, { layout, palette, ratio, selected, cursor }: GridPicture, place: Place): void {
-  const frame = (cell: number, line: number, away: number): void => {
-    const [x, y] = place(cell);
-    pen.strokeStyle = palette.bg;
-    pen.lineWidth = line + 2 * ratio;
-    pen.strokeRect(x - away, y - away, layout.side + 2 * away, layout.side + 2 * away);
-    pen.strokeStyle = palette.ink;
-    pen.lineWidth = line;
-    pen.strokeRect(x - away, y - away, layout.side + 2 * away, layout.side + 2 * away);
-  };
-  if (selected !== null) frame(selected, 2 * ratio, 0);
-  if (cursor !== null && cursor !== selected) frame(cursor, ratio, ratio);
 }

@@ -3,58 +3,42 @@ import { describe, expect, it } from 'vitest';
 import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 
 import { kindOfState } from '../../../../ui/src/charts/cell-kinds.ts';
-import { layoutGrid } from '../../../../ui/src/charts/grid-layout.ts';
-import { paintGrid, tallyCells, type Pen } from '../../../../ui/src/charts/grid-paint.ts';
+import { cornerOf, layoutGrid } from '../../../../ui/src/charts/grid-layout.ts';
+import { type GridPicture, paintGrid, tallyCells, type Pen } from '../../../../ui/src/charts/grid-paint.ts';
 import { readPalette } from '../../../../ui/src/charts/palette.ts';
 
 const palette = readPalette((property) => ` ${property.slice(2)} `);
 
-/** A pen that notes what was filled and stroked in which colour. */
-function notingPen() {
-  const fills: { colour: unknown; rects: number }[] = [];
+const kindsOf = (verified: boolean) => SHARD_STATES.map((state) => kindOfState(state, verified));
+const bytesOf = (states: readonly ShardState[]) => Uint8Array.from(states, (state) => SHARD_STATES.indexOf(state));
+
+/** Paints with a pen that records the colours of the filled rectangles and of the strokes. */
+function record(picture: GridPicture, before: GridPicture | null) {
+  const fills: unknown[] = [];
   const strokes: unknown[] = [];
-  let rects = 0;
+  const cleared: number[][] = [];
   const pen: Pen = {
     fillStyle: '',
     strokeStyle: '',
     lineWidth: 0,
-    clearRect() {},
-    beginPath: () => void (rects = 0),
-    rect: () => void (rects += 1),
+    clearRect: (...rect) => void cleared.push(rect),
+    fillRect: () => void fills.push(pen.fillStyle),
+    beginPath() {},
     moveTo() {},
     lineTo() {},
     closePath() {},
-    fill: () => void fills.push({ colour: pen.fillStyle, rects }),
+    fill() {},
     stroke: () => void strokes.push(pen.strokeStyle),
     strokeRect: () => void strokes.push(pen.strokeStyle),
   };
-  return {
-    pen,
-    fills,
-    strokes,
-    filled: (colour: string) => fills.filter((fill) => fill.colour === colour).reduce((sum, fill) => sum + fill.rects, 0),
-  };
+  paintGrid(pen, picture, before);
+  return { fills, strokes, cleared, filled: (colour: string) => fills.filter((fill) => fill === colour).length };
 }
 
-const kindsOf = (verified: boolean) => SHARD_STATES.map((state) => kindOfState(state, verified));
-
-function paint(
-  states: ShardState[],
-  { verified = true, ...over }: { verified?: boolean; selected?: number | null; cursor?: number | null } = {},
-) {
-  const noting = notingPen();
+function paint(states: ShardState[], { verified = true } = {}) {
   const layout = layoutGrid({ first: 0, count: states.length, width: 900, height: 380, ratio: 1 });
-  paintGrid(noting.pen, {
-    layout,
-    states: Uint8Array.from(states, (state) => SHARD_STATES.indexOf(state)),
-    kinds: kindsOf(verified),
-    palette,
-    ratio: 1,
-    selected: null,
-    cursor: null,
-    ...over,
-  });
-  return { ...noting, layout };
+  const picture = { layout, states: bytesOf(states), kinds: kindsOf(verified), palette, ratio: 1 };
+  return { ...record(picture, null), layout, picture };
 }
 
 describe('paintGrid', () => {
@@ -74,16 +58,19 @@ describe('paintGrid', () => {
     expect(filled('ink-3')).toBe(2);
   });
 
-  it('needs few fills for many cells', () => {
-    const { fills } = paint(
-      Array.from({ length: 20_000 }, (_, i): ShardState => (['provisional', 'leased', 'pending'] as const)[i % 3] ?? 'pending'),
-    );
-    expect(fills.length).toBeLessThan(12);
+  it.each([100, 100_000])('repaints only the changed cell of a job of %i shards', (count) => {
+    const states = Array.from({ length: count }, (): ShardState => 'pending');
+    const { picture, layout } = paint(states);
+    expect(record({ ...picture, kinds: kindsOf(true) }, picture)).toMatchObject({ fills: [], cleared: [] });
+    const { cleared, filled } = record({ ...picture, states: bytesOf(states.with(count - 1, 'failed')) }, picture);
+    expect(cleared).toEqual([[...cornerOf(layout, layout.cells - 1), layout.side, layout.side]]);
+    expect(filled('signal')).toBe(1);
   });
 
-  it('frames the selected cell and the cursor, once when they are the same', () => {
-    expect(paint(['pending', 'pending'], { selected: 0, cursor: 1 }).strokes.filter((colour) => colour === 'ink')).toHaveLength(2);
-    expect(paint(['pending', 'pending'], { selected: 0, cursor: 0 }).strokes.filter((colour) => colour === 'ink')).toHaveLength(1);
+  it('repaints every cell when the theme, the layout or the meaning of a state changes', () => {
+    const { picture, layout } = paint(['sealed', 'sealed']);
+    for (const change of [{ palette: { ...palette } }, { layout: { ...layout } }, { kinds: kindsOf(false) }])
+      expect(record({ ...picture, ...change }, picture).fills).toHaveLength(2);
   });
 
   it('shows one failed shard among a hundred thousand', () => {
@@ -101,8 +88,8 @@ describe('tallyCells', () => {
     const states = Uint8Array.from(['sealed', 'provisional', 'leased', 'voting', 'failed', 'pending', 'blocked'], (state) =>
       SHARD_STATES.indexOf(state as ShardState),
     );
-    expect(tallyCells(states, kindsOf(true), 0, 7)).toEqual({ settled: 2, working: 2, failed: 1, waiting: 2 });
-    expect(tallyCells(states, kindsOf(true), 2, 3)).toEqual({ settled: 0, working: 1, failed: 0, waiting: 0 });
+    expect(tallyCells(states, kindsOf(true), 0, 7)).toEqual({ accepted: 2, working: 2, failed: 1, waiting: 2 });
+    expect(tallyCells(states, kindsOf(true), 2, 3)).toEqual({ accepted: 0, working: 1, failed: 0, waiting: 0 });
   });
 });
 

@@ -1,6 +1,5 @@
 <script lang="ts">
   import { SHARD_STATES } from '#contract/jobs/job-states.ts';
-  import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 
   import CellGrid from '../../charts/CellGrid.svelte';
   import { type CellKind, isStopped, kindOfState, labelsOf } from '../../charts/cell-kinds.ts';
@@ -26,7 +25,7 @@
   const runStart = $derived(selected === null ? 0 : Math.floor(selected / perCell) * perCell);
   const stopped = $derived(isStopped(view.summary?.state));
   const kinds = $derived(SHARD_STATES.map((state) => kindOfState(state, verified, stopped)));
-  const labels = $derived(labelsOf(view.summary?.state, view.summary !== null && restsOnTrusted(view.summary)));
+  const labels = $derived(labelsOf(view.summary?.state));
   /** An open job lists every possible state, so that the legend does not move. A finished job lists only those that occur. */
   const legend = $derived.by(() => {
     const all: CellKind[] = [verified ? 'agreed' : 'accepted', 'voting', 'running', 'failed', 'waiting', ...(view.summary?.hasMerge || stopped ? (['blocked'] as const) : [])];
@@ -38,7 +37,7 @@
   function describe(from: number, to: number): string {
     if (to - from === 1) return `Shard ${count(from)}, ${labels[kinds[view.states[from] ?? 0] ?? 'waiting']}`;
     const tally = tallyCells(view.states, kinds, from, to);
-    const parts = [`${tally.settled} accepted`, `${tally.working} running`, `${tally.failed} failed`, `${tally.waiting} ${stopped ? 'stopped or not run' : 'waiting'}`];
+    const parts = [`${tally.accepted} accepted`, `${tally.working} running`, `${tally.failed} failed`, `${tally.waiting} ${stopped ? 'stopped or not run' : 'waiting'}`];
     return `Shards ${count(from)} to ${count(to - 1)}: ${parts.filter((part) => !part.startsWith('0 ')).join(', ')}`;
   }
 
