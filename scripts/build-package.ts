@@ -14,4 +14,4 @@ rmSync(output, { recursive: true, force: true });
 compileModules(output);
 await addKoffiBinaries(output);
 emitDeclarations(output);
-await buildUi(ROOT, { output: path.join(output, 'ui', 'dist'), mode: 'package' });
+await buildUi(ROOT, { output: path.join(output, 'ui', 'dist') });

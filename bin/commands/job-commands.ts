@@ -66,7 +66,7 @@ export function jobCommands(program: Command): void {
       if (options.json) return sayJson(jobs);
       if (jobs.length === 0) return say('no jobs yet; try: corpgrid run --no-workdir -- echo hello');
       sayTable(
-        ['ID', 'NAME', 'STATE', 'AGREED', 'SHARDS', 'QUORUM', 'SUBMITTED BY', 'WHY'],
+        ['ID', 'NAME', 'STATE', 'ACCEPTED', 'SHARDS', 'QUORUM', 'SUBMITTED BY', 'WHY'],
         jobs.map((j) => [
           j.id,
           j.name,

@@ -78,7 +78,7 @@ export function uiStaleness(root: string = ROOT): string | null {
  *
  * @throws GridError BAD_CONFIGURATION when the build's tools are not installed
  */
-export async function buildUi(root: string = ROOT, { output = path.join(root, OUTPUT), mode = 'production' } = {}): Promise<void> {
+export async function buildUi(root: string = ROOT, { output = path.join(root, OUTPUT) } = {}): Promise<void> {
   const tools = await import('vite').catch((cause: unknown) => {
     throw new GridError('BAD_CONFIGURATION', 'The web pages are not built, and their build tools are not installed.', {
       fix: 'Run `npm ci` with development dependencies, or start where ui/dist was built.',
@@ -91,7 +91,6 @@ export async function buildUi(root: string = ROOT, { output = path.join(root, OU
   try {
     await tools.build({
       configFile: path.join(root, 'ui', 'vite.config.ts'),
-      mode,
       logLevel: 'warn',
       build: { outDir: fresh, emptyOutDir: true },
     });

@@ -1,5 +1,4 @@
 import type { JobSummary } from '#contract/api/live.ts';
-import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { GridError } from '#runtime/errors.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -7,18 +6,13 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { note, onOneLine } from './print.ts';
 import { withProgress } from './progress.ts';
 
-/** "agreed" would be wrong for a shard that one trusted device decided alone. */
-export function decidedWord(job: JobSummary): string {
-  return restsOnTrusted(job) ? 'settled' : 'agreed';
-}
-
 export function progressLine(job: JobSummary, why: string | null): string {
   const { name, state, shards, counts } = job;
-  const decided = `${counts.provisional + counts.sealed} of ${shards} ${decidedWord(job)}`;
+  const accepted = `${counts.provisional + counts.sealed} of ${shards} accepted`;
   // The remaining shards of a failed or cancelled job neither run nor wait.
   const [started, untouched] = isOver(job) && state !== 'done' ? ['stopped', 'not run'] : ['running', 'waiting'];
   const failed = counts.failed > 0 ? `${counts.failed} failed, ` : '';
-  const line = `${onOneLine(name)}: ${state}, ${decided}, ${failed}${counts.leased + counts.voting} ${started}, ${counts.pending + counts.blocked} ${untouched}`;
+  const line = `${onOneLine(name)}: ${state}, ${accepted}, ${failed}${counts.leased + counts.voting} ${started}, ${counts.pending + counts.blocked} ${untouched}`;
   const progress = progressNote(job);
   return why === null ? `${line}${progress === null ? '' : `; ${progress}`}` : `${line}: ${why}`;
 }

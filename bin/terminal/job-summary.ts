@@ -4,7 +4,7 @@ import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
-import { decidedWord, progressNote } from './job-progress.ts';
+import { progressNote } from './job-progress.ts';
 import { EXIT, onOneLine, say } from './print.ts';
 
 /** A job is a success when it is done; any other end is a failure of the work. */
@@ -14,12 +14,12 @@ export function exitFor(summary: JobSummary): void {
 
 /** The lines that describe a job. `waiting` says why no shard is running. */
 export function jobLines(job: JobSummary, waiting: string | null = null): string[] {
-  const settled = job.counts.sealed + job.counts.provisional;
+  const accepted = job.counts.sealed + job.counts.provisional;
   const rule = job.maxError === undefined ? `quorum ${job.quorum}` : `error at most ${job.maxError}`;
   const unverified = job.verified ? '' : ' (unverified: nobody checked the results)';
   const reasons = job.reasons.map(({ reason, shards }) => `${shards > 1 && job.state !== 'failed' ? `${shards} shards: ` : ''}${reason}`);
   const details = [
-    `${job.waiting?.status ?? job.state}: ${settled} of ${job.shards} shards ${decidedWord(job)}, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
+    `${job.waiting?.status ?? job.state}: ${accepted} of ${job.shards} shards accepted, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
     progressNote(job) ?? [],
     job.inherited === undefined ? [] : `${job.inherited.shards} results are inherited from job ${job.inherited.job}`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,

@@ -63,7 +63,7 @@ describe.skipIf(findBrowser() === null)(TITLE, () => {
     await writeFile(file, PICTURE);
     const { page, context, complaints } = await visit(browser, { url: `${grid.url}/jobs#key=${grid.adminKey}` });
     // An empty grid says what to do next.
-    await page.getByText('submit examples/render/job.yaml').waitFor();
+    await page.getByText('corpgrid run --no-workdir -- echo hello').waitFor();
     // The key must not stay in the address, where it would be copied along.
     expect(page.url()).not.toContain(grid.adminKey);
 

@@ -96,6 +96,8 @@ describeRealGridUi('the shell and the administration pages', (ui) => {
 
   it('shows an actor’s crash and restart without a reload', async () => {
     const page = await ui.open('/actors');
+    await row(page, /^retention deletes expired/).waitFor();
+    expect(await page.getByRole('region', { name: 'Supervision tree' }).locator('td.purpose', { hasText: '–' }).count()).toBe(0);
     await page.getByRole('link', { name: 'tenant', exact: true }).click();
     await row(page, /^\/tenants \w+ .* 0 –$/).waitFor();
 
@@ -111,7 +113,7 @@ describeRealGridUi('the shell and the administration pages', (ui) => {
       .getByRole('region', { name: 'Recent crashes' })
       .getByRole('row', { name: /\/tenants .* listTokens restart .*enrolment_tokens/ })
       .waitFor();
-    await row(page, /^tenant 1 (idle|busy) .* 1 .*enrolment_tokens/).waitFor();
+    await row(page, /^tenant API keys .* 1 (idle|busy) .* 1 .*enrolment_tokens/).waitFor();
     expect(await accessibilityViolations(page)).toEqual([]);
     await page.getByRole('link', { name: '/tenants' }).last().click();
     await page.getByRole('dialog', { name: '/tenants' }).getByRole('listitem').getByText('authenticate').first().waitFor();

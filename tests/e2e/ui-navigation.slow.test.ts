@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { accessibilityViolations } from '#tests/support/browser.ts';
+import { accessibilityViolations, sidewaysOverflow } from '#tests/support/browser.ts';
 import { inventJob } from '#tests/support/invented-jobs.ts';
 
 import { describePages } from './pages-under-test.ts';
@@ -8,6 +8,18 @@ import { devices, running, sealed } from './ui-scenes.ts';
 
 describePages('navigation', (pages) => {
   const { serve, go } = pages;
+
+  it('shows all links from 960 pixels on, and a menu below', async () => {
+    await serve();
+    const page = await go('/jobs');
+    await page.getByText('No jobs yet').waitFor();
+    await page.evaluate('document.fonts.ready');
+    for (const width of [959, 960, 1024, 1200, 1239, 1240, 1360]) {
+      await page.setViewportSize({ width, height: 700 });
+      expect(await page.getByRole('navigation').getByRole('link', { name: 'Settings' }).isVisible(), `${width}`).toBe(width >= 960);
+      expect(await sidewaysOverflow(page), `${width}`).toBe(0);
+    }
+  });
 
   it('finds a job by its name', async () => {
     await serve({ jobs: [running(), sealed()] });
@@ -24,7 +36,7 @@ describePages('navigation', (pages) => {
     // The back button restores the search.
     await page.goBack();
     await page.getByRole('link', { name: 'sealed-2' }).click();
-    await page.getByText('20 of 20 agreed').waitFor();
+    await page.getByText('20 of 20 accepted').waitFor();
     await page.goBack();
     await page.getByRole('link', { name: 'sealed-2' }).waitFor();
     expect(await page.getByLabel('Find a job').inputValue()).toBe('sealed');

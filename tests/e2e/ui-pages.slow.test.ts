@@ -26,7 +26,7 @@ describePages('the pages', (pages) => {
       const id = (n: number): string => jobs[n]?.summary.id ?? '';
       const places: [where: string, awaited: string][] = [
         ['/jobs', 'render-atlas'],
-        [`/jobs/${id(0)}?shard=37`, 'agreed with dissent'],
+        [`/jobs/${id(0)}?shard=37`, 'accepted with dissent'],
         [`/jobs/${id(1)}`, 'Two Ed25519 signatures verified in this browser.'],
         [`/jobs/${id(2)}`, 'One Ed25519 signature verified in this browser.'],
         [`/jobs/${id(3)}`, '2 of 6 tiles painted'],
@@ -41,8 +41,9 @@ describePages('the pages', (pages) => {
         ['/usage', 'my-app'],
         ['/nowhere', 'No such page'],
       ];
+      const page = await go('/nowhere', { theme, width });
       for (const [where, awaited] of places) {
-        const page = await go(where, { theme, width });
+        await page.goto(pages.grid.url + where);
         await main(page).getByText(awaited).first().waitFor();
         expect(await accessibilityViolations(page), where).toEqual([]);
         expect(await sidewaysOverflow(page), where).toBe(0);
@@ -51,18 +52,19 @@ describePages('the pages', (pages) => {
 
     it('help when there is nothing yet, and let people sign in', async () => {
       await serve({ devices: [] });
+      const signedIn = await go('/nowhere', { theme, width });
       for (const [where, awaited] of [
-        ['/jobs', 'npm run corpgrid -- submit examples/render/job.yaml'],
-        ['/devices', 'npm run corpgrid -- tokens create'],
-        ['/models', 'npm run corpgrid -- models pull'],
-        ['/usage', 'npm run corpgrid -- keys create'],
+        ['/jobs', 'corpgrid run --no-workdir -- echo hello'],
+        ['/devices', 'corpgrid tokens create'],
+        ['/models', 'corpgrid models pull'],
+        ['/usage', 'corpgrid keys create'],
       ] as const) {
-        const page = await go(where, { theme, width });
-        await page.getByText(awaited).waitFor();
-        // A colleague's commands went to a grid on his own machine.
-        await page.getByText(`export CORPGRID_URL=${pages.grid.url} CORPGRID_KEY=`).waitFor();
-        expect(await accessibilityViolations(page)).toEqual([]);
-        expect(await sidewaysOverflow(page)).toBe(0);
+        await signedIn.goto(pages.grid.url + where);
+        await signedIn.getByText(awaited).waitFor();
+        // Without this line, the commands would go to a grid on the user's own machine.
+        await signedIn.getByText(`export CORPGRID_URL=${pages.grid.url} CORPGRID_KEY=`).waitFor();
+        expect(await accessibilityViolations(signedIn)).toEqual([]);
+        expect(await sidewaysOverflow(signedIn)).toBe(0);
       }
       const page = await go('', { theme, width, signedIn: false });
       await page.getByLabel('API key').fill('wrong');
@@ -76,7 +78,7 @@ describePages('the pages', (pages) => {
   it('break no option of a command in two on a phone, where `--name` read as `--` and `name`', async () => {
     await serve();
     const page = await go('/models', { width: 380 });
-    await page.getByText('npm run corpgrid -- models pull').waitFor();
+    await page.getByText('corpgrid models pull').waitFor();
     const lines = await page.evaluate<number>(`(() => {
       const texts = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT);
       while (texts.nextNode()) {
@@ -120,7 +122,7 @@ describePages('the pages', (pages) => {
     pages.grid.add(job);
     await page.getByRole('link', { name: 'fresh' }).waitFor();
     pages.grid.move(job.summary.id, [[0, 'provisional']]);
-    await page.getByRole('img', { name: 'Shards: 1 agreed, 3 waiting' }).waitFor();
+    await page.getByRole('img', { name: 'Shards: 1 accepted, 3 waiting' }).waitFor();
     pages.grid.remove(job.summary.id);
     await page.getByText('No jobs yet').waitFor();
   });
@@ -162,9 +164,9 @@ describePages('the pages', (pages) => {
     job.summary = { ...job.summary, votes: job.summary.shards };
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
-    await main(page).getByText('20 of 20 settled').waitFor();
+    await main(page).getByText('20 of 20 accepted').waitFor();
     await page.getByText('than the quorum agreed, a trusted device decided').waitFor();
-    expect(await page.getByRole('list', { name: 'What the cells mean' }).innerText()).toBe('settled');
+    expect(await page.getByRole('list', { name: 'What the cells mean' }).innerText()).toBe('accepted');
   });
 
   it('ask no more why shards wait once their page is left: it went on for as long as the tab was open', async () => {
@@ -181,7 +183,7 @@ describePages('the pages', (pages) => {
     await page.getByRole('navigation').getByRole('link', { name: 'Jobs' }).click();
     goOn();
     await page.getByRole('link', { name: 'render-atlas' }).click();
-    await main(page).getByText('400 of 640 agreed').waitFor();
+    await main(page).getByText('400 of 640 accepted').waitFor();
     await page.clock.runFor(3_000);
     // Questions are heard in their order.
     await page.getByLabel('Go to shard').fill('7');
@@ -333,7 +335,7 @@ describePages('the pages', (pages) => {
     await page.getByRole('application').focus();
     await page.keyboard.press('Home');
     await page.keyboard.press('ArrowRight');
-    await page.locator('[aria-live]', { hasText: 'Shard 1, agreed' }).waitFor({ state: 'attached' });
+    await page.locator('[aria-live]', { hasText: 'Shard 1, accepted' }).waitFor({ state: 'attached' });
     await page.keyboard.press('Enter');
     await page.getByRole('heading', { name: 'Shard 1', exact: true }).waitFor();
     expect(page.url()).toBe(`${pages.grid.url}/jobs/${job.summary.id}?shard=1`);

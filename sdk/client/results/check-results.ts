@@ -71,7 +71,7 @@ export class ResultsCheck {
     const there = await stat(file).catch(() => null);
     if (there === null || there.isDirectory()) return outputCheck(false, 'the folder has no file of this shard');
     const isProven = there.size === output.size && (await cutFile(diskFile(file, there.size))).file.sha256 === output.sha256;
-    return outputCheck(isProven, `${name} ${isProven ? 'is' : 'is not'} the output that was agreed on`);
+    return outputCheck(isProven, `${name} ${isProven ? 'is' : 'is not'} the accepted output`);
   }
 
   async #files({ leaf }: Receipt, files: readonly SavedFile[]): Promise<ReceiptCheck> {
@@ -81,7 +81,7 @@ export class ResultsCheck {
         return outputCheck(false, `${savedAs} is not the place of ${name}`);
       const there = await stat(path.join(this.#folder, savedAs)).catch(() => null);
       if (there === null) return outputCheck(false, `${savedAs} is missing`);
-      if (!there.isFile() || there.size !== size) return outputCheck(false, `${savedAs} is not the output that was agreed on`);
+      if (!there.isFile() || there.size !== size) return outputCheck(false, `${savedAs} is not the accepted output`);
     }
     const places = new Map(files.map((file) => [file.path, file.savedAs]));
     const entries = files.map(({ savedAs: _savedAs, ...file }) => ({ type: 'file', ...file }) as const);
@@ -91,12 +91,12 @@ export class ResultsCheck {
       for await (const chunk of fileSetBytes(entries, (entry) => path.join(this.#folder, (reading = places.get(entry.path) ?? ''))))
         hash.update(chunk);
     } catch (error) {
-      return outputCheck(false, `${reading} ${error instanceof FileSetError ? 'is not the output that was agreed on' : 'cannot be read'}`);
+      return outputCheck(false, `${reading} ${error instanceof FileSetError ? 'is not the accepted output' : 'cannot be read'}`);
     }
     const isProven = hash.digest('hex') === leaf.output.sha256;
     return outputCheck(
       isProven,
-      `the files that shards.json lists for shard ${leaf.shard} ${isProven ? 'are' : 'are not'} the outputs that were agreed on`,
+      `the files that shards.json lists for shard ${leaf.shard} ${isProven ? 'are' : 'are not'} the accepted outputs`,
     );
   }
 }

@@ -132,7 +132,7 @@ describe('the command line', () => {
       await writeFile(path.join(out, 'result'), 'another result');
       expect(await run(['verify', out])).toMatchObject({
         code: 1,
-        stdout: expect.stringContaining('receipt 3: output-file: result is not the output that was agreed on') as string,
+        stdout: expect.stringContaining('receipt 3: output-file: result is not the accepted output') as string,
       });
       const why = await run(['jobs', jobs[1]?.id ?? '', '--why', '--json']);
       expect(JSON.parse(why.stdout)).toMatchObject({ hold: 'ended' });

@@ -50,13 +50,16 @@
   .lag {
     margin-left: -6px;
   }
-  @media (max-width: 480px) {
+  /* The navigation needs the space. */
+  @media (max-width: 480px), (min-width: 960px) and (max-width: 1239px) {
     .live {
       min-width: 0;
     }
     .lag {
       display: none;
     }
+  }
+  @media (max-width: 480px) {
     /* Only screen readers get the text here. The banner reports a lost connection. */
     .word {
       position: absolute;

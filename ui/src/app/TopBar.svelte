@@ -136,7 +136,22 @@
       display: none;
     }
   }
-  @media (max-width: 1239px) {
+  @media (min-width: 960px) and (max-width: 1239px) {
+    header {
+      gap: var(--sp-2);
+    }
+    nav a {
+      padding: 0 clamp(6px, 2.4vw - 18px, 11px);
+    }
+    .tools {
+      gap: var(--sp-1);
+    }
+    .brand b,
+    .help {
+      display: none;
+    }
+  }
+  @media (max-width: 959px) {
     .menu {
       display: block;
     }

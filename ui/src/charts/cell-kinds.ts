@@ -1,12 +1,10 @@
 import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
 
 /**
- * Everything is a cell: its fill says the state, its pattern says why, and colour never speaks alone.
+ * The looks of a cell. Each has its own pattern, so that colour is never the only difference.
  *
- * solid verdigris = agreed · solid grey = accepted, but nobody checked (quorum 1) · outline = awaiting quorum ·
- * copper in the lower half = running (nobody reports how far) · hatch = retrying · split triangle = agreed with dissent ·
- * cross = failed · hollow hairline = blocked or away · empty = waiting · grey = a machine with nothing to do ·
- * sky in the lower half = a machine that takes no more
+ * agreed: solid verdigris · accepted (unverified, quorum 1): solid grey · voting: outline · running: copper lower half · retrying: hatched ·
+ * dissent: split triangle · failed: cross · blocked: hollow · waiting: empty · idle: grey · draining: sky-blue lower half
  */
 export const CELL_KINDS = [
   'agreed',
@@ -24,21 +22,18 @@ export const CELL_KINDS = [
 export type CellKind = (typeof CELL_KINDS)[number];
 
 export const CELL_LABELS: Record<CellKind, string> = {
-  agreed: 'agreed',
+  agreed: 'accepted',
   accepted: 'accepted, unverified',
   voting: 'awaiting quorum',
   running: 'running',
   retrying: 'retrying',
-  dissent: 'agreed with dissent',
+  dissent: 'accepted with dissent',
   failed: 'failed',
   blocked: 'blocked',
   waiting: 'waiting',
   idle: 'idle',
   draining: 'draining',
 };
-
-/** Where a trusted device decided because no more could vote, nobody agreed with it. */
-export const TRUSTED_LABELS: Record<CellKind, string> = { ...CELL_LABELS, agreed: 'settled' };
 
 /** The job ended before all of its shards did: none of them runs or waits any more, whatever state it was left in. */
 export function isStopped(state: JobState | undefined): boolean {
@@ -48,12 +43,11 @@ export function isStopped(state: JobState | undefined): boolean {
 const STOPPED = { blocked: 'stopped', waiting: 'not run' };
 
 /** What the cells of a job in this state are called. */
-export function labelsOf(state: JobState | undefined, byTrusted: boolean): Record<CellKind, string> {
-  const labels = byTrusted ? TRUSTED_LABELS : CELL_LABELS;
-  return isStopped(state) ? { ...labels, ...STOPPED } : labels;
+export function labelsOf(state: JobState | undefined): Record<CellKind, string> {
+  return isStopped(state) ? { ...CELL_LABELS, ...STOPPED } : CELL_LABELS;
 }
 
-/** How a shard in this state looks. `verified` is false for jobs of quorum 1, whose results must not wear the colour of trust. */
+/** How a shard in this state looks. `verified` is false for jobs of quorum 1, whose results must not look verified. */
 export function kindOfState(state: ShardState, verified: boolean, stopped = false): CellKind {
   if (stopped && (state === 'leased' || state === 'voting')) return 'blocked';
   if (stopped && (state === 'pending' || state === 'blocked')) return 'waiting';
@@ -74,7 +68,7 @@ export function kindOfState(state: ShardState, verified: boolean, stopped = fals
   }
 }
 
-/** State of a shard out of the live feed's byte; undefined for a byte that means nothing. */
+/** The state that a byte of the live feed encodes; undefined for an unknown byte. */
 export function stateOfByte(byte: number | undefined): ShardState | undefined {
   return byte === undefined ? undefined : SHARD_STATES[byte];
 }

@@ -59,7 +59,7 @@ export function createTimePlot(parent: HTMLElement, { lines, palette, height, on
       padding: [8, 16, 0, 0],
       legend: { show: false },
       cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
-      scales: { y: { range: (_plot, _min, max) => [0, Math.max(1, (max ?? 0) * 1.08)] } },
+      scales: { y: { range: (_plot, _min, max) => [0, Math.max(1, max ?? 0) * 1.08] } },
       axes: [
         { ...axis, size: 24, space: 70, grid: { show: false }, values: timeLabels },
         {

@@ -6,7 +6,7 @@ import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import { detailOf, inventDevice, inventJob } from '#tests/support/invented-jobs.ts';
 
 import { attemptChart } from '../../../../ui/src/charts/attempt-lines.ts';
-import { CELL_LABELS, isStopped, kindOfState, labelsOf, TRUSTED_LABELS } from '../../../../ui/src/charts/cell-kinds.ts';
+import { CELL_LABELS, isStopped, kindOfState, labelsOf } from '../../../../ui/src/charts/cell-kinds.ts';
 import { segmentsOf, segmentsText, acceptedOf } from '../../../../ui/src/charts/job-segments.ts';
 import { nextShardIn } from '../../../../ui/src/charts/next-shard.ts';
 
@@ -22,29 +22,28 @@ describe('segmentsOf', () => {
       { kind: 'blocked', cells: 1 },
     ]);
     expect(acceptedOf(counts)).toBe(9);
-    expect(segmentsText(segmentsOf(counts, true))).toBe('Shards: 9 agreed, 1 awaiting quorum, 2 running, 3 waiting, 1 blocked');
+    expect(segmentsText(segmentsOf(counts, true))).toBe('Shards: 9 accepted, 1 awaiting quorum, 2 running, 3 waiting, 1 blocked');
   });
 
-  it('does not call unverified results agreed', () => {
+  it('gives unverified results a look of their own', () => {
     expect(segmentsOf(counts, false)[0]).toEqual({ kind: 'accepted', cells: 9 });
   });
 });
 
 it('a job that failed or was cancelled went on showing shards that run and wait', () => {
   const left = segmentsOf({ ...counts, failed: 1 }, true, isStopped('failed'));
-  expect(segmentsText(left, labelsOf('failed', false))).toBe('Shards: 9 agreed, 1 failed, 3 stopped, 4 not run');
+  expect(segmentsText(left, labelsOf('failed'))).toBe('Shards: 9 accepted, 1 failed, 3 stopped, 4 not run');
   const kinds = (['leased', 'pending', 'sealed'] as const).map((state) => kindOfState(state, true, isStopped('cancelled')));
-  expect(kinds.map((kind) => labelsOf('cancelled', true)[kind])).toEqual(['stopped', 'not run', 'settled']);
-  expect(labelsOf('running', false)).toBe(CELL_LABELS);
+  expect(kinds.map((kind) => labelsOf('cancelled')[kind])).toEqual(['stopped', 'not run', 'accepted']);
+  expect(labelsOf('running')).toBe(CELL_LABELS);
 });
 
-it('results that a trusted device decided alone were called agreed', () => {
+it('recognises results that a trusted device decided alone', () => {
   const done = { counts: { ...counts, voting: 0 }, quorum: 2, votes: 18 };
   expect(restsOnTrusted(done)).toBe(false);
   expect(restsOnTrusted({ ...done, votes: 17 })).toBe(true);
   expect(restsOnTrusted({ ...done, votes: 9, maxError: 0.001 })).toBe(false);
   expect(restsOnTrusted({ ...done, votes: 9, quorum: 1 })).toBe(false);
-  expect(segmentsText(segmentsOf(done.counts, true), TRUSTED_LABELS)).toMatch(/^Shards: 9 settled, /);
 });
 
 describe('nextShardIn', () => {

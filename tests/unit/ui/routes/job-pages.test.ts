@@ -74,6 +74,16 @@ describe('the log buffer', () => {
     expect(lines.map(({ length }) => length)).toEqual([2_000, 2_000, 500]);
   });
 
+  it('shows binary data as one note, and text with colours or NUL separators as text', () => {
+    const pixels = Buffer.from(Array.from({ length: 4_096 }, (_, n) => (n * 37) % 256));
+    expect(linesOf({ data: 'head' }, { data: pixels, offset: 4 }, { data: 'tail', offset: 4_100 })).toEqual([
+      'head',
+      '4.0 KiB of binary data',
+      'tail',
+    ]);
+    expect(linesOf({ data: '\x1b[31ma\x1b[0m\0'.repeat(50) })).toEqual(['a\ufffd'.repeat(50)]);
+  });
+
   it('searches literally and in any letter case', () => {
     const buffer = new LogBuffer();
     buffer.add({ shard: 0, attempt: 1, device: 'a', stream: 'stdout', offset: 0, base64: btoa('F(x.y)\nf(xzy)\nf(X.Y)') });

@@ -9,6 +9,7 @@
   import Problem from '../../parts/Problem.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import { withQuery } from '../../parts/with-query.ts';
+  import { nameOfKind, purposeOfKind } from './actor-kinds.ts';
 
   /** One actor's state and last messages. */
   const { path, onclose }: { path: string; onclose: () => void } = $props();
@@ -25,7 +26,8 @@
     {#if polled.value}
       {@const { report, recent } = polled.value}
       <dl class="properties">
-        <dt>Protocol</dt><dd>{report.protocol}</dd>
+        <dt>Kind</dt><dd>{nameOfKind(report.protocol)}</dd>
+        <dt>Purpose</dt><dd>{orDash(purposeOfKind(report.protocol))}</dd>
         <dt>State</dt><dd>{report.state}{report.inHand === undefined ? '' : ` with ${report.inHand}`}{report.restartsInMs === undefined ? '' : `, restarts in ${duration(report.restartsInMs)}`}</dd>
         <dt>Mailbox</dt><dd>{count(report.mailbox.depth)} of {count(report.mailbox.capacity)}</dd>
         <dt>Handled</dt><dd>{count(report.handled)}</dd>

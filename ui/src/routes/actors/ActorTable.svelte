@@ -3,6 +3,7 @@
 
   import Cell from '../../parts/Cell.svelte';
   import { count, orDash } from '../../parts/format.ts';
+  import { aliasOfPath } from './actor-kinds.ts';
   import { ACTOR_GLYPHS } from './actor-states.ts';
 
   const { actors, href }: { actors: readonly ActorRow[]; href: (path: string) => string } = $props();
@@ -21,8 +22,9 @@
   </thead>
   <tbody>
     {#each actors as actor (actor.path)}
+      {@const alias = aliasOfPath(actor.path)}
       <tr>
-        <th scope="row" class="row-link" title={actor.path}><a href={href(actor.path)}>{actor.path}</a></th>
+        <th scope="row" class="row-link" title={actor.path}><a href={href(actor.path)}>{actor.path}</a>{#if alias !== null}&ensp;<span class="quiet">{alias}</span>{/if}</th>
         <td><Cell kind={ACTOR_GLYPHS[actor.state]} />{actor.state}</td>
         <td class="n desktop-only">{count(actor.mailbox.depth)} <span>of {count(actor.mailbox.capacity)}</span></td>
         <td class="n desktop-only">{count(actor.handled)}</td>

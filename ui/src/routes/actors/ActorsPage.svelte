@@ -10,6 +10,7 @@
   import Section from '../../parts/Section.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import { withQuery } from '../../parts/with-query.ts';
+  import { nameOfKind } from './actor-kinds.ts';
   import ActorInspector from './ActorInspector.svelte';
   import ActorTable from './ActorTable.svelte';
   import CrashTable from './CrashTable.svelte';
@@ -44,7 +45,7 @@
       <KindTree kinds={summary.kinds} selected={kind} href={(next) => query.href({ kind: next })} onselect={() => list?.scrollIntoView({ block: 'center' })} />
     </Section>
     {@const shown = summary.matching > summary.actors.length ? `The first ${summary.actors.length} of ${count(summary.matching)}. ` : ''}
-    <Section title={kind === '' ? 'All actors' : `Actors of the kind ${kind}`} hint="{shown}Sorted by restarts, then by mailbox depth.">
+    <Section title={kind === '' ? 'All actors' : `Actors of the kind ${nameOfKind(kind)}`} hint="{shown}Sorted by restarts, then by mailbox depth.">
       {#snippet controls()}
         <div class="toolbar" bind:this={list}>
           {#if kind !== ''}<a href={query.href({ kind: '' })}>All kinds</a>{/if}

@@ -3,6 +3,7 @@
 
   import Cell from '../../parts/Cell.svelte';
   import { count, orDash } from '../../parts/format.ts';
+  import { nameOfKind, purposeOfKind } from './actor-kinds.ts';
   import { statesOf } from './actor-states.ts';
 
   interface Props {
@@ -18,6 +19,7 @@
   <thead>
     <tr>
       <th scope="col" class="kind">Kind</th>
+      <th scope="col" class="purpose">Purpose</th>
       <th scope="col" class="n short">Actors</th>
       <th scope="col" class="desktop-only state">State</th>
       <th scope="col" class="n short">Queued</th>
@@ -33,8 +35,9 @@
       {@const states = statesOf(row)}
       <tr aria-current={row.kind === selected ? 'true' : undefined}>
         <th scope="row" class="row-link">
-          {#if protocols.length > 1}<i style:margin-left="{(protocols.length - 2) * 16 + 3}px"></i>{/if}<a href={href(row.kind)} aria-label={row.kind} onclick={onselect}>{protocols.at(-1)}</a>
+          {#if protocols.length > 1}<i style:margin-left="{(protocols.length - 2) * 16 + 3}px"></i>{/if}<a href={href(row.kind)} aria-label={protocols.map(nameOfKind).join('/')} onclick={onselect}>{nameOfKind(row.kind)}</a>
         </th>
+        <td class="purpose"><span>{orDash(purposeOfKind(row.kind))}</span></td>
         <td class="n">{count(row.count)}</td>
         <td class="desktop-only"><Cell kind={states.glyph} />{states.text}</td>
         <td class="n">{count(row.queued)}</td>
@@ -69,7 +72,15 @@
   @media (min-width: 1000px) {
     .kind,
     .state {
-      width: 220px;
+      width: 150px;
+    }
+  }
+  .purpose {
+    width: 290px;
+  }
+  @media (max-width: 1239px) {
+    .purpose {
+      display: none;
     }
   }
 </style>

@@ -12,7 +12,6 @@
   import Command from '../../parts/Command.svelte';
   import Form from '../../parts/Form.svelte';
   import { count, counted } from '../../parts/format.ts';
-  import { CLI } from '../../parts/grid-commands.ts';
   import Notice from '../../parts/Notice.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
@@ -44,7 +43,7 @@
     const body = { name: 'added in the web UI', uses: uses ?? 1, ttlSeconds: VALID_HOURS * 3_600 };
     const scripts = await session.http.request<JoinScripts>('GET', '/api/join');
     const { token, gridKey, pin } = await session.http.request<{ token: string; gridKey: string; pin: string | null }>('POST', '/api/tokens', body);
-    const installed = `${CLI} agent --url ${url}${pin === null ? '' : ` --pin ${pin}`} --token ${token}`;
+    const installed = `corpgrid agent --url ${url}${pin === null ? '' : ` --pin ${pin}`} --token ${token}`;
     const lines = { ...joinLines({ scripts, url, gridKey, token, pin: pin ?? undefined }), installed };
     made = { url, token, uses: body.uses, lines, known: new Set(map.current.devices.map(([id]) => id)) };
     // The form had the focus.

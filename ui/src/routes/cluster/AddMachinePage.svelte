@@ -11,10 +11,6 @@
 </div>
 
 <style>
-  .trail {
-    color: var(--ink-2);
-    font-size: var(--fs-1);
-  }
   .narrow {
     max-width: 760px;
   }

@@ -15,7 +15,6 @@
   import Command from '../../parts/Command.svelte';
   import { STATUS_GLYPHS } from '../../parts/device-glyphs.ts';
   import { ago, bytes, clock, count, counted, DASH, orDash } from '../../parts/format.ts';
-  import { CLI } from '../../parts/grid-commands.ts';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
@@ -117,10 +116,10 @@
         <div class="owner">
           {#if pause === null}
             <p>The machine’s user has priority. This command pauses the agent for one hour, and its running work moves to other devices.</p>
-            <Command text="{CLI} agent pause --for 1h" />
+            <Command text="corpgrid agent pause --for 1h" />
           {:else}
             <p>It is paused {pause}. This command resumes it now.</p>
-            <Command text="{CLI} agent resume" />
+            <Command text="corpgrid agent resume" />
           {/if}
         </div>
       </Section>
@@ -149,7 +148,6 @@
     align-items: center;
     gap: 8px;
   }
-  .trail,
   dt,
   code {
     color: var(--ink-2);

@@ -15,7 +15,7 @@
 
 <Section title="Reputation" hint="per module: the estimated probability that a result is correct">
   {#if modules.length === 0}
-    <p class="quiet">{trust.trusted ? 'This device is trusted, so it needs no reputation.' : 'None yet. A device earns reputation in jobs with trust.maxError.'}</p>
+    <p class="quiet">{#if trust.trusted}This device is trusted, so it needs no reputation.{:else}None yet. A device earns reputation in jobs with <code>trust.maxError</code>.{/if}</p>
   {:else}
     <table class="data-table stacked">
       <thead><tr>{#each ['Module', 'Reputation', 'Results', 'Strikes'] as name (name)}<th scope="col">{name}</th>{/each}</tr></thead>

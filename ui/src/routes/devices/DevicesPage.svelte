@@ -6,7 +6,6 @@
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
-  import { CLI } from '../../parts/grid-commands.ts';
   import Chips from '../../parts/Chips.svelte';
   import { type CsvColumns, csvTime } from '../../parts/csv.ts';
   import CsvButton from '../../parts/CsvButton.svelte';
@@ -124,7 +123,7 @@
   {:else if !known}
     <!-- The error is shown above. -->
   {:else if rows.length === 0}
-    <Empty title="No devices yet" apiKey={session.key} commands={[`${CLI} tokens create`]}>
+    <Empty title="No devices yet" apiKey={session.key} commands={['corpgrid tokens create']}>
       A device is a machine that runs an agent. Create an enrolment token, and run the printed command on the machine that you want to add; it appears in this list within a second.
     </Empty>
   {:else if shown.length === 0}

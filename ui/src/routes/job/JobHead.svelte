@@ -59,16 +59,6 @@
     flex: 1 1 420px;
     min-width: 0;
   }
-  .trail {
-    color: var(--ink-3);
-    font-size: var(--fs-1);
-  }
-  .trail a {
-    text-decoration: none;
-  }
-  .trail a:hover {
-    text-decoration: underline;
-  }
   .title {
     display: flex;
     flex-wrap: wrap;

@@ -20,7 +20,7 @@
   const stopped = $derived(isStopped(summary.state));
   const segments = $derived(segmentsOf(counts, summary.verified, stopped));
   const byTrusted = $derived(restsOnTrusted(summary));
-  const labels = $derived(labelsOf(summary.state, byTrusted));
+  const labels = $derived(labelsOf(summary.state));
   const figures = $derived(
     [
       ...(stopped
@@ -46,7 +46,7 @@
 <div class="progress">
   <SegmentBar {segments} label={segmentsText(segments, labels)} />
   <p class="figures">
-    <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} {summary.verified ? labels.agreed : 'accepted'}</span>
+    <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} accepted</span>
     {#each figures as figure (figure.label)}<span class:bad={figure.label === 'failed'}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
     <span><b>{count(summary.votes)}</b> {summary.votes === 1 ? 'vote' : 'votes'}</span>
     <span>{summary.finishedAt === null ? `${took} so far` : `took ${took}`}</span>

@@ -7,7 +7,6 @@
   import { asProblem } from '../../live/problem.ts';
   import type { Proof } from '../../live/shard-inspector.ts';
   import { clearOnReconnect } from '../../live/on-reconnect.ts';
-  import { CLI } from '../../parts/grid-commands.ts';
   import Button from '../../parts/Button.svelte';
   import Problem from '../../parts/Problem.svelte';
   import { saveFile, saveJson } from '../../parts/save-file.ts';
@@ -43,7 +42,7 @@
     </p>
     {#if problem}<Problem {problem} />{/if}
     {#if proof.phase === 'checked'}
-      <p class="how">The check above used scripts from this server. To verify independently, run <code>{CLI} verify {receiptName}</code></p>
+      <p class="how">The check above used scripts from this server. To verify independently, run <code>corpgrid verify {receiptName}</code></p>
     {/if}
   </div>
 {/if}

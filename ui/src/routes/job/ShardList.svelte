@@ -1,6 +1,5 @@
 <script lang="ts">
   import type { JobSummary } from '#contract/api/live.ts';
-  import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
   import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 
   import { isStopped, kindOfState, labelsOf, stateOfByte } from '../../charts/cell-kinds.ts';
@@ -22,7 +21,7 @@
     onchoose: (shard: number) => void;
   }
   let { view, summary, page, reports, selected, onlyFailed = $bindable(), onchoose }: Props = $props();
-  const labels = $derived(labelsOf(summary.state, restsOnTrusted(summary)));
+  const labels = $derived(labelsOf(summary.state));
 
   function nameOf(shard: number, report: ShardReport | undefined): string {
     if (summary.hasMerge && shard === summary.shards - 1) return 'merge';

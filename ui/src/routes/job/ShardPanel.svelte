@@ -49,7 +49,7 @@
       {#if report && inputLabel(report.input) !== ''}<p><code>{inputLabel(report.input)}</code></p>{/if}
       <p class="state">
         <Cell kind={glyph} size={14} />
-        <span>{glyph === 'accepted' ? 'accepted' : labelsOf(summary.state, isByTrusted(detail))[glyph]}{detail.state === 'sealed' ? ' and sealed' : ''}</span>
+        <span>{glyph === 'accepted' ? 'accepted' : labelsOf(summary.state)[glyph]}{detail.state === 'sealed' ? ' and sealed' : ''}</span>
         {#if !isChecked(detail) && detail.votes.length > 0}<Badge>Unverified: one device</Badge>{/if}
         {#if detail.output}<span class="output" title={detail.output.sha256}>output <code>{shortHash(detail.output.sha256)}</code> · {bytes(detail.output.size)}</span>{/if}
       </p>

@@ -1,6 +1,5 @@
 <script lang="ts">
   import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
-  import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 
   import { useMay, useNow, useRouter, useSession } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
@@ -10,7 +9,6 @@
   import { segmentsOf, segmentsText, acceptedOf } from '../../charts/job-segments.ts';
   import { clusterMapOf } from '../../live/cluster-map.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
-  import { FIRST_JOB } from '../../parts/grid-commands.ts';
   import Badge from '../../parts/Badge.svelte';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
@@ -83,7 +81,7 @@
   {:else if !known}
     <!-- The problem is shown above. -->
   {:else if list.current.rows.length === 0}
-    <Empty title="No jobs yet" apiKey={session.key} commands={may('POST /api/jobs') ? [FIRST_JOB] : []}>
+    <Empty title="No jobs yet" apiKey={session.key} commands={may('POST /api/jobs') ? ['corpgrid run --no-workdir -- echo hello'] : []}>
       A job runs a command or a module once per file, row or index. The devices of the grid share these shards.
     </Empty>
   {:else if shown.length === 0}
@@ -114,7 +112,7 @@
               <td class="row-link"><a href={jobHref(job.id)}>{job.name}</a></td>
               <td class="state" class:unplaceable={status === 'unplaceable'}><Cell kind={glyphOfJob(status, job.verified)} />{status}</td>
               <td class="progress">
-                {#if note === null}<SegmentBar slim {segments} label={segmentsText(segments, labelsOf(job.state, restsOnTrusted(job)))} />{:else}<p class="note">{note}</p>{/if}
+                {#if note === null}<SegmentBar slim {segments} label={segmentsText(segments, labelsOf(job.state))} />{:else}<p class="note">{note}</p>{/if}
               </td>
               <td class="n accepted">{count(acceptedOf(job.counts))} <span>of {count(job.shards)}<i>&nbsp;{job.shards === 1 ? 'shard' : 'shards'}</i></span></td>
               <td class="quorum">{#if job.maxError !== undefined}error ≤ {job.maxError}{:else if job.verified}{job.quorum} votes{:else}<Badge>unverified</Badge>{/if}</td>

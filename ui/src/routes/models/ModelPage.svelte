@@ -58,7 +58,7 @@
 
 <div class="page">
   <header>
-    <p class="quiet"><a href="/models">Models</a></p>
+    <p class="trail"><a href="/models">Models</a> / {name}</p>
     <div class="toolbar">
       <h1 tabindex="-1">{name}</h1>
       {#if model}

@@ -11,7 +11,6 @@
   import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
   import { bytes, counted } from '../../parts/format.ts';
-  import { CLI } from '../../parts/grid-commands.ts';
   import Notice from '../../parts/Notice.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -64,7 +63,7 @@
             <TextField label="Expected SHA-256" name="sha256" bind:value={sha256} />
             <SelectField label="LoRA adapter for" name="base" options={[{ value: '', text: 'Not an adapter' }, ...bases.map((value) => ({ value, text: value }))]} bind:value={base} />
             <CheckField label="Download the repository's projector for images" bind:checked={withProjector} />
-            <p class="quiet">Upload a local file or a safetensors folder with <code>{CLI} models pull PATH</code>.</p>
+            <p class="quiet">Upload a local file or a safetensors folder with <code>corpgrid models pull PATH</code>.</p>
           </div>
         </details>
       </Form>

@@ -6,7 +6,6 @@
 
   import Logo from '../../app/Logo.svelte';
   import ThemeButton from '../../app/ThemeButton.svelte';
-  import { CLI } from '../../parts/grid-commands.ts';
   import Button from '../../parts/Button.svelte';
   import Command from '../../parts/Command.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -61,7 +60,7 @@
   {#if problem}<Problem {problem} title={problem.code === 'UNAUTHENTICATED' ? (isKeySent ? 'The grid rejected this key.' : 'You are not signed in.') : undefined} />{/if}
   <div class="hint" id="{id}-hint">
     <p>The key stays in this browser until you sign out. Starting the coordinator on a terminal prints a link that signs you in. An administrator creates keys with</p>
-    <Command text="{CLI} keys create NAME" />
+    <Command text="corpgrid keys create NAME" />
   </div>
 </main>
 

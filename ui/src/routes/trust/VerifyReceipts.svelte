@@ -11,7 +11,6 @@
   import Button from '../../parts/Button.svelte';
   import Field from '../../parts/Field.svelte';
   import { counted } from '../../parts/format.ts';
-  import { CLI } from '../../parts/grid-commands.ts';
   import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
@@ -132,7 +131,7 @@
       {:else if check}
         <ReceiptVerdict {check} />
       {/if}
-      <p class="quiet">For a proof that includes the output files and does not rely on the coordinator, run <code>{CLI} verify FOLDER --grid-key KEY</code>.</p>
+      <p class="quiet">For a proof that includes the output files and does not rely on the coordinator, run <code>corpgrid verify FOLDER --grid-key KEY</code>.</p>
     </div>
   </div>
 </Section>

@@ -10,7 +10,6 @@
   import CsvButton from '../../parts/CsvButton.svelte';
   import Empty from '../../parts/Empty.svelte';
   import FindField from '../../parts/FindField.svelte';
-  import { CLI } from '../../parts/grid-commands.ts';
   import Problem from '../../parts/Problem.svelte';
   import { matchesSearch } from '../../parts/search.ts';
   import SelectField from '../../parts/SelectField.svelte';
@@ -86,7 +85,7 @@
     </div>
     {#if rows.length > 0}<UsageTable {rows} />{:else}<p class="quiet" role="status">No usage matches these filters.</p>{/if}
   {:else if view.phase === 'live'}
-    <Empty title="No model was used in {monthName(month)}" {...may('POST /api/keys') ? { apiKey: key } : {}} commands={may('POST /api/keys') ? [`${CLI} keys create my-app`] : []}>
+    <Empty title="No model was used in {monthName(month)}" {...may('POST /api/keys') ? { apiKey: key } : {}} commands={may('POST /api/keys') ? ['corpgrid keys create my-app'] : []}>
       Give each application its own key. Its usage per model then appears here.
     </Empty>
   {/if}

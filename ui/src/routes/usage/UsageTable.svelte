@@ -2,7 +2,6 @@
   import { type UsageReport, userOf } from '#contract/api/usage.ts';
 
   import { count } from '../../parts/format.ts';
-  import { CLI } from '../../parts/grid-commands.ts';
 
   const { rows }: { rows: readonly UsageReport[] } = $props();
   const sum = (pick: (row: UsageReport) => number): number => rows.reduce((total, row) => total + pick(row), 0);
@@ -45,7 +44,7 @@
     </tr>
   </tfoot>
 </table>
-<p class="quiet">An administrator limits a key in the settings, or with <code>{CLI} keys limit KEY</code>.</p>
+<p class="quiet">An administrator limits a key in the settings, or with <code>corpgrid keys limit KEY</code>.</p>
 
 <style>
   th:nth-child(n + 4) {

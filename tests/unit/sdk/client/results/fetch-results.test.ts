@@ -62,7 +62,7 @@ it('writes every output and the receipts, which prove exactly those', async () =
   expect(await Promise.all(receipts.map((receipt) => check.output(receipt)))).toMatchObject([
     { ok: true },
     { ok: false, detail: 'the folder has no file of this shard' },
-    { ok: false, detail: 'shard-000002 is not the output that was agreed on' },
+    { ok: false, detail: 'shard-000002 is not the accepted output' },
   ]);
 });
 

@@ -8,6 +8,9 @@ export const MAX_LOG_LINES = 500_000;
 const MAX_LOG_BYTES = 64 * 1024 * 1024;
 /** A longer line continues in the next row. */
 const MAX_LINE_LENGTH = 2_000;
+const MIN_BINARY_CONTROLS = 16;
+/** Random bytes have a share of 0.066. */
+const MIN_BINARY_SHARE = 0.04;
 
 // oxlint-disable-next-line no-control-regex -- terminal escape sequences start with this character
 const ESCAPE_SEQUENCE = /\x1b(?:\[[\d;?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\))/g;
@@ -36,6 +39,13 @@ function printable(raw: string): string {
       .split('\r')
       .findLast((part) => part !== '') ?? '';
   return visible.replaceAll(new RegExp(UNPRINTABLE, 'gu'), '\ufffd');
+}
+
+/** Whether there are many control characters that no text has. NUL is not counted, because UTF-16 and `find -print0` contain it. */
+function isBinary(bytes: Uint8Array): boolean {
+  let controls = 0;
+  for (const byte of bytes) if ((byte > 0 && byte < 0x07) || (byte > 0x0f && byte < 0x1b)) controls += 1;
+  return controls >= Math.max(MIN_BINARY_CONTROLS, bytes.length * MIN_BINARY_SHARE);
 }
 
 /** Finds `text` literally, in any letter case. */
@@ -71,6 +81,11 @@ export class LogBuffer {
     const bytes = fromBase64(base64);
     this.#bytes += bytes.length;
     stream.nextOffset = offset + bytes.length;
+    if (isBinary(bytes)) {
+      this.#push(`${sizeText(bytes.length)} of binary data`, { shard, stream: 'note' });
+      [stream.decoder, stream.open] = [new TextDecoder(), null];
+      return;
+    }
     const parts = stream.decoder.decode(bytes, { stream: true }).split('\n');
     for (const [n, part] of parts.entries()) this.#append(stream, part, n < parts.length - 1);
   }

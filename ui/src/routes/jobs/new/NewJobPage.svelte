@@ -9,7 +9,6 @@
   import Command from '../../../parts/Command.svelte';
   import Form from '../../../parts/Form.svelte';
   import { count } from '../../../parts/format.ts';
-  import { CLI } from '../../../parts/grid-commands.ts';
   import Notice from '../../../parts/Notice.svelte';
   import Section from '../../../parts/Section.svelte';
   import SelectField from '../../../parts/SelectField.svelte';
@@ -39,7 +38,7 @@
   const paths = $derived(files.map(({ path }) => path));
   const jobFiles = $derived(paths.filter((path) => /\.(ya?ml|json)$/i.test(path)).sort((a, b) => rankOf(a) - rankOf(b)).slice(0, 200));
   const request = $derived(query.current.from === 'file' ? { jobFile } : requestOf(form, files.length > 0));
-  const line = $derived(`${CLI} ${'jobFile' in request ? `submit ${shellWord((jobFile || 'job.yaml').replace(/^-/, './-'))}` : cliArguments(request)}`);
+  const line = $derived(`corpgrid ${'jobFile' in request ? `submit ${shellWord((jobFile || 'job.yaml').replace(/^-/, './-'))}` : cliArguments(request)}`);
   const notes = $derived(packed?.line === line && packed.files === files ? packed.notes : null);
 
   /** A file named job.yaml comes first, then other YAML files. */
@@ -114,16 +113,12 @@
     </Tabs>
     <Section title="The same in a terminal">
       <Command text={line} />
-      <p class="quiet how">Run it in a POSIX shell{files.length > 0 ? ', in a folder that has the added files' : ''}, after <code>{CLI} login {location.origin}</code></p>
+      <p class="quiet how">Run it in a POSIX shell{files.length > 0 ? ', in a folder that has the added files' : ''}, after <code>corpgrid login {location.origin}</code></p>
     </Section>
   </div>
 </div>
 
 <style>
-  .trail {
-    color: var(--ink-3);
-    font-size: var(--fs-1);
-  }
   .columns {
     display: grid;
     grid-template-columns: minmax(0, 860px) minmax(320px, 1fr);
