@@ -2,6 +2,9 @@ import { loadavg } from 'node:os';
 import path from 'node:path';
 
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
+import type { StartStage } from '#agent/models/model-stages.ts';
+import { listSlices } from '#agent/models/slice-files.ts';
+import { StageStock } from '#agent/models/stage-stock.ts';
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
@@ -69,8 +72,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   const folder = await openStateFolder(options.stateFolder);
   const { platform } = process;
   const searching = findGpus({ platform, root: options.systemRoot });
-  // An agent without slots only serves models, and needs no sandbox.
-  const confining = options.slots === 0 ? undefined : findSandbox({ installBubblewrap: options.bringBubblewrap });
+  // An agent without slots only serves models, and needs a sandbox only for its first stage of a split model.
+  const searchSandbox = (): ReturnType<typeof findSandbox> => findSandbox({ installBubblewrap: options.bringBubblewrap });
+  let confining = options.slots === 0 ? undefined : searchSandbox();
   let gpus: GpuWatch | undefined;
   let tracing: OtelTracing | undefined;
   let joined = false;
@@ -116,12 +120,27 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       trialFolder: folder.work,
     });
     const runner = await selectDrivers(drivers, { allowed: options.jobs, log });
+    const runsStages = options.modelsDiskBytes > 0 && options.llamaServer === undefined;
+    const startStage: StartStage = async (stage) => {
+      confining ??= searchSandbox().then((first) => {
+        logSandbox(first, log);
+        return first;
+      });
+      const [{ sandbox }, { createStage }] = await Promise.all([confining, import('#agent/inference/stages/stage.ts')]);
+      return createStage({
+        ...stage,
+        sandbox,
+        gpus: plan.uses.length === 0 ? undefined : gpuAccess(process.env, found.gpus, options.systemRoot),
+      });
+    };
+    const stages = runsStages ? { stock: new StageStock(await listSlices(modelFolder)), start: startStage } : undefined;
     const capabilities = readCapabilities({
       version: options.version,
       slots: options.slots,
       models,
       takesModels: options.modelsDiskBytes > 0,
       loadsProjectors,
+      runsStages,
       maxMemoryBytes: options.maxMemoryBytes,
       sequences,
       gpus: usableGpus,
@@ -217,6 +236,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           sequences,
           threads: options.threads,
           isDedicated: options.dedicated,
+          stages,
           log,
         },
         openLink: (events, hello) =>

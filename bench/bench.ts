@@ -25,6 +25,7 @@ import { memoryLedger } from './memory-ledger.ts';
 import { placement } from './placement.ts';
 import { prefix } from './prefix.ts';
 import { soak } from './soak.ts';
+import { split } from './split.ts';
 import { start } from './start.ts';
 import { trust } from './trust.ts';
 import { ui } from './ui.ts';
@@ -56,6 +57,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   placement,
   prefix,
   soak,
+  split,
   start,
   trust,
   ui,

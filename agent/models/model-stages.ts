@@ -1,7 +1,7 @@
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
-import type { InferenceHostOptions } from '#agent/inference/host-options.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
+import type { Stage, StageOptions } from '#agent/inference/stages/stage.ts';
 import { isSameStage, type StageCommand, type StageMessage, type StageSpec } from '#contract/agent/stage-link.ts';
 import type { StagePart } from '#contract/inference/split-plan.ts';
 import { routeOf } from '#contract/inference/stage-frame.ts';
@@ -11,28 +11,15 @@ import type { Log } from '#runtime/observe/log.ts';
 
 import type { ModelFiles } from './model-files.ts';
 import type { ModelsProtocol } from './models.protocol.ts';
-import { type SliceFile, sliceKeyOf } from './slice-files.ts';
+import { sliceKeyOf } from './slice-files.ts';
 import { StageSpeed } from './stage-speed.ts';
 import type { StageStock } from './stage-stock.ts';
 
 type LoadCommand = Extract<StageCommand, { type: 'loadStage' }>;
 type State = Omit<Extract<StageMessage, { type: 'stageState' }>, 'type' | 'stage'>;
 
-interface StageOptions extends Omit<InferenceHostOptions, 'modelPath'> {
-  readonly slice: SliceFile;
-  onFrame(frame: Uint8Array): void;
-  onRouteFailure(failure: Pick<Extract<StageMessage, { type: 'routeFailed' }>, 'route' | 'code' | 'reason'>): void;
-}
-
-interface Stage {
-  readonly model: InferenceHost;
-  receive(frame: Uint8Array): void;
-  reroute(route: number, stages: number): void;
-  hold(): void;
-}
-
 /** Makes a stage in this machine's sandbox. */
-export type StartStage = (options: StageOptions) => Promise<Stage>;
+export type StartStage = (options: Omit<StageOptions, 'sandbox' | 'gpus'>) => Promise<Stage>;
 
 export interface ModelStagesArgs extends Pick<StageOptions, 'isDedicated'> {
   readonly threads: number;

@@ -4,7 +4,7 @@ import { encodeGguf, type GgufTensor, type GgufValue } from '#tests/support/gguf
 import { BEGIN_TOKEN, END_TOKEN, tinyVocabulary, UNKNOWN_TOKEN } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 /** A Llama of 134 million random weights in Q8_0: the shape of small real ones, and nothing to download. */
-const WIDTH = 768;
+export const WIDTH = 768;
 const HIDDEN = 2_048;
 const LAYERS = 12;
 const HEADS = 12;

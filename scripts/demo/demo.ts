@@ -4,8 +4,10 @@ import { parseArgs } from 'node:util';
 
 import { untilStopped } from '#bin/commands/until-stopped.ts';
 import { EXIT } from '#bin/terminal/print.ts';
+import { layersText } from '#contract/inference/split-plan.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
+import { mustRun, stagesOf } from '#tests/support/split-grid.ts';
 
 import { chatWith, type ChatReport } from './chat.ts';
 import { differenceFromTiles } from './render-check.ts';
@@ -16,7 +18,7 @@ import { firstDifference, wordTableByPipeline } from './word-count-check.ts';
 
 /**
  * The end-to-end demo. It starts a coordinator and three agents as processes, and runs a Python sweep, a word count over all Markdown files
- * below a folder, a path-traced picture and a chat. It checks each result, and exits with 0 if all checks pass.
+ * below a folder, a path-traced picture, and chats with a whole and a split model. It checks each result, and exits with 0 if all checks pass.
  */
 
 const ROOT = path.dirname(path.dirname(import.meta.dirname));
@@ -30,6 +32,7 @@ interface Report {
   readonly jobs: { readonly wordCount: JobReport; readonly render: JobReport };
   readonly sweep: SweepReport;
   readonly chat: ChatReport;
+  readonly splitChat: ChatReport;
 }
 
 const { values } = parseArgs({
@@ -111,13 +114,24 @@ async function play(grid: Grid): Promise<boolean> {
     note(`${report.completionTokens} tokens at ${report.tokensPerSecond} per second from ${report.device}`);
     return report;
   });
+  const splitChat = await step('split: chat with a model whose layers are spread over the three agents', async (note) => {
+    const file = path.join(grid.folder, 'layered.gguf');
+    writeTinyLlama(file, { layers: 6 });
+    await mustRun(grid, 'models', 'pull', file, '--name', 'layered');
+    await mustRun(grid, 'models', 'load', 'layered', '--split', String(AGENTS.length));
+    const report = await chatWith(grid, 'layered');
+    const stages = (await stagesOf(grid, 'layered')).map((stage) => `${stage.name} (${layersText(stage)})`);
+    note(`${report.completionTokens} tokens at ${report.tokensPerSecond} per second through ${stages.join(', ')}`);
+    return report;
+  });
   const jobs = { wordCount: wordCountReport, render: renderReport };
   const ok =
     Object.values(jobs).every((j) => j.check === 'passed' && j.fewestVotes >= 2 && j.receiptsVerified === j.shards) &&
     sweep.check !== 'failed' &&
-    chat.check === 'passed';
+    chat.check === 'passed' &&
+    splitChat.check === 'passed';
   const seconds = Math.round((performance.now() - started) / 100) / 10;
-  const report: Report = { ok, seconds, url: grid.url, agents: grid.agents.length, jobs, sweep, chat };
+  const report: Report = { ok, seconds, url: grid.url, agents: grid.agents.length, jobs, sweep, chat, splitChat };
   if (values.json === true) process.stdout.write(`${JSON.stringify(report, null, 2)}\n`);
   out.write(ok ? `\nAll checks passed in ${seconds} s.\n` : '\nA check FAILED; the lines above say which.\n');
   return ok;

@@ -1,0 +1,77 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+
+import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { isAlive } from '#tests/support/process-list.ts';
+import { type DatabaseProcess, spawnDatabase } from '#tests/support/spawn-database.ts';
+import { agentOf, enginePidOf, mustRun, stagesOf, streamFrom } from '#tests/support/split-grid.ts';
+
+const TOKENS = 400;
+const AGENT = { slots: 0, dedicated: true, threads: 1 };
+
+let folder: string;
+let database: DatabaseProcess;
+let grid: Grid;
+/** The completion of the unsplit model. */
+let expected = '';
+
+beforeAll(async () => {
+  folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-split-'));
+  database = await spawnDatabase(folder, 'guarded');
+  grid = await startGrid({ environment: { DATABASE_URL: database.url } });
+  const second = await grid.joinCoordinator();
+  const file = path.join(grid.folder, 'tiny.gguf');
+  // It recites a text, so that rounding after a recovery cannot change a token.
+  writeTinyLlama(file, { layers: 6, recite: ' one two three four' });
+  await Promise.all([grid.startAgent('a', AGENT), mustRun(grid, 'models', 'pull', file, '--name', 'tiny', '--context', '1024')]);
+  await Promise.all([grid.startAgent('b', { ...AGENT, url: second.url }), grid.startAgent('c', AGENT)]);
+  expected = (await streamFrom(grid, 'tiny', TOKENS)).text;
+}, 180_000);
+
+afterAll(async () => {
+  await grid.end();
+  await database.kill();
+  await vi.waitUntil(() => !isAlive(database.server), { timeout: 30_000 });
+  await rm(folder, { recursive: true, force: true });
+}, 120_000);
+
+it('refuses a split over more machines than there are', async () => {
+  expect(await grid.corpgrid('models', 'load', 'tiny', '--split', '4')).toMatchObject({
+    stderr: expect.stringContaining('3 are available'),
+  });
+});
+
+it('gives the unsplit completion from three agents of two coordinators', async () => {
+  expect(await mustRun(grid, 'models', 'load', 'tiny', '--split', '3')).toContain('tiny is split over 3 machines');
+  expect(await streamFrom(grid, 'tiny', TOKENS)).toMatchObject({ text: expected, tokens: TOKENS });
+  expect(grid.coordinator.output()).not.toContain('receipt refused');
+}, 120_000);
+
+it.each([0, 2])(
+  'continues a stream when the engine of stage %i is killed, and the other engines stay',
+  async (at) => {
+    const agents = (await stagesOf(grid, 'tiny')).map((stage) => agentOf(grid, stage));
+    const engines = agents.map(enginePidOf);
+    const streamed = await streamFrom(grid, 'tiny', TOKENS, (chunks) => chunks === 3 && process.kill(engines[at] as number, 'SIGKILL'));
+    expect(streamed).toMatchObject({ text: expected, tokens: TOKENS });
+    expect(agents.map((agent, index) => enginePidOf(agent) === engines[index])).toEqual([true, true, true].with(at, false));
+  },
+  120_000,
+);
+
+it('moves the layers of a dead machine to a spare, and names the cause when none is left', async () => {
+  const [first, second] = await stagesOf(grid, 'tiny');
+  const spare = await grid.startAgent('spare', AGENT);
+  const streamed = await streamFrom(grid, 'tiny', TOKENS, (chunks) => chunks === 3 && agentOf(grid, first).kill());
+  expect(streamed).toMatchObject({ text: expected, tokens: TOKENS });
+  expect((await stagesOf(grid, 'tiny'))[0]).toMatchObject({ device: spare.device, from: first?.from, to: first?.to });
+  await agentOf(grid, second).kill();
+  // Only the head's coordinator knows which machine was lost, and the other one may be asked last.
+  await expect(streamFrom(grid, 'tiny', 5)).rejects.toThrow(
+    /cannot be served now: .*it needs 3 machines for its stages, and 2 are available/,
+  );
+}, 120_000);

@@ -1,0 +1,59 @@
+import OpenAI from 'openai';
+
+import type { ModelReport } from '#contract/inference/models.ts';
+import type { StageReport } from '#contract/inference/split-plan.ts';
+
+import type { AgentProcess, Grid } from './grid.ts';
+import { childrenOf } from './process-list.ts';
+
+/** Helpers for a real grid with a split model. */
+
+/** Runs a command of the CLI. @throws with its output if it fails */
+export async function mustRun(grid: Grid, ...args: string[]): Promise<string> {
+  const { code, stdout, stderr } = await grid.corpgrid(...args);
+  if (code !== 0) throw new Error(`corpgrid ${args.join(' ')} ended with ${code}:\n${stderr}`);
+  return stdout;
+}
+
+export async function stagesOf(grid: Grid, model: string): Promise<readonly StageReport[]> {
+  const { replicas } = (await grid.client.get(`/api/models/${model}/settings`)) as ModelReport;
+  return replicas.find(({ stages }) => stages !== undefined)?.stages ?? [];
+}
+
+export function agentOf(grid: Grid, stage: StageReport | undefined): AgentProcess {
+  const agent = grid.agents.findLast(({ device }) => device === stage?.device);
+  if (agent === undefined) throw new Error('no agent of this grid has the stage');
+  return agent;
+}
+
+/** The engine of an agent that runs one model and no jobs: the last process below its sandbox. */
+export function enginePidOf({ pid }: AgentProcess): number {
+  let engine = pid;
+  for (let child = childrenOf(engine).at(-1); child !== undefined; child = childrenOf(engine).at(-1)) engine = child;
+  if (engine === pid) throw new Error('the agent runs no engine');
+  return engine;
+}
+
+export interface Streamed {
+  readonly text: string;
+  readonly tokens: number;
+  /** After the first token. */
+  readonly tokensPerSecond: number;
+}
+
+/** Streams a greedy completion. `onChunk` gets the number of chunks so far. */
+export async function streamFrom(grid: Grid, model: string, tokens: number, onChunk?: (chunks: number) => unknown): Promise<Streamed> {
+  const client = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: grid.adminKey, maxRetries: 0 });
+  const request = { model, prompt: 'Count:\n', max_tokens: tokens, temperature: 0, stream_options: { include_usage: true } };
+  const result = { text: '', tokens: 0 };
+  let chunks = 0;
+  let firstAt = 0;
+  const data = await client.completions.create({ ...request, stream: true });
+  for await (const { choices, usage } of data) {
+    firstAt ||= performance.now();
+    result.text += choices[0]?.text ?? '';
+    result.tokens = usage?.completion_tokens ?? result.tokens;
+    await onChunk?.(++chunks);
+  }
+  return { ...result, tokensPerSecond: (1_000 * (result.tokens - 1)) / (performance.now() - firstAt) };
+}
