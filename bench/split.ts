@@ -6,7 +6,7 @@ import type { ModelReport } from '#contract/inference/models.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
-import { agentOf, enginePidOf, mustRun, stagesOf, streamFrom } from '#tests/support/split-grid.ts';
+import { agentOf, enginePidOf, mustRun, stagesOf, streamFrom, untilServing } from '#tests/support/split-grid.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
 import { WIDTH, writeRandomModel } from './inference/random-model.ts';
@@ -66,6 +66,7 @@ export const split: Benchmark = {
       await mustRun(grid, 'models', 'pull', file, '--name', 'large', '--context', '512');
       note('the unsplit model');
       const single = await grid.startAgent('whole', AGENT);
+      await untilServing(grid, 'large', ['whole']);
       const { text } = await streamFrom(grid, 'large', tokens);
       const whole = await speedOf(grid, tokens, rounds);
       await grid.client.post('/api/models/large/unload', {});
@@ -78,6 +79,7 @@ export const split: Benchmark = {
       const startAll = (): Promise<unknown> =>
         Promise.all(NAMES.map((name, at) => grid.startAgent(name, { ...AGENT, url: proxies[at]?.url ?? '', more: ['--memory', memory] })));
       await startAll();
+      await untilServing(grid, 'large', NAMES);
       await mustRun(grid, 'models', 'load', 'large', '--split', '3');
       const downloads = proxies.map(({ bytes }, at) => bytes.down / sliceBytesOf(grid, NAMES[at] ?? ''));
       const isSame = (await streamFrom(grid, 'large', tokens)).text === text;
@@ -101,6 +103,7 @@ export const split: Benchmark = {
       await Promise.all(stages.map((stage) => agentOf(grid, stage).stop()));
       const downloaded = proxies.reduce((sum, { bytes }) => sum + bytes.down, 0);
       await startAll();
+      await untilServing(grid, 'large', NAMES);
       await streamFrom(grid, 'large', 1);
       const restartBytes = proxies.reduce((sum, { bytes }) => sum + bytes.down, 0) - downloaded;
       await grid.client.post('/api/models/large/unload', {});

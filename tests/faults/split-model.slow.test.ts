@@ -8,7 +8,7 @@ import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { isAlive } from '#tests/support/process-list.ts';
 import { type DatabaseProcess, spawnDatabase } from '#tests/support/spawn-database.ts';
-import { agentOf, enginePidOf, mustRun, stagesOf, streamFrom } from '#tests/support/split-grid.ts';
+import { agentOf, enginePidOf, mustRun, stagesOf, streamFrom, untilServing } from '#tests/support/split-grid.ts';
 
 const TOKENS = 400;
 const AGENT = { slots: 0, dedicated: true, threads: 1 };
@@ -29,6 +29,7 @@ beforeAll(async () => {
   writeTinyLlama(file, { layers: 6, recite: ' one two three four' });
   await Promise.all([grid.startAgent('a', AGENT), mustRun(grid, 'models', 'pull', file, '--name', 'tiny', '--context', '1024')]);
   await Promise.all([grid.startAgent('b', { ...AGENT, url: second.url }), grid.startAgent('c', AGENT)]);
+  await untilServing(grid, 'tiny', ['a', 'b', 'c']);
   expected = (await streamFrom(grid, 'tiny', TOKENS)).text;
 }, 180_000);
 

@@ -1,5 +1,8 @@
+import { setTimeout } from 'node:timers/promises';
+
 import OpenAI from 'openai';
 
+import type { ModelFit } from '#contract/inference/model-fit.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import type { StageReport } from '#contract/inference/split-plan.ts';
 
@@ -18,6 +21,16 @@ export async function mustRun(grid: Grid, ...args: string[]): Promise<string> {
 export async function stagesOf(grid: Grid, model: string): Promise<readonly StageReport[]> {
   const { replicas } = (await grid.client.get(`/api/models/${model}/settings`)) as ModelReport;
   return replicas.find(({ stages }) => stages !== undefined)?.stages ?? [];
+}
+
+/** Waits until the agents are connected: an agent reports that it runs before that. */
+export async function untilServing(grid: Grid, model: string, names: readonly string[]): Promise<void> {
+  for (let tries = 0; tries < 600; tries++) {
+    const { devices } = (await grid.client.get(`/api/models/${model}/fit`)) as ModelFit;
+    if (names.every((name) => devices.some((device) => device.name === name))) return;
+    await setTimeout(100);
+  }
+  throw new Error(`not all of ${names.join(', ')} have connected`);
 }
 
 export function agentOf(grid: Grid, stage: StageReport | undefined): AgentProcess {
