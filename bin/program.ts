@@ -24,6 +24,7 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
     ['submit', async () => (await import('./commands/submit-command.ts')).submitCommand],
     ['jobs results retry cancel pause resume delete', async () => (await import('./commands/job-commands.ts')).jobCommands],
     ['logs', async () => (await import('./commands/logs-command.ts')).logsCommand],
+    ['environments builders', async () => (await import('./commands/environment-commands.ts')).environmentCommands],
     ['verify', async () => (await import('./commands/verify-command.ts')).verifyCommand],
     ['log', async () => (await import('./commands/log-command.ts')).logCommand],
   ],

@@ -101,7 +101,7 @@ export interface Coordinator {
   readonly tls: Pick<OpenedTls, 'pin' | 'isSelfSigned' | 'certFile'> | undefined;
   readonly operator: Operator;
   readonly database: 'embedded' | 'given';
-  /** A one-use enrolment token for a machine that is started together with the coordinator, and trusted like it. */
+  /** A one-use enrolment token for a machine that is started together with the coordinator, is trusted like it, and builds environments. */
   enrolmentToken(name: string): Promise<string>;
   stop(): Promise<void>;
 }
@@ -382,7 +382,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       tls: tls && { pin: tls.pin, isSelfSigned: tls.isSelfSigned, certFile: tls.certFile },
       database: database.kind,
       async enrolmentToken(name) {
-        const { token } = await tenants.createToken({ name, uses: 1, ttlSeconds: 300, trusted: true }, ASK);
+        const { token } = await tenants.createToken({ name, uses: 1, ttlSeconds: 300, trusted: true, builder: true }, ASK);
         return token;
       },
       stop,

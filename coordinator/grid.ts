@@ -112,6 +112,7 @@ export function spawnGrid(
       placement: wide?.placement ?? placement,
       feed: wide?.feed ?? feed,
       devices: () => allDevices,
+      created: (job) => void allJobs.created(job),
       makeBook: createTrustBook,
       job: jobActor,
       quorum: quorumActor,

@@ -32,6 +32,7 @@ import { adminRoutes } from './rest/admin-routes.ts';
 import { whoamiRoute } from './rest/whoami-route.ts';
 import { deviceRoutes } from './rest/device-routes.ts';
 import { enrolRoute } from './rest/enrol-route.ts';
+import { environmentRoutes } from './rest/environment-routes.ts';
 import { eventRoutes } from './rest/event-routes.ts';
 import { healthRoutes } from './rest/health-routes.ts';
 import { historyRoutes } from './rest/history-routes.ts';
@@ -108,6 +109,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   jobRoutes(app, args);
   archiveRoutes(app, args);
   deviceRoutes(app, args);
+  environmentRoutes(app, args);
   historyRoutes(app, args);
   modelRoutes(app, args);
   logRoutes(app, args);

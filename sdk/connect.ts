@@ -1,12 +1,14 @@
 import { randomUUID } from 'node:crypto';
 
+import type { EnvironmentSummary } from '#contract/api/environments.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { connectionOf } from './client/credentials.ts';
-import { findJob, newest } from './client/find-one.ts';
+import { findEnvironment, findJob, newest } from './client/find-one.ts';
 import { createGridClient } from './client/grid-client.ts';
 import type { PackedJob } from './client/pack-job.ts';
 import { submitOverSocket } from './client/submit-over-socket.ts';
@@ -50,6 +52,15 @@ export interface Client {
     list(options?: { readonly limit?: number }): Promise<JobSummary[]>;
     /** By id, id prefix or name; a name selects the newest job that has it. @throws GridError NOT_FOUND */
     get(id: string): Promise<Job>;
+  };
+  /** What the grid has built for the `environment` of jobs. Each method takes an id, an id prefix or a job's id. @throws GridError NOT_FOUND */
+  readonly environments: {
+    /** The most recently used come first. */
+    list(): Promise<EnvironmentSummary[]>;
+    get(id: string): Promise<EnvironmentSummary>;
+    /** Saved as JSON, it is the file for `environment: { lock }`. @throws GridError CONFLICT while it is being built */
+    lock(id: string): Promise<EnvironmentLock>;
+    delete(id: string): Promise<void>;
   };
   /** Completions go through the OpenAI-compatible API at `URL/v1`. */
   readonly models: {
@@ -118,6 +129,12 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     jobs: {
       list: ({ limit } = {}) => client.jobs(limit),
       get: async (given) => jobHandle(client, gridKey, (await client.job(await findJob(client, given, newest))).id),
+    },
+    environments: {
+      list: () => client.environments(),
+      get: async (id) => client.environment(await findEnvironment(client, id)),
+      lock: async (id) => client.environmentLock(await findEnvironment(client, id)),
+      delete: async (id) => void (await client.remove(`/api/environments/${await findEnvironment(client, id)}`)),
     },
     models: {
       list: () => client.models(),

@@ -8,7 +8,9 @@
  * @module
  */
 
+export type { EnvironmentSummary } from '#contract/api/environments.ts';
 export type { JobSummary } from '#contract/api/live.ts';
+export type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 export type { ModelSettings } from '#contract/inference/model-settings.ts';
 export type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';
 export type { Receipt, ReceiptVerdict } from '#contract/receipts/receipt.ts';

@@ -3,6 +3,7 @@ import { ReusedShardVotes } from './entities/reused-shards.ts';
 import { AttemptLog, AttemptReport } from './entities/attempt-reports.ts';
 import { ClusterEntity, ClusterNode, ClusterSecret, ClusterTimer, Coordinator, Partition } from './entities/cluster.ts';
 import { Device, FormerKeyEntity } from './entities/devices.ts';
+import { EnvironmentEntity } from './entities/environments.ts';
 import { DeviceAvailabilityEntity, HistoryBucketEntity } from './entities/grid-history.ts';
 import {
   Checkpoint,
@@ -71,6 +72,7 @@ export const entities = [
   BatchResult,
   DeviceReputation,
   Audit,
+  EnvironmentEntity,
   HistoryBucketEntity,
   DeviceAvailabilityEntity,
 ];

@@ -1,4 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import { environmentName } from '#contract/environments/environment-request.ts';
 import { type JobSpec, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 
 import type { JobTally } from './job-tally.ts';
@@ -8,7 +9,18 @@ import type { JobRow } from './rows.ts';
 /** The part of a spec that job lists show; the spec itself can have megabytes. */
 export type JobOutline = Pick<
   JobSummary,
-  'name' | 'shards' | 'quorum' | 'maxError' | 'verified' | 'module' | 'view' | 'hasMerge' | 'hasOutputs' | 'inherited' | 'reused'
+  | 'name'
+  | 'environment'
+  | 'shards'
+  | 'quorum'
+  | 'maxError'
+  | 'verified'
+  | 'module'
+  | 'view'
+  | 'hasMerge'
+  | 'hasOutputs'
+  | 'inherited'
+  | 'reused'
 >;
 
 /** A job as lists show it. */
@@ -45,8 +57,16 @@ export function outlineOf(spec: JobSpec): JobOutline {
     module: programOf(spec).sha256,
     view: spec.view ?? null,
     hasMerge: spec.merge !== undefined,
+    ...(spec.environment && { environment: environmentOutline(environmentName(spec.environment), spec) }),
     ...(spec.outputs !== undefined && { hasOutputs: true }),
     ...(spec.retryOf !== undefined && { inherited: { job: spec.retryOf, shards: spec.inheritedShards ?? 0 } }),
     ...(spec.reusedShards !== undefined && { reused: spec.reusedShards }),
   };
+}
+
+function environmentOutline(
+  name: string,
+  { environmentBuild: found, builtEnvironment: built }: JobSpec,
+): NonNullable<JobOutline['environment']> {
+  return { name, ...(found && { id: found.environment, build: found.job }), ...(built && { hash: built.id }) };
 }

@@ -32,6 +32,7 @@ import { ReusedShards } from './migrations/2026-12-26-reused-shards.ts';
 import { SealedAttempts } from './migrations/2026-12-26-sealed-attempts.ts';
 import { ObjectOwners } from './migrations/2026-12-26-object-owners.ts';
 import { Projectors } from './migrations/2026-12-26-projectors.ts';
+import { Environments } from './migrations/2026-12-26-environments.ts';
 import { GridHistory } from './migrations/2026-12-26-grid-history.ts';
 import { RolesAndAuditLog } from './migrations/2026-12-26-roles-and-audit-log.ts';
 
@@ -73,4 +74,5 @@ export const migrations = [
   { name: '2026-12-26-grid-history', class: GridHistory },
   { name: '2026-12-26-reused-shards', class: ReusedShards },
   { name: '2026-12-26-range-tables', class: RangeTables },
+  { name: '2026-12-26-environments', class: Environments },
 ];

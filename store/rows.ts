@@ -91,6 +91,8 @@ export interface DeviceRow {
   readonly principal: string;
   /** The device's results are accepted without a check, and other devices are audited against them. */
   readonly trusted: boolean;
+  /** Present if an admin lets it build environments. */
+  readonly builder?: true;
 }
 
 /** A device's reputation for one program. See reputation-rules.ts. */

@@ -7,6 +7,7 @@ import type { AnswerMethods } from './answers.ts';
 import type { AttemptReportMethods } from './attempt-reports.ts';
 import type { Change, Outcome } from './changes.ts';
 import type { ClaimRequest, Lease } from './claims.ts';
+import type { EnvironmentMethods } from './environments.ts';
 import type { GridHistoryMethods } from './grid-history.ts';
 import type { HistoryMethods } from './history.ts';
 import type { JobListMethods } from './job-list.ts';
@@ -66,6 +67,7 @@ export interface Store
     AccessLogMethods,
     AnswerMethods,
     AttemptReportMethods,
+    EnvironmentMethods,
     GridHistoryMethods,
     DeviceKeyMethods,
     TenantMethods,
@@ -103,6 +105,8 @@ export interface Store
     owner?: string;
     /** The devices that enrol with the token are trusted. */
     trusted?: boolean;
+    /** They build environments. */
+    builder?: boolean;
   }): Promise<void>;
   /** The tokens that are valid at `at`, oldest first. */
   listEnrolmentTokens(at: number): Promise<readonly EnrolmentTokenRow[]>;

@@ -145,6 +145,7 @@ export const deviceActor = defineActor({
       capabilities: { ...hello.capabilities, slots },
       vitals: hello.vitals,
       draining: draining.on,
+      isBuilder: row.builder,
       held: held.all(),
     });
     renewLease();

@@ -10,7 +10,8 @@ function bytesOf({ input, args, process }: RunCommand): number {
   const texts = process === undefined ? args : [args, process.argv ?? [], process.outputs ?? [], ...Object.entries(process.env)].flat();
   const bodies = 1 + input.length + (process === undefined ? 0 : 2 + process.bundles.length);
   const inline = input.reduce((sum, { bytes }) => sum + (bytes?.length ?? 0), 0);
-  return BODY_BYTES * bodies + inline + texts.reduce((sum, text) => sum + 3 * text.length, 0);
+  const build = process?.build === undefined ? 0 : JSON.stringify(process.build).length;
+  return BODY_BYTES * bodies + build + inline + texts.reduce((sum, text) => sum + 3 * text.length, 0);
 }
 
 /** Whether the link would refuse the command. It is encoded only if its estimated size is large. */

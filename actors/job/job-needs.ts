@@ -46,7 +46,9 @@ export function outputCount(spec: JobSpec): number {
  * @throws GridError NOT_FOUND if it cannot start without a deleted job
  */
 export async function specAgain(store: NeedsStore, { id, spec, state, tenant }: JobRow): Promise<JobSpec> {
-  const { needs = [], retryOf: _retryOf, inheritedShards: _inheritedShards, reusedShards: _reusedShards, ...alone } = spec;
+  const { needs = [], retryOf: _retryOf, inheritedShards: _inheritedShards, reusedShards: _reusedShards, environmentBuild, ...rest } = spec;
+  // A job that had its environment keeps it. One whose build failed gets a new build.
+  const alone = spec.builtEnvironment === undefined ? rest : { ...rest, ...(environmentBuild && { environmentBuild }) };
   if (needs.length > 0 && (await store.historyOf(id, { index: null, limit: 1, trouble: false })).length > 0) return alone;
   const gone = new Set<string>();
   for (const need of needsOf(spec)) if ((await store.findJob(need))?.tenant !== tenant) gone.add(need);

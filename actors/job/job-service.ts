@@ -6,6 +6,7 @@ import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import { mapShardCount, needsOf, type JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
 import { substitutionCheck } from '#contract/jobs/shard-command.ts';
 import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
+import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { MAX_INLINE_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -132,6 +133,12 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     return shards.flatMap((s) => (s.output === null ? [] : [{ index: s.index, ref: s.output }])).sort((a, b) => a.index - b.index);
   }
 
+  async function whyOf(job: JobRow, index: number | null): Promise<WhyPending> {
+    const [devices, tallies] = await Promise.all([store.listDevices(), store.tallyJobs([job.id])]);
+    const { counts } = tallies.get(job.id) ?? emptyTally();
+    return (await readWhy({ store, placement, clock }, { job: outlineOf(job), index, counts, devices })).why;
+  }
+
   async function submit(submission: Submission, by: Submitter, inherited?: readonly InheritedShard[]): Promise<JobSummary> {
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
@@ -161,6 +168,11 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     async retry(job, id, by, failedOnly = false) {
       const row = await rowOf(job, by.role === 'admin' ? null : by.tenant);
       const { state, tenant } = row;
+      if (row.spec.build !== undefined) {
+        throw new GridError('CONFLICT', `job ${job} is the build of an environment`, {
+          fix: 'retry the job that asked for the environment',
+        });
+      }
       if (state !== 'failed' && state !== 'cancelled') {
         throw new GridError('CONFLICT', `job ${job} is ${state}: only failed or cancelled jobs can be retried`, {
           fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it has finished, or cancel it',
@@ -228,9 +240,11 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     },
     async why(id, index, tenant) {
       const job = await rowOf(id, tenant);
-      const [devices, tallies] = await Promise.all([store.listDevices(), store.tallyJobs([id])]);
-      const { counts } = tallies.get(id) ?? emptyTally();
-      return (await readWhy({ store, placement, clock }, { job: outlineOf(job), index, counts, devices })).why;
+      const why = await whyOf(job, index);
+      const awaited = job.state === 'queued' && job.spec.builtEnvironment === undefined ? job.spec.environmentBuild : undefined;
+      const build = awaited === undefined ? null : await store.findJob(awaited.job);
+      const ofBuild = build?.state === 'running' || build?.state === 'paused' ? await whyOf(build, null) : null;
+      return ofBuild === null || ofBuild.pending === 0 ? why : { ...why, text: `${why.text}: ${ofBuild.text}` };
     },
     outputs: outputsOf,
     async output(id, index, tenant) {

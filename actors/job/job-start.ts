@@ -1,3 +1,4 @@
+import { lacksEnvironment, resolveEnvironment } from '#actors/environments/resolve-environment.ts';
 import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
 
 import { lookAtNeeds, withInputs } from './job-needs.ts';
@@ -13,17 +14,21 @@ export interface JobStartOptions {
   readonly services: JobServices;
   readonly job: JobRecord;
   readonly epoch: number;
+  /** Wakes the actor of a build job that this one has created. */
+  readonly onBuildCreated: (build: string) => void;
+  /** Awaited when the spec is final, before the job runs. */
+  readonly beforeStart: () => Promise<void>;
   /** Called after every check, which may have started or failed the job. */
   readonly onChecked: () => void;
 }
 
 /** Whether the job stays queued until the function of `createJobStart` starts it. */
 export function needsPreparation(spec: JobSpec): boolean {
-  return needsOf(spec).length > 0 || (spec.cache === true && spec.reusedShards === undefined);
+  return needsOf(spec).length > 0 || lacksEnvironment(spec) || (spec.cache === true && spec.reusedShards === undefined);
 }
 
-/** Returns a function that checks the jobs that a queued job needs, and starts it when all are done. It repeats the check until then. */
-export function createJobStart({ context, services, job, epoch, onChecked }: JobStartOptions): () => void {
+/** Returns a function that checks the jobs and the environment that a queued job needs, and starts it when all are there. It repeats the check until then. */
+export function createJobStart({ context, services, job, epoch, onBuildCreated, beforeStart, onChecked }: JobStartOptions): () => void {
   let state: 'idle' | 'checking' | 'check again' = 'idle';
 
   function check(): void {
@@ -44,17 +49,27 @@ export function createJobStart({ context, services, job, epoch, onChecked }: Job
   async function startIfReady(): Promise<void> {
     const needs = await lookAtNeeds(services.store, job.row);
     if (needs.type === 'broken') return void (await job.move(['queued'], 'failed', needs.reason));
-    if (needs.type === 'waiting') {
-      if (job.row.reason !== needs.reason) await job.move(['queued'], 'queued', needs.reason);
+    const resolver = { services, at: context.clock.wall(), random: () => context.random(), created: onBuildCreated };
+    const environment = await resolveEnvironment(resolver, job.row);
+    if (environment.type === 'broken') return void (await job.move(['queued'], 'failed', environment.reason));
+    if (!(await replaceSpec(environment.spec))) return reload();
+    const wait = environment.type === 'waiting' ? environment : needs;
+    if (wait.type === 'waiting') {
+      if (job.row.reason !== wait.reason) await job.move(['queued'], 'queued', wait.reason);
       return;
     }
-    const spec = await withInputs(services, job.row.spec, context.clock.wall());
-    if (spec !== job.row.spec) {
-      if (!(await services.store.resolveSpec(job.row.id, epoch, spec))) return reload();
-      job.update({ spec });
-    }
+    if (!(await replaceSpec(await withInputs(services, job.row.spec, context.clock.wall())))) return reload();
     if (job.row.spec.cache === true && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
+    await beforeStart();
     await job.move(['queued'], 'running');
+  }
+
+  /** False if the job is no longer queued. */
+  async function replaceSpec(spec: JobSpec): Promise<boolean> {
+    if (spec === job.row.spec) return true;
+    if (!(await services.store.resolveSpec(job.row.id, epoch, spec))) return false;
+    job.update({ spec });
+    return true;
   }
 
   async function reuseResults(): Promise<boolean> {

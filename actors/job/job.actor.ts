@@ -7,13 +7,10 @@ import type { QuorumProtocol } from '#actors/quorum/quorum.protocol.ts';
 import type { TrustBook } from '#actors/quorum/trust-book.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';
 import type { ShardProtocol } from '#actors/shard/shard.protocol.ts';
-import { continuesOnFailure, needsOf, needsProcessTree } from '#contract/jobs/job-spec.ts';
-import { systemsOf } from '#contract/jobs/job-systems.ts';
-import { kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
+import { continuesOnFailure, needsOf } from '#contract/jobs/job-spec.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Lease } from '#store/claims.ts';
-import { programOf } from '#store/program.ts';
 import { isStaleEpoch } from '#store/stale-epoch.ts';
 
 import { shardFailure } from './failure-reasons.ts';
@@ -22,6 +19,7 @@ import { InheritedLeases } from './inherited-leases.ts';
 import { JobRecord } from './job-record.ts';
 import { createJobSealing } from './job-sealing.ts';
 import { createJobStart, needsPreparation } from './job-start.ts';
+import { openJobTrust } from './job-trust.ts';
 import { JobProtocol } from './job.protocol.ts';
 import { CONTROLS, afterVote, isClosed, isFinal, type Control } from './job.state.ts';
 import type { JobServices } from './job.store.ts';
@@ -47,6 +45,8 @@ export interface JobArgs {
   readonly placement: PlacementRef;
   readonly feed: FeedRef;
   readonly devices: () => DevicesRef;
+  /** Wakes the actor of a new job, on whichever coordinator owns it. */
+  readonly created: (job: string) => void;
   readonly quorum: ActorDefinition<typeof QuorumProtocol, QuorumArgs>;
   readonly shard: ActorDefinition<typeof ShardProtocol, ShardArgs>;
   /** The devices' reputation, shared by all jobs of this coordinator. */
@@ -83,16 +83,8 @@ export const jobActor = defineActor({
     const inherited = new InheritedLeases(active.attempts);
     /** What the QuorumActor knows of the job's inputs. */
     let inputs = { spec: job.row.spec, mergeDigest: mergeInput.digest };
-    const trust = await services.retrying(() =>
-      args.book.page(
-        programOf(job.row.spec).sha256,
-        job.row.spec.kind,
-        needsProcessTree(job.row.spec),
-        kernelNeedsOf(job.row.spec),
-        systemsOf(job.row.spec),
-        job.row.spec.builtEnvironment,
-      ),
-    );
+    const jobTrust = await services.retrying(() => openJobTrust(args.book, job.row.spec));
+    const trust = jobTrust.page;
     const isTrusted = (device: string): boolean => trust.memberOf(device)?.trusted === true;
     const commands = createShardCommands({ services, clock: context.clock, job: () => job.row, mergeInput, isTrusted });
 
@@ -159,6 +151,8 @@ export const jobActor = defineActor({
       services,
       job,
       epoch,
+      onBuildCreated: (build) => args.created(build),
+      beforeStart: () => jobTrust.update(job.row.spec),
       onChecked() {
         announceInputs();
         if (isFinal(job.state)) return finish();
@@ -324,7 +318,8 @@ export const jobActor = defineActor({
         else placement.wake(id);
       },
       jobEnded(other) {
-        if (job.state === 'queued' && needsOf(job.row.spec).includes(other)) startIfReady();
+        if (job.state === 'queued' && (needsOf(job.row.spec).includes(other) || job.row.spec.environmentBuild?.job === other))
+          startIfReady();
       },
       async shardFailed({ index, reason }) {
         if (!continuesOnFailure(job.row.spec)) return abort({ index, reason });

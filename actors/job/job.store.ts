@@ -1,3 +1,4 @@
+import type { EnvironmentStoreMethods } from '#actors/environments/resolve-environment.ts';
 import type { QuorumArgs } from '#actors/quorum/quorum.actor.ts';
 import type { Services } from '#actors/services.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';
@@ -17,6 +18,13 @@ type ReuseMethods = 'finishedJobsOf' | 'reuseShards' | 'reusedVotes';
 type ReadMethods = 'shardsOf' | 'attemptsOf' | 'votesOf' | 'checkpointsOf' | 'tallyJobs' | 'historyOf' | 'listDevices' | 'formerKeys';
 
 /** The store methods that a JobActor and its children call. */
-export type JobStoreMethods = StateMethods | ReadMethods | ReuseMethods | ChildMethods | 'recordObjects' | 'grantObjects';
+export type JobStoreMethods =
+  | StateMethods
+  | ReadMethods
+  | ReuseMethods
+  | ChildMethods
+  | EnvironmentStoreMethods
+  | 'recordObjects'
+  | 'grantObjects';
 
 export type JobServices = Services<JobStoreMethods>;

@@ -37,6 +37,7 @@ export async function processOrderOf(
     env,
     bundles: await Promise.all(bundles.map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
+    ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),
     okExitCodes,
     cores: resources.cores ?? 1,

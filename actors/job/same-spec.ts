@@ -9,9 +9,10 @@ import { needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 export function isMadeFrom(recorded: JobSpec, sent: JobSpec): boolean {
   const hasBegun = 'outputsOf' in sent.shards && 'inputs' in recorded.shards;
   const spec = hasBegun ? { ...sent, needs: needsOf(sent), shards: recorded.shards } : sent;
-  return isDeepStrictEqual(asKept(recorded), asKept(spec));
+  const asSent = sent.builtEnvironment === undefined ? { ...recorded, builtEnvironment: undefined } : recorded;
+  return isDeepStrictEqual(asKept(asSent), asKept(spec));
 }
 
 function asKept(spec: JobSpec): unknown {
-  return JSON.parse(JSON.stringify({ ...spec, tenant: undefined, reusedShards: undefined }));
+  return JSON.parse(JSON.stringify({ ...spec, tenant: undefined, environmentBuild: undefined, reusedShards: undefined }));
 }

@@ -31,6 +31,8 @@ export interface Demand {
   readonly needsDistinctOwners: boolean;
   readonly needsProcessTree: boolean;
   readonly environment: Pick<BuiltEnvironment, 'id' | 'layout'> | undefined;
+  /** The job builds an environment. */
+  readonly isBuild: boolean;
   /** Null unless the job is a kernel. */
   readonly kernel: KernelNeeds | null;
   readonly continuesOnFailure: boolean;
@@ -65,6 +67,7 @@ export function demandOf(spec: JobSpec): Demand {
     needsDistinctOwners: needsDistinctOwners(spec),
     needsProcessTree: needsProcessTree(spec),
     environment: spec.builtEnvironment,
+    isBuild: spec.build !== undefined,
     kernel: kernelNeedsOf(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,

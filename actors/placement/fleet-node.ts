@@ -1,6 +1,7 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import { type EnvironmentLayout, layoutsOf } from '#contract/environments/built-environment.ts';
+import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
 import { type KernelSupport, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
 import { type KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
@@ -46,6 +47,9 @@ export interface FleetNode {
   readonly hasProcessTree: boolean;
   /** The layouts of environments that it can mount. */
   readonly layouts: readonly EnvironmentLayout[];
+  /** Its agent can build environments. It gets builds only if an admin has also made it a builder. */
+  readonly canBuild: boolean;
+  isBuilder: boolean;
   readonly kernels: KernelSupport;
   readonly site: string | null;
   readonly sandboxRank: number;
@@ -80,9 +84,10 @@ export interface NodeOptions {
   readonly capabilities: Capabilities;
   readonly vitals: Vitals;
   readonly draining?: boolean;
+  readonly isBuilder?: boolean | undefined;
 }
 
-export function fleetNode({ device, capabilities: c, vitals, draining = false }: NodeOptions): FleetNode {
+export function fleetNode({ device, capabilities: c, vitals, draining = false, isBuilder = false }: NodeOptions): FleetNode {
   const kernels = kernelSupportOf(c.features);
   const node: FleetNode = {
     device,
@@ -91,6 +96,8 @@ export function fleetNode({ device, capabilities: c, vitals, draining = false }:
     kinds: c.kinds,
     hasProcessTree: c.features?.includes(PROCESS_TREE) === true,
     layouts: layoutsOf(c.features),
+    canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,
+    isBuilder,
     kernels,
     site: c.site ?? null,
     sandboxRank: rankOf(c.sandbox),

@@ -25,6 +25,8 @@ export function standingBlock(node: FleetNode, demand: Demand, standing: Standin
   if (vitals.paused !== undefined) return 'paused';
   if (node.suspended) return 'suspended';
   if (!node.kinds.includes(demand.kind)) return 'kind';
+  if (demand.isBuild && !node.isBuilder) return 'builder';
+  if (demand.isBuild && !node.canBuild) return 'agentVersion';
   if (demand.needsProcessTree && !node.hasProcessTree) return 'agentVersion';
   const kernelReason = demand.kernel && kernelBlock(demand.kernel, node.kernels);
   if (kernelReason !== null) return kernelReason;

@@ -179,9 +179,9 @@ export const placementActor = defineActor({
       }
     }
 
-    /** Whether the job needs the sites, owners or classes of machines that are not connected here. */
+    /** Whether the job needs the sites, owners or classes of machines that are not connected here, or the current builders. */
     const asksRecord = ({ demand }: OpenJob): boolean =>
-      demand.classBy !== null || demand.needsDistinctOwners || demand.constraints.spread === 'site';
+      demand.isBuild || demand.classBy !== null || demand.needsDistinctOwners || demand.constraints.spread === 'site';
 
     function readRecord(): void {
       if ([...book.jobs.values()].some(asksRecord)) readDevices(claim);
@@ -191,6 +191,10 @@ export const placementActor = defineActor({
       context.pipe(services.store.listDevices(), (result) => {
         if (!result.ok) return services.log.warn({ error: result.error }, 'devices not read');
         book.record.read(result.value);
+        for (const { id, builder = false } of result.value) {
+          const node = book.nodes.get(id);
+          if (node !== undefined) node.isBuilder = builder;
+        }
         then();
       });
     }
@@ -255,10 +259,10 @@ export const placementActor = defineActor({
     }
 
     return {
-      session({ device, sessionEpoch, ref, capabilities, vitals, draining, held }) {
+      session({ device, sessionEpoch, ref, capabilities, vitals, draining, isBuilder, held }) {
         if ((sessions.get(device)?.sessionEpoch ?? -1) > sessionEpoch) return;
         sessions.set(device, { sessionEpoch, ref });
-        book.addNode(fleetNode({ device, capabilities, vitals, draining }), held);
+        book.addNode(fleetNode({ device, capabilities, vitals, draining, isBuilder }), held);
         tellPromised([device]);
         // It adds capacity but no shards: a reconnecting fleet would otherwise repeat the same empty query a hundred times.
         if (claiming) roomier = true;
@@ -334,7 +338,10 @@ export const placementActor = defineActor({
         hurries = true;
       },
       turnEnded: claim,
-      policiesChanged: readPolicies,
+      policiesChanged() {
+        readPolicies();
+        readRecord();
+      },
       pauses(device) {
         return book.standings.backoff.pauses(device, context.clock.wall()).filter(({ job }) => job === null || book.jobs.has(job));
       },

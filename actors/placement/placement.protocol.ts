@@ -48,6 +48,7 @@ export const PlacementProtocol = protocol('placement', {
       capabilities: Capabilities;
       vitals: Vitals;
       draining: boolean;
+      isBuilder?: boolean | undefined;
       held: readonly Attempt[];
     }
   >(),
@@ -71,7 +72,7 @@ export const PlacementProtocol = protocol('placement', {
   lost: tell<string>(),
   /** Sent to itself, behind the queued messages, so that attempts that were lost together are replaced in one claim. */
   turnEnded: tell(),
-  /** Weights or quotas of tenants were changed. */
+  /** Weights or quotas of tenants were changed, or which devices are builders. */
   policiesChanged: tell(),
   /** The jobs and apps that a device is paused from, because they kept failing there. */
   pauses: ask<string, readonly Pause[]>(),

@@ -7,7 +7,7 @@ const JOBS = 200;
 const SHARDS = 1_000;
 
 export interface Forgetting {
-  readonly store: Pick<Store, 'deleteJobs' | 'finishedJobs' | 'clearDeleted' | 'pruneInferenceRecords'>;
+  readonly store: Pick<Store, 'deleteJobs' | 'finishedJobs' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments'>;
   /** Wall clock, ms. */
   readonly at: number;
   /** The retention period of finished work. Absent: for ever. */
@@ -21,16 +21,18 @@ export interface Forgetting {
 /** The number of deleted records of each kind. */
 interface Forgotten extends InferenceRecords {
   readonly jobs: number;
+  readonly environments: number;
 }
 
-const NOTHING: Forgotten = { jobs: 0, answers: 0, usage: 0, batches: 0 };
+const NOTHING: Forgotten = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
 
 /** Deletes what finished before the retention period, and the remains of jobs that were deleted since the last sweep. */
 export async function forget({ store, at, keepMs, deleted, goOn }: Forgetting): Promise<Forgotten> {
   const jobs = keepMs === undefined ? 0 : await forgetJobs({ store, deleted, goOn }, at - keepMs);
   while (await goOn()) if (!(await store.clearDeleted(SHARDS))) break;
   if (keepMs === undefined || !(await goOn())) return { ...NOTHING, jobs };
-  return { jobs, ...(await store.pruneInferenceRecords(oldest(at, keepMs), false)) };
+  const environments = await store.pruneEnvironments(at - keepMs, false);
+  return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), false)) };
 }
 
 async function forgetJobs(
@@ -50,7 +52,8 @@ async function forgetJobs(
 /** What `forget` would delete now. */
 export async function foreseeForgotten({ store, at, keepMs }: Omit<Forgetting, 'goOn' | 'deleted'>): Promise<Forgotten> {
   if (keepMs === undefined) return NOTHING;
-  return { jobs: await store.finishedJobs(at - keepMs), ...(await store.pruneInferenceRecords(oldest(at, keepMs), true)) };
+  const [jobs, environments] = [await store.finishedJobs(at - keepMs), await store.pruneEnvironments(at - keepMs, true)];
+  return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), true)) };
 }
 
 /** The start of the retention period. Budgets and reports need the whole current month; a batch may have run for a day after it started. */

@@ -47,13 +47,13 @@ export async function withProcessRequest<T>(
 }
 
 export function processRequestOf(
-  { argv, env, outputs: patterns, okExitCodes, cores, gpus }: Omit<ProcessOrder, 'bundles'>,
+  { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessOrder, 'bundles'>,
   layers: readonly Layer[],
   { outputPath, limits }: Pick<ProcessPlace, 'outputPath' | 'limits'>,
 ): ProcessRequest {
   const maxBytes = limits.outputMiB * MIB;
   const collect = patterns && ((workdir: string) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath }));
-  return { argv, env, layers, okExitCodes, cores, gpus, collect };
+  return { argv, env, layers, okExitCodes, cores, gpus, build, collect };
 }
 
 async function ownTree({ file, fileSet }: ProcessOrder, { folder, transfer }: ProcessPlace): Promise<Tree | null> {

@@ -4,6 +4,7 @@ import type { EnvironmentTree, TreeOptions } from '#agent/sandbox/process-tree.t
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
+import type { BuildOrder } from '#contract/environments/environment-request.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
 import type { CheckpointSignal } from '#contract/jobs/process-fields.ts';
@@ -104,6 +105,9 @@ export interface ProcessRequest {
   readonly gpus: number;
   /** Gives the program a proxy, whose variables belong in `env`. Left out: it has no network. */
   readonly network?: Omit<ProxyOptions, 'note'> | undefined;
+  readonly binds?: TreeOptions['binds'];
+  /** Builds this environment instead of running a command. The output is its archive. */
+  readonly build?: BuildOrder | undefined;
   readonly sharedFolders?: TreeOptions['sharedFolders'];
   /** Values that are masked in the log, in the standard output of a command and in the reason for a failure. */
   readonly secrets?: readonly string[] | undefined;

@@ -1,3 +1,4 @@
+import { withBuilds } from '#agent/builds/build-driver.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
@@ -6,7 +7,11 @@ import { createKernelDriver } from './kernel/kernel-driver.ts';
 import { createProcessDriver } from './process/process-driver.ts';
 import { createWasmDriver } from './wasm/wasm-driver.ts';
 
-const DRIVERS: readonly ((context: DriverContext) => Driver)[] = [createWasmDriver, createProcessDriver, createKernelDriver];
+const DRIVERS: readonly ((context: DriverContext) => Driver)[] = [
+  createWasmDriver,
+  (context) => withBuilds(createProcessDriver(context), context),
+  createKernelDriver,
+];
 
 /** Creates every registered driver, whether or not it works on this machine. */
 export function createDrivers(context: DriverContext): readonly Driver[] {

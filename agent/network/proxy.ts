@@ -26,7 +26,7 @@ export const PROXY_URL = `http://${OWN_ADDRESS}`;
 export type Handler = (
   request: IncomingMessage,
   response: ServerResponse,
-  context: { path: string; note(text: string): void },
+  context: { path: string; note: (text: string) => void },
 ) => Promise<void>;
 
 export interface ProxyOptions extends NetworkPolicy {

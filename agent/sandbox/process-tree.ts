@@ -54,6 +54,13 @@ export interface WorkFile {
   readonly executable: boolean;
 }
 
+/** A folder of the agent at a path below /corpgrid. A writable one counts as scratch space, and is not reset between commands. */
+export interface Bind {
+  readonly source: string;
+  readonly target: string;
+  readonly isWritable?: boolean;
+}
+
 export interface TreeOptions {
   readonly scheduler: Pick<Scheduler, 'after'>;
   /** The sandbox keeps its files in a new folder below this one. */
@@ -71,6 +78,8 @@ export interface TreeOptions {
   /** A folder that commands may write to, and that is not reset between them. */
   readonly checkpointFolder?: string | undefined;
   readonly gpus?: GpuAccess | undefined;
+  /** Only on Linux. */
+  readonly binds?: readonly Bind[] | undefined;
   /** Opens `NETWORK_PORT`. Only on Linux. */
   readonly hasNetwork?: boolean | undefined;
   /** Folders of the machine, which are mounted read-only under their names. Only on Linux. */

@@ -45,7 +45,8 @@ function sayVerified(report: VerifyReport, quarantined: boolean): void {
 
 function saySwept({ dryRun, objects, bytes, checkpoints, uploads, adopted, ...old }: SweepReport): void {
   const would = dryRun ? 'would delete' : 'deleted';
-  const { jobs, answers, usage, batches } = old;
+  const { jobs, answers, usage, batches, environments } = old;
+  if (environments > 0) say(`${would} as unused: ${environments} environments`);
   if (jobs + answers + usage + batches > 0)
     say(`${would} as expired: ${jobs} jobs, ${answers} completions, ${usage} usage records and ${batches} batches`);
   say(`${would} ${objects} objects (${(bytes / MIB).toFixed(1)} MiB) and ${checkpoints} checkpoints of finished jobs`);

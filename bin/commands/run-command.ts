@@ -10,7 +10,8 @@ No shell is involved unless the command is one. Without --output, the shards' st
 Examples:
   corpgrid run --array 1-10 -- python3 simulate.py --seed {index}
   corpgrid run --each 'logs/*.log' -- sh -c 'grep ERROR {file} | wc -l'
-  corpgrid run --csv rows.csv --output 'out/*' -- ./train.sh {rate} {mode}`;
+  corpgrid run --csv rows.csv --output 'out/*' -- ./train.sh {rate} {mode}
+  corpgrid run --conda python=3.12,numpy --csv params.csv --output '*.png' -- python simulate.py {rate}`;
 
 function repeated(value: string, earlier: readonly string[] = []): string[] {
   return [...earlier, value];
@@ -45,6 +46,14 @@ export function runCommand(program: Command): void {
     .option('--input <path...>', 'a read-only file or folder for every shard; repeatable')
     .option('--output <glob>', 'files to collect from each shard; repeatable', repeated)
     .option('--out <dir>', 'where the outputs are downloaded (default: ./results)')
+    .optionsGroup('Environment (default: what the PEP 723 header of a Python script asks for, or else the machine’s programs):')
+    .option('--conda <packages>', 'conda packages, as in python=3.12,numpy, or an environment.yml; repeatable', repeated)
+    .option('--channel <name>', 'a conda channel to search before the builder’s own; repeatable', repeated)
+    .option('--pip <packages>', 'Python packages, or a requirements.txt; repeatable', repeated)
+    .option('--npm <packages>', 'npm packages, a package.json or a package-lock.json; repeatable', repeated)
+    .option('--image <reference>', 'a container image; without a command, its entrypoint runs', once)
+    .option('--lock <file>', 'exactly the packages that `corpgrid environments lock` printed', once)
+    .option('--no-environment', 'ignore the header of the script')
     .optionsGroup('Each shard:')
     .option('--env <name=value>', 'an environment variable; repeatable', repeated)
     .option('--ok-exit <codes>', 'exit codes that count as success, such as 0,1 (default: 0)', once)

@@ -6,6 +6,7 @@ import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { bringBubblewrap } from '#bin/commands/bring-bubblewrap.ts';
 
+import { checkBuilder } from './builder.ts';
 import { type Finding, ok, runCheck, type Verdict, warn } from './finding.ts';
 import { checkKernels } from './kernels.ts';
 import { checkIdleDetection, checkPower, sensorsOfMachine } from './sensors.ts';
@@ -21,6 +22,7 @@ export async function checkAgent(sandbox: Promise<FoundSandbox> = findOwnSandbox
   const findings = await Promise.all([
     runCheck('sandbox', async () => checkSandbox(await sandbox)),
     sandbox.then((found) => checkKernels(found.sandbox)),
+    process.platform === 'linux' ? runCheck('environments', () => checkBuilder()) : [],
     runCheck('model engine', checkModelEngine),
     gpus.then((all) => all.map(([check, verdict]): Finding => ({ check, ...verdict }))),
     runCheck('power', () => checkPower(sensors)),

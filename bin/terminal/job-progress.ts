@@ -3,6 +3,7 @@ import { GridError } from '#runtime/errors.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
+import { createBuildLog } from './build-log.ts';
 import { note, onOneLine } from './print.ts';
 import { withProgress } from './progress.ts';
 
@@ -42,8 +43,10 @@ export function showJobProgress(
 ): Promise<JobSummary> {
   return withProgress(async (progress) => {
     let warning: string | undefined;
+    const buildLog = createBuildLog(client, () => progress.end());
     const listener: Parameters<typeof followJob>[2] = {
       onProgress({ job, why }) {
+        buildLog.update(job);
         if (job.warning !== warning && !isOver(job)) {
           progress.end();
           note(`warning: ${(warning = job.warning)}`);
@@ -54,8 +57,11 @@ export function showJobProgress(
       onUnreachable: () => progress.update('the grid does not answer, trying again ...'),
     };
     try {
-      return await followJob(client, id, listener, signal);
+      const job = await followJob(client, id, listener, signal);
+      await buildLog.end('finish');
+      return job;
     } catch (cause) {
+      await buildLog.end('stop');
       if (!(cause instanceof GridError) || cause.status < 500) throw cause;
       const fix = `the job was submitted and continues when the grid is back: \`corpgrid jobs ${id}\` shows it`;
       throw new GridError(cause.code, cause.message, { fix, cause });

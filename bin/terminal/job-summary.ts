@@ -23,12 +23,20 @@ export function jobLines(job: JobSummary, waiting: string | null = null): string
     progressNote(job) ?? [],
     job.inherited === undefined ? [] : `${job.inherited.shards} results are inherited from job ${job.inherited.job}`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
+    environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
     job.warning === undefined ? [] : `warning: ${job.warning}`,
     job.waiting === undefined || job.waiting.text === waiting ? [] : onOneLine(job.waiting.text),
     waiting ?? reasons,
   ];
   return [`${onOneLine(job.name)} (${job.id})`, ...details.flat().map((line) => `  ${line}`)];
+}
+
+function environmentLine({ environment }: JobSummary): string[] {
+  if (environment === undefined) return [];
+  const { name, id, build, hash } = environment;
+  if (id !== undefined && hash !== undefined) return [`environment ${id.slice(0, 12)}: ${onOneLine(name)}`];
+  return [`environment: ${onOneLine(name)}`, ...(build === undefined ? [] : [`its build: corpgrid logs ${build} --stdout --stderr`])];
 }
 
 export function sayJob(job: JobSummary, waiting: string | null = null): void {

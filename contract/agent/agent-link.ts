@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { EnvironmentOrder } from '../environments/built-environment.ts';
+import { BuildOrder } from '../environments/environment-request.ts';
 import { AdapterPart } from '../inference/adapted-model.ts';
 import {
   ComputeMessage,
@@ -153,6 +154,8 @@ const ProcessOrder = z.strictObject({
   bundles: z.array(z.strictObject({ body: Body, readOnly: z.boolean() })).max(MAX_BUNDLES),
   /** For agents with the feature of its layout. */
   environment: EnvironmentOrder.optional(),
+  /** In place of a command. For builders with the feature `environment-builds`. */
+  build: BuildOrder.optional(),
   /** The shard's own input: one file, or a file set. */
   file: z.strictObject({ path: z.string(), executable: z.boolean(), body: Body }).optional(),
   fileSet: Body.optional(),

@@ -8,6 +8,7 @@ import { MachineClass } from '../jobs/machine-class.ts';
 import { JobKind, SandboxGrade } from '../jobs/requirements.ts';
 import { JobWait } from '../jobs/why-pending.ts';
 import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
+import { JobEnvironment } from './environments.ts';
 
 /** The responses of the HTTP API and the payloads of the socket.io events (docs/socketio.md). */
 
@@ -41,6 +42,7 @@ export const JobSummary = z.strictObject({
   inherited: z.strictObject({ job: JobId, shards: z.number().int() }).optional(),
   /** With `cache`, once the job has started: the number of shards whose results come from earlier jobs. Their votes are not in `votes`. */
   reused: z.number().int().optional(),
+  environment: JobEnvironment.optional(),
   /** While it runs: the share of its work that is done, including what programs report. `secondsLeft` is null until a rate is known. */
   progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable() }).optional(),
   /** Present while its state is `running` but no shard has run for about two seconds. `job` events omit it. */

@@ -12,6 +12,8 @@ export interface SweepReport {
   readonly answers: number;
   readonly usage: number;
   readonly batches: number;
+  /** Environments that no job has asked for within the retention period. */
+  readonly environments: number;
   /** The number and total size of unreferenced objects. */
   readonly objects: number;
   readonly bytes: number;

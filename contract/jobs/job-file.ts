@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { EnvironmentFields } from '../environments/environment-fields.ts';
 import { oneForm } from '../one-form.ts';
 import { Label, MAX_SHARDS, OBJECT_LIMIT } from '../primitives.ts';
 import { KernelSettings } from './gpu-kernel.ts';
@@ -92,6 +93,7 @@ const Work = {
     .optional(),
   outputs: z.preprocess(asList, OutputPatterns).optional(),
   env: z.preprocess(asText, Env).optional(),
+  environment: EnvironmentFields.optional(),
   okExitCodes: OkExitCodes.optional(),
   ...ACCESS_FIELDS,
   kernel: KernelSettings.optional(),

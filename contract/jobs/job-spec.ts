@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { archOf, BuiltEnvironment } from '../environments/built-environment.ts';
+import { type BuildOrder, EnvironmentRequest } from '../environments/environment-request.ts';
 import { unlastingText } from '../lasting-text.ts';
 import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef } from '../primitives.ts';
 import { Comparator } from './comparator.ts';
@@ -161,6 +162,7 @@ function fitsWasmMemory({ limits }: KindFields, refuse: Refuse): void {
 }
 
 const PROCESS_FIELDS = [
+  'environment',
   'builtEnvironment',
   'run',
   'env',
@@ -231,6 +233,8 @@ const Fields = z.strictObject({
   run: Run.optional(),
   env: Env.optional(),
   bundles: z.array(Bundle).min(1).max(MAX_BUNDLES).optional(),
+  /** The job waits until the grid has built this, and the coordinator then sets `builtEnvironment`. */
+  environment: EnvironmentRequest.optional(),
   /** Mounted read-only in every shard's sandbox. */
   builtEnvironment: BuiltEnvironment.optional(),
   /** With these, a shard's result is the file set of the matching files. Without them it is the standard output. */
@@ -281,7 +285,13 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
   }
   const uncacheable = cacheProblem(spec);
   if (uncacheable !== null) context.addIssue({ code: 'custom', path: ['cache'], message: uncacheable });
-  const platform = spec.builtEnvironment?.platform;
+  if (spec.environment !== undefined && spec.builtEnvironment !== undefined) {
+    context.addIssue({ code: 'custom', path: ['builtEnvironment'], message: 'replaces `environment`: leave one of the two out' });
+  }
+  if (spec.environment !== undefined && spec.constraints?.os?.includes('linux') === false) {
+    context.addIssue({ code: 'custom', path: ['constraints', 'os'], message: 'a job with an environment runs on Linux: allow linux' });
+  }
+  const platform = spec.builtEnvironment?.platform ?? spec.environment?.lock?.platform;
   if (
     platform !== undefined &&
     (spec.constraints?.os?.includes('linux') === false || spec.constraints?.arch?.includes(archOf(platform)) === false)
@@ -312,6 +322,10 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly inheritedShards?: number | undefined;
   /** With `cache`, the coordinator sets this when the job starts. */
   readonly reusedShards?: number | undefined;
+  /** With `environment`, the coordinator sets this when it has found or started the build. */
+  readonly environmentBuild?: { readonly environment: string; readonly job: string } | undefined;
+  /** Only the coordinator creates such jobs. The one shard builds this environment instead of running a command. */
+  readonly build?: BuildOrder | undefined;
 };
 
 function cacheProblem(spec: z.infer<typeof Fields>): string | null {

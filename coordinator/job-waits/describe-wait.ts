@@ -20,6 +20,7 @@ function size(mib: number): string {
 /** Each text continues "no device". The entries are in the order in which placement checks them. */
 const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => string>>> = {
   kind: ({ kind }) => `can run ${kind === 'process' ? 'commands' : `${kind} jobs`}`,
+  builder: () => 'is a builder of environments: an admin adds one with `corpgrid builders add DEVICE`',
   agentVersion: () => 'has an agent that is new enough for this job',
   os: ({ constraints }) =>
     constraints.os?.length === 0
@@ -54,7 +55,7 @@ function unplaceable(demand: Demand, devices: readonly DeviceRow[], barred: Expl
   for (const device of devices) {
     const { id, state, capabilities } = device;
     if (state === 'revoked' || capabilities === null) continue;
-    const node = idleNodes.get(device) ?? fleetNode({ device: id, capabilities, vitals: IDLE });
+    const node = idleNodes.get(device) ?? fleetNode({ device: id, capabilities, vitals: IDLE, isBuilder: device.builder });
     idleNodes.set(device, node);
     const unmet = standingBlock(node, demand, undefined, 0);
     const reason = unmet ?? barred.get(id);

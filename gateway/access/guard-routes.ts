@@ -2,7 +2,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { TenantName } from '#contract/api/tenant-policy.ts';
-import { JobId } from '#contract/primitives.ts';
+import { JobId, Sha256 } from '#contract/primitives.ts';
 import type { Store } from '#store/store.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -82,10 +82,12 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
   });
 }
 
-/** The tenant whose job, key or policy an admin is about to change. It is looked up first, because the request may delete it. */
+/** The tenant whose job, environment, key or policy an admin is about to change. It is looked up first, because the request may delete it. */
 async function ownerOf(store: Store, by: Principal, action: string, id: string | undefined): Promise<string | undefined> {
   if (by.role !== 'admin' || id === undefined) return undefined;
   if (action.includes(' /api/jobs/:id')) return JobId.safeParse(id).success ? (await store.findJob(id))?.tenant : undefined;
+  if (action.includes(' /api/environments/:id'))
+    return Sha256.safeParse(id).success ? (await store.findEnvironment(id))?.tenant : undefined;
   if (action.includes(' /api/keys/:id')) return (await store.findApiKey(id))?.tenant;
   return action.includes(' /api/tenants/:name') && TenantName.safeParse(id).success ? id : undefined;
 }

@@ -3,11 +3,13 @@ import { z } from 'zod';
 import { EnrolReply, EnrolRequest } from '#contract/agent/agent-link.ts';
 import { EngineRequest } from '#contract/agent/engine-request.ts';
 import { ClusterReport } from '#contract/api/cluster-report.ts';
+import { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
 import { DeviceActivity, DeviceAvailability, GridHistory } from '#contract/api/history.ts';
 import { DeviceSummary, DeviceTrust, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import { SweepOrder } from '#contract/api/sweep-report.ts';
 import { PolicyChange } from '#contract/api/tenant-policy.ts';
 import { TrustReport } from '#contract/api/trust-report.ts';
+import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import { FitQuery, PreviewModel } from '#contract/inference/model-fit.ts';
 import { AddModel, ConfigureModel, JoinModel, LoadModel, PullModel, UnloadModel } from '#contract/inference/models.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
@@ -23,6 +25,7 @@ import * as join from '../join/join-routes.ts';
 import * as actors from '../rest/actor-routes.ts';
 import * as keys from '../rest/admin-routes.ts';
 import * as devices from '../rest/device-routes.ts';
+import * as environments from '../rest/environment-routes.ts';
 import * as events from '../rest/event-routes.ts';
 import * as history from '../rest/history-routes.ts';
 import * as jobs from '../rest/job-routes.ts';
@@ -38,7 +41,7 @@ import { BINARY, type Operations } from './operation.ts';
 /** The schemas that get a name of their own in the document. Other bodies are named after their operation. */
 // prettier-ignore
 export const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
-  AnswerReceipt, ClusterReport, DeviceSummary, DeviceTrust, EnrolReply, JobSummary, LogGrowth, Receipt, ShardDetail, SignedHead,
+  AnswerReceipt, ClusterReport, DeviceSummary, DeviceTrust, EnrolReply, EnvironmentSummary, JobSummary, LogGrowth, Receipt, ShardDetail, SignedHead,
   SignedKeyList, Submission, WhyPending,
 };
 
@@ -76,6 +79,15 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/jobs/:id/shards/:index': { id: 'getShard', summary: 'Get the attempts and votes of a shard', ...shard, response: ShardDetail },
     'GET /api/jobs/:id/shards/:index/why': { id: 'explainShard', summary: 'Explain why a shard is waiting', ...shard, response: WhyPending },
     'GET /api/jobs/:id/shards/:index/output': { id: 'getOutput', summary: 'Download the output of a shard', ...shard, response: [BINARY] },
+  },
+  Environments: {
+    'GET /api/environments': { id: 'listEnvironments', summary: 'List environments, the most recently used first', response: z.array(EnvironmentSummary) },
+    'GET /api/environments/:id': { id: 'getEnvironment', summary: 'Get an environment', params: environments.ById, response: EnvironmentSummary },
+    'GET /api/environments/:id/lock': { id: 'getEnvironmentLock', summary: 'Get the exact packages of an environment', params: environments.ById, response: EnvironmentLock },
+    'DELETE /api/environments/:id': { id: 'deleteEnvironment', summary: 'Delete an environment, and cancel its build', params: environments.ById },
+    'GET /api/builders': { id: 'listBuilders', summary: 'List the devices that build environments', response: z.array(Builder) },
+    'PUT /api/builders/:id': { id: 'addBuilder', summary: 'Let a device build environments', admin, ...device, response: z.array(Builder) },
+    'DELETE /api/builders/:id': { id: 'removeBuilder', summary: 'Give a device no further builds', admin, ...device, response: z.array(Builder) },
   },
   Objects: {
     'POST /api/objects': { id: 'createUpload', summary: 'Get a signed request that uploads a file', description: UPLOAD, body: ObjectRef },

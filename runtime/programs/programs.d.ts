@@ -2,7 +2,13 @@
 
 /** The arguments with which npm installs the packages of a lockfile. */
 export const NPM_CI: readonly string[];
-export type ProgramName = 'node' | 'postgresql' | 'bubblewrap';
+export type ProgramName = 'node' | 'postgresql' | 'bubblewrap' | 'micromamba' | 'uv' | 'crane';
+/** The command with which an ordinary user installs micromamba where `findConda` finds it. */
+export const INSTALL_MICROMAMBA: string;
+/** The first of micromamba, mamba and conda that runs. */
+export function findConda(): string | undefined;
+/** The folder with the program's `bin`; undefined if it is not installed. */
+export function findProgram(name: ProgramName): string | undefined;
 /**
  * Returns the folder with the program's `bin`, and installs the program if necessary. That blocks the thread for up to a minute. Returns
  * undefined if the installation failed; stderr says why.

@@ -75,6 +75,14 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_TOKEN: { meaning: 'The enrolment token. It is needed only until the machine has joined', flag: '--token' },
     CORPGRID_SITE: { meaning: 'The site of the machine, which jobs can select', flag: '--site' },
     CORPGRID_UPSTREAM_KEY: { meaning: 'The API key for the servers given with `--upstream`' },
+    CORPGRID_BUILD_HOSTS: {
+      meaning:
+        'On a builder, further `HOST:PORT` patterns that [builds](../environments.md#package-sources) may reach, separated by commas',
+    },
+    CORPGRID_BUILD_REGISTRIES: {
+      meaning:
+        'On a builder, the [registries](../environments.md#container-images) that images may come from. Unset: any with a public address',
+    },
     SSL_CERT_DIR: {
       meaning: 'The folder with the certificate authorities that a joined Linux machine trusts besides the public ones',
       default: '/etc/ssl/certs',
@@ -106,6 +114,8 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
 
 /** Variables of the operating system and of npm, which the product reads but which are not settings. */
 const NOT_SETTINGS = /^(PATH|HOME|APPDATA|USER|TERM|TMPDIR|INIT_CWD|LOCALAPPDATA|USERDOMAIN|PROCESSOR_\w+|XDG_\w+)$/;
+/** The settings of package managers, which a builder follows (docs/environments.md). */
+const OF_PACKAGE_MANAGERS = /^((UV|PIP)_\w+|CONDARC|MAMBARC|MAMBA_ROOT_PREFIX|NETRC|DOCKER_CONFIG|REGISTRY_AUTH_FILE)$/;
 const READ = /\b(?:env|environment)(?:\['([A-Z][A-Z0-9_]+)'\]|\.([A-Z][A-Z0-9_]+)\b)(?! =[^=])|\bvariable: '([A-Z][A-Z0-9_]+)'/g;
 const DESTRUCTURED = /\{([A-Z0-9_, ]+)\} = (?:process\.)?env/g;
 
@@ -123,7 +133,9 @@ function checkVariables(): void {
     ...[...source.matchAll(DESTRUCTURED)].flatMap(([, names = '']) => names.split(',').map((name) => name.trim())),
   ]);
   const problems = [
-    ...[...read].filter((name) => !described.includes(name) && !NOT_SETTINGS.test(name)).map((name) => `add ${name}`),
+    ...[...read]
+      .filter((name) => !described.includes(name) && !NOT_SETTINGS.test(name) && !OF_PACKAGE_MANAGERS.test(name))
+      .map((name) => `add ${name}`),
     ...described.filter((name) => !source.includes(name)).map((name) => `remove ${name}`),
   ];
   if (problems.length > 0) throw new Error(`the table in scripts/docs/configuration.ts differs from the source: ${problems.join(', ')}`);

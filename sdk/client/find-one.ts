@@ -68,6 +68,17 @@ export async function findDevice(client: GridClient, given: string): Promise<str
   return findOne(given, await client.devices(), { what: 'device', list: 'corpgrid devices' });
 }
 
+/** Resolves an id, a prefix of an id or of a hash, or the id of a job to an environment's id. */
+export async function findEnvironment(client: GridClient, given: string): Promise<string> {
+  const ofJob = (await idSchemas()).JobId.safeParse(given).success ? (await client.job(given)).environment?.id : undefined;
+  if (ofJob !== undefined) return ofJob;
+  const named = (await client.environments()).map(({ id, name, built }) => ({
+    id,
+    name: given !== '' && built?.id.startsWith(given) === true ? given : name,
+  }));
+  return findOne(given, named, { what: 'environment', list: 'corpgrid environments' });
+}
+
 /** Resolves an id, id prefix or name to an API key's id. Names and prefixes match only valid keys. */
 export async function findKey(client: GridClient, given: string): Promise<string> {
   const keys = (await client.get('/api/keys')) as KeySummary[];

@@ -1,8 +1,10 @@
 import type { ClusterReport } from '#contract/api/cluster-report.ts';
+import type { EnvironmentSummary } from '#contract/api/environments.ts';
 import type { DeviceSummary, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { TrustReport } from '#contract/api/trust-report.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
+import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { ModelPreview, PreviewModel } from '#contract/inference/model-fit.ts';
 import type { ModelReport, PullModel, PullReport } from '#contract/inference/models.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
@@ -41,6 +43,9 @@ export interface GridApi {
   result(id: string): Promise<Response>;
   receipt(id: string, index: number): Promise<Receipt>;
   receipts(id: string): Promise<Receipt[]>;
+  environments(): Promise<EnvironmentSummary[]>;
+  environment(id: string): Promise<EnvironmentSummary>;
+  environmentLock(id: string): Promise<EnvironmentLock>;
   devices(): Promise<DeviceSummary[]>;
   cluster(): Promise<ClusterReport>;
   device(id: string): Promise<DeviceSummary>;
@@ -79,6 +84,9 @@ export function createGridApi(transport: Transport): GridApi {
     result: (id) => transport.open(`${job(id)}/result`),
     receipt: (id, index) => get(`${job(id)}/shards/${index}/receipt`),
     receipts: (id) => get(`${job(id)}/receipts`),
+    environments: () => get('/api/environments'),
+    environment: (id) => get(`/api/environments/${encodeURIComponent(id)}`),
+    environmentLock: (id) => get(`/api/environments/${encodeURIComponent(id)}/lock`),
     devices: () => get('/api/devices'),
     cluster: () => get('/api/cluster'),
     device: (id) => get(device(id)),

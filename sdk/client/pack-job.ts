@@ -161,6 +161,8 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
     const { module, mergeModule, languages } = await packModules(packing, job);
     const merge = job.merge && { ...job.merge, module: mergeModule };
     const needs = job.needs?.map((name, n) => idOf(name, `needs[${n}]`));
+    const { packEnvironment } = await import('./pack/environment/pack-environment.ts');
+    const environment = await packEnvironment(packing, job);
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = await packBundles(packing, job, source.files);
     const { shards, fields = [] } = await source.pack();
@@ -171,6 +173,8 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
       name: (overrides.name ?? job.name).replaceAll(/\s*[\p{Cc}\u2028\u2029]+\s*/gu, ' ').trim() || 'job',
       quorum: overrides.quorum ?? job.quorum,
       trust: overrides.quorum === undefined ? job.trust : countedTrust(job.trust, overrides.quorum),
+      environment: environment?.request,
+      ...(environment && Object.keys(environment.variables).length > 0 && { env: { ...environment.variables, ...job.env } }),
       bundles: bundles.length === 0 ? undefined : bundles,
       module,
       merge,

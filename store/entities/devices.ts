@@ -42,5 +42,7 @@ export const Device = defineEntity({
     principal: p.text(),
     /** The device's results are accepted without a check. */
     trusted: p.boolean(),
+    /** An admin lets the device build environments. */
+    builder: p.boolean().default(false),
   },
 });

@@ -67,25 +67,25 @@ export function accessMethods(connection: Connection, tables: Tables, makeSeed: 
         }
         return false;
       }),
-    createEnrolmentToken: ({ hash, name, uses, createdAt, expiresAt, owner, trusted = false }) =>
+    createEnrolmentToken: ({ hash, name, uses, createdAt, expiresAt, owner, trusted = false, builder = false }) =>
       connection.transaction('createEnrolmentToken', async (tx) => {
         await tx.statement();
         await tx.lock('token', [hash], 'update');
         if (tables.tokens.has(hash)) throw new Error('This enrolment token already exists.');
-        const about = { name: storableText(name), principal: principalOf(hash, owner), trusted };
+        const about = { name: storableText(name), principal: principalOf(hash, owner), trusted, builder };
         tx.put(tables.tokens, hash, { hash, usesLeft: uses, createdAt, expiresAt, ...about });
       }),
     listEnrolmentTokens: (at) =>
       connection.read('listEnrolmentTokens', () =>
         [...tables.tokens.values()]
           .filter((token) => isValid(token, at))
-          .map((token) => ({ ...token }))
+          .map(tokenRow)
           .sort((a, b) => a.createdAt - b.createdAt || (a.hash < b.hash ? -1 : 1)),
       ),
     findEnrolmentToken: (hash) =>
       connection.read('findEnrolmentToken', () => {
         const token = tables.tokens.get(hash);
-        return token === undefined ? null : { ...token };
+        return token === undefined ? null : tokenRow(token);
       }),
     revokeEnrolmentToken: (hash, at) =>
       connection.transaction('revokeEnrolmentToken', async (tx) => {
@@ -97,4 +97,8 @@ export function accessMethods(connection: Connection, tables: Tables, makeSeed: 
         return true;
       }),
   };
+}
+
+function tokenRow({ builder: _builder, ...row }: MemoryToken): Omit<MemoryToken, 'builder'> {
+  return row;
 }

@@ -43,6 +43,7 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
           enrolledAt: at,
           principal: token.principal,
           trusted: token.trusted,
+          ...(token.builder === true && { builder: true }),
         };
         tx.put(tables.devices, row.id, { row, enrolledWith: tokenHash });
         return { ...row };

@@ -13,6 +13,7 @@ import { checkpointMethods } from './checkpoints.ts';
 import { claim } from './claim.ts';
 import { memoryClusterStore } from './cluster.ts';
 import { commit } from './commit.ts';
+import { environmentMethods } from './environments.ts';
 import { gridHistoryMethods } from './grid-history.ts';
 import { deviceMethods } from './devices.ts';
 import { historyMethods } from './history.ts';
@@ -85,6 +86,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
       const store: Store = {
         ...accessMethods(connection, tables, () => random(32)),
         ...accessLogMethods(connection, tables),
+        ...environmentMethods(connection, tables),
         ...gridHistoryMethods(connection, tables),
         ...deviceMethods(connection, tables),
         ...jobMethods(connection, tables),

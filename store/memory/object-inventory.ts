@@ -17,6 +17,7 @@ function usersOf(tables: Tables, sha256: string): string[] {
       users.add(`model ${name}`);
   }
   for (const file of tables.files.values()) if (file?.sha256 === sha256) users.add(`file ${file.id}`);
+  for (const { id, built } of tables.environments.values()) if (built?.archive.sha256 === sha256) users.add(`environment ${id}`);
   return [...users].toSorted();
 }
 

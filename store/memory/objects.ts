@@ -33,6 +33,7 @@ export function wanted(tables: Tables): ReadonlySet<string> {
     for (const part of [model, adapter, projector]) if (part) all.add(part.sha256).add(part.chunks);
   for (const { rangeTable } of tables.storedModels.values()) if (rangeTable !== undefined) all.add(rangeTable);
   for (const file of tables.files.values()) if (file !== null) all.add(file.sha256);
+  for (const { built } of tables.environments.values()) if (built !== null) all.add(built.archive.sha256);
   return all;
 }
 

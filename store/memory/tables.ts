@@ -5,6 +5,7 @@ import type { FormerKey } from '#contract/receipts/former-keys.ts';
 import type { NewNode, NodeIncarnation, NodeRow } from '#runtime/cluster/cluster-store.ts';
 
 import type { SignInCodeRow } from '../access-log.ts';
+import type { EnvironmentRow } from '../environments.ts';
 import type { ReusedVote } from '../reused-shards.ts';
 import type { AnswerRow } from '../answers.ts';
 import type { AttemptReportRow, LogRow } from '../attempt-reports.ts';
@@ -54,7 +55,7 @@ export interface MemoryJob {
   reports: ReadonlyMap<number, AttemptReportRow>;
 }
 
-export type MemoryToken = Mutable<EnrolmentTokenRow>;
+export type MemoryToken = Mutable<EnrolmentTokenRow> & { readonly builder?: boolean };
 
 export interface MemoryDevice {
   row: DeviceRow;
@@ -133,6 +134,7 @@ export interface Tables {
   /** By batch and line. */
   readonly batchResults: Map<string, BatchResultRow>;
   /** By step, time and tenant. */
+  readonly environments: Map<string, EnvironmentRow>;
   readonly historyBuckets: Map<string, HistoryBucketRow>;
   /** By hour and device. */
   readonly availability: Map<string, { readonly hour: number; readonly minutes: string }>;
@@ -180,6 +182,7 @@ export function emptyTables(): Tables {
     files: new Map(),
     batches: new Map(),
     batchResults: new Map(),
+    environments: new Map(),
     historyBuckets: new Map(),
     availability: new Map(),
   };

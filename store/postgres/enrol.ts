@@ -36,11 +36,12 @@ interface Token {
   expires_at: number;
   principal: string;
   trusted: boolean;
+  builder: boolean;
 }
 
 async function lockToken(tx: Tx, hash: string): Promise<Token | undefined> {
   const { rows } = await sql<Token>`
-    select uses_left, expires_at, principal, trusted from enrolment_tokens where hash = ${hash} for update
+    select uses_left, expires_at, principal, trusted, builder from enrolment_tokens where hash = ${hash} for update
   `.execute(tx);
   return rows[0];
 }
@@ -60,9 +61,9 @@ async function findByKey(tx: Tx, publicKey: string): Promise<(DeviceRecord & { e
 
 async function insertDevice(tx: Tx, token: Token & { hash: string }, device: NewDevice, at: number): Promise<DeviceRow> {
   const { rows } = await sql<DeviceRecord>`
-    insert into devices as d (id, name, public_key, state, state_at, enrolled_at, enrolled_with, principal, trusted)
+    insert into devices as d (id, name, public_key, state, state_at, enrolled_at, enrolled_with, principal, trusted, builder)
     values (${device.id}, ${storableText(device.name)}, ${device.publicKey}, 'enrolled', ${at}, ${at}, ${token.hash},
-      ${token.principal}, ${token.trusted})
+      ${token.principal}, ${token.trusted}, ${token.builder})
     returning ${DEVICE_COLUMNS}
   `.execute(tx);
   const [record] = rows;

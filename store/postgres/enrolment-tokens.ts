@@ -13,12 +13,15 @@ export interface NewEnrolmentToken {
   readonly createdAt: number;
   readonly owner?: string;
   readonly trusted?: boolean;
+  readonly builder?: boolean;
 }
 
 export async function createEnrolmentToken(orm: MikroORM, token: NewEnrolmentToken): Promise<void> {
-  const { hash, name, uses, expiresAt, createdAt, owner, trusted = false } = token;
+  const { hash, name, uses, expiresAt, createdAt, owner, trusted = false, builder = false } = token;
   const principal = principalOf(hash, owner);
-  await orm.em.fork().insert(EnrolmentToken, { hash, name: storableText(name), usesLeft: uses, expiresAt, createdAt, principal, trusted });
+  await orm.em
+    .fork()
+    .insert(EnrolmentToken, { hash, name: storableText(name), usesLeft: uses, expiresAt, createdAt, principal, trusted, builder });
 }
 
 export async function listEnrolmentTokens(orm: MikroORM, at: number): Promise<readonly EnrolmentTokenRow[]> {

@@ -17,6 +17,7 @@ const USERS = sql`
   union all select unnest(array[sha256, chunks, range_table, adapter->>'sha256', adapter->>'chunks', projector->>'sha256', projector->>'chunks']),
     'model ' || name from stored_models
   union all select sha256, 'file ' || id from api_files
+  union all select built->'archive'->>'sha256', 'environment ' || id from environments where built is not null
 `;
 
 export function objectInventoryMethods(db: Database): ObjectInventoryMethods {

@@ -43,6 +43,7 @@ export const WANTED = sql`
   union all select unnest(array[adapter->>'sha256', adapter->>'chunks']) from stored_models where adapter is not null
   union all select unnest(array[projector->>'sha256', projector->>'chunks']) from stored_models where projector is not null
   union all select sha256 from api_files
+  union all select built->'archive'->>'sha256' from environments where built is not null
 `;
 
 /** Sorts by hash, so that concurrent callers with the same objects cannot deadlock. */

@@ -16,6 +16,7 @@ import { createJob } from './create-job.ts';
 import { formerKeys, revokeDevice, rotateKey } from './keys.ts';
 import { deviceFinder, listDevices, setDeviceState } from './devices.ts';
 import { enrol } from './enrol.ts';
+import { environmentMethods } from './environments.ts';
 import { findManifest } from './find-manifest.ts';
 import { logPosition, manifestLog } from './manifest-log.ts';
 import { moveJob } from './move-job.ts';
@@ -73,6 +74,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     listApiKeys: () => listApiKeys(orm),
     revokeApiKey: (id, at) => revokeApiKey(orm, id, at),
     ...accessLogMethods(db),
+    ...environmentMethods(db),
 
     createEnrolmentToken: (token) => createEnrolmentToken(orm, token),
     listEnrolmentTokens: (at) => listEnrolmentTokens(orm, at),

@@ -1,8 +1,9 @@
 import { sql } from 'kysely';
 
-import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { type JobSpec, maxErrorOf } from '#contract/jobs/job-spec.ts';
 
 import { partitionOf } from '../partition.ts';
+import { programOf } from '../program.ts';
 import { commandHashOf } from '../reused-shards.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { isJobId } from './rows.ts';
@@ -14,7 +15,8 @@ export async function resolveSpec(db: Database, id: string, epoch: number, spec:
   return inTransaction(db, async (tx) => {
     await holdEpochs(tx, [[partitionOf(id), epoch]]);
     const { rows } = await sql`
-      update jobs set spec = ${JSON.stringify(spec)}::json, command_hash = ${commandHashOf(spec)}, outline = null
+      update jobs set spec = ${JSON.stringify(spec)}::json, command_hash = ${commandHashOf(spec)}, outline = null,
+        app = ${maxErrorOf(spec) === null ? null : programOf(spec).sha256}
       where id = ${id} and state = 'queued' returning id
     `.execute(tx);
     return rows.length === 1;

@@ -111,7 +111,7 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
   };
 }
 
-export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted`;
+export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted, d.builder`;
 
 export interface DeviceRecord {
   id: string;
@@ -124,6 +124,7 @@ export interface DeviceRecord {
   enrolled_at: number;
   principal: string;
   trusted: boolean;
+  builder: boolean;
 }
 
 export function deviceRow(r: DeviceRecord): DeviceRow {
@@ -138,6 +139,7 @@ export function deviceRow(r: DeviceRecord): DeviceRow {
     enrolledAt: r.enrolled_at,
     principal: r.principal,
     trusted: r.trusted,
+    ...(r.builder && { builder: true }),
   };
 }
 

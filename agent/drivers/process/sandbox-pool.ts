@@ -100,6 +100,7 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
       ...access,
       entries,
       program,
+      binds: request.process?.binds,
       checkpointFolder,
       gpus,
       environment: request.process?.environment,

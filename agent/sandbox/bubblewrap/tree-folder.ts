@@ -60,7 +60,11 @@ export async function createTreeFolder(options: TreeOptions, switchesUser: boole
   }
 }
 
-async function populate(root: string, { entries, program, checkpointFolder }: TreeOptions, switchesUser: boolean): Promise<TreeFolder> {
+async function populate(
+  root: string,
+  { entries, program, binds = [], checkpointFolder }: TreeOptions,
+  switchesUser: boolean,
+): Promise<TreeFolder> {
   const at = (...names: string[]): string => path.join(root, ...names);
   await Promise.all(['work', 'tmp', 'in', 'out', 'etc'].map((name) => mkdir(at(name))));
   const generated = [
@@ -78,8 +82,11 @@ async function populate(root: string, { entries, program, checkpointFolder }: Tr
     await writeFile(at('work', file.path), '');
   }
   const scratchFolders = [at('work'), at('tmp'), at('out'), ...(checkpointFolder === undefined ? [] : [checkpointFolder])];
+  const writable = binds.filter(({ isWritable }) => isWritable).map(({ source }) => source);
   if (switchesUser) {
     for (const folder of scratchFolders) await giveToJob(folder);
+    // Their contents come from earlier commands of the same user.
+    for (const folder of writable) await lchown(folder, JOB_USER, JOB_USER);
     for (const layer of new Set(files.map((file) => file.layer))) await letJobRead(layer);
   }
 
@@ -93,12 +100,18 @@ async function populate(root: string, { entries, program, checkpointFolder }: Tr
     ...Object.keys(ETC).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`]),
     ...layers.map((layer) => ['--ro-bind', layer, layerPath(layer)]),
     ...mounted.map((file) => ['--ro-bind', path.join(file.layer, file.path), `/work/${file.path}`]),
+    ...binds.map(({ source, target, isWritable }) => [
+      ...foldersAbove(target),
+      isWritable === true ? '--bind' : '--ro-bind',
+      source,
+      target,
+    ]),
     program === undefined ? [] : ['--ro-bind', program, PROGRAM_PATH],
     checkpointFolder === undefined ? [] : ['--bind', checkpointFolder, CHECKPOINT_PATH],
   ].flat();
 
   return {
-    scratchFolders,
+    scratchFolders: [...scratchFolders, ...writable],
     mounts,
     sourceOf: (file) => `${layerPath(file.layer)}/${file.path}`,
     async handOver({ stdinPath, stdoutPath, entries: own }) {
@@ -128,6 +141,11 @@ async function populate(root: string, { entries, program, checkpointFolder }: Tr
     },
     remove: () => removeTree(root),
   };
+}
+
+function foldersAbove(target: string): string[] {
+  const parent = path.dirname(target);
+  return parent === '/' ? [] : [...foldersAbove(parent), '--dir', parent];
 }
 
 async function giveToJob(folder: string): Promise<void> {

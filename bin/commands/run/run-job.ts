@@ -6,6 +6,7 @@ import { DEFAULT_OUT, finishRun } from '#bin/commands/finish-run.ts';
 import { clientOf } from '#bin/commands/settings.ts';
 import { showPacking, showSubmission } from '#bin/commands/submit-packed.ts';
 import { note, sayJson } from '#bin/terminal/print.ts';
+import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
 import { GridError } from '#runtime/errors.ts';
 import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
@@ -18,7 +19,7 @@ const USAGE = "put the options first, then --, then the command: corpgrid run --
 
 /** `corpgrid run`. `operands` are all words that are not options; `typed` are all words as they were typed. */
 export async function runJob(operands: readonly string[], typed: readonly string[], options: RunOptions): Promise<void> {
-  const { written, job } = jobOfFlags(commandOf(operands, typed), options);
+  const { written, job } = jobOfFlags(commandOf(operands, typed, options), options);
   const json = options.json === true;
   if (options.print === true) {
     const { stringify } = await import('yaml');
@@ -46,8 +47,9 @@ export async function runJob(operands: readonly string[], typed: readonly string
 }
 
 /** The command must follow `--`. Otherwise its options could be taken for those of `run` without an error. */
-function commandOf(operands: readonly string[], typed: readonly string[]): readonly string[] {
+function commandOf(operands: readonly string[], typed: readonly string[], { image }: RunOptions): readonly string[] {
   const command = typed.includes('--') ? typed.slice(typed.indexOf('--') + 1) : [];
+  if (image !== undefined && operands.length === 0) return [IMAGE_ENTRYPOINT];
   if (command.length === 0) throw new GridError('BAD_REQUEST', 'there is no command after --', { fix: USAGE });
   const stray = operands.slice(0, -command.length);
   if (stray.length === 0) return command;

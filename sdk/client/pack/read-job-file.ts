@@ -10,14 +10,35 @@ export const MAX_ALIASES = 10_000;
 export const MAX_EXPANDED_SIZE = 8 * MIB;
 
 /** The fields whose numbers and booleans are text to the program. */
-const TEXT_FIELDS = ['name', 'run', 'args', 'env', 'inputs', 'outputs', 'merge.args', 'shards.grid', 'shards.array', 'shards.each'];
+const TEXT_FIELDS = [
+  'name',
+  'run',
+  'args',
+  'env',
+  'inputs',
+  'outputs',
+  'merge.args',
+  'shards.grid',
+  'shards.array',
+  'shards.each',
+  'environment',
+];
+
+export interface YamlFormat {
+  /** The fields whose numbers and booleans keep their spelling. */
+  readonly typedFields: readonly string[];
+  /** The fix for an empty file. */
+  readonly ifEmpty: string;
+}
+
+const JOB_FILE: YamlFormat = { typedFields: TEXT_FIELDS, ifEmpty: '`corpgrid run --print -- COMMAND` writes a job file' };
 
 /**
  * Reads YAML or JSON into a value that is not validated yet. Values that reach the program keep their spelling (`007`, `3.10`).
  *
  * @throws GridError BAD_SPEC
  */
-export async function readJobFile(source: TextSource): Promise<unknown> {
+export async function readJobFile(source: TextSource, { typedFields, ifEmpty }: YamlFormat = JOB_FILE): Promise<unknown> {
   let text = '';
   for await (const lines of readLines(source)) text += `${lines.join('\n')}\n`;
   const lineCounter = new LineCounter();
@@ -33,7 +54,7 @@ export async function readJobFile(source: TextSource): Promise<unknown> {
     throw lineError(source.name, lineCounter.linePos(problem.pos[0]).line, `is not valid YAML or JSON: ${problem.message}`, fix);
   }
   if (document.contents === null) {
-    throw new GridError('BAD_SPEC', `${source.name} is empty`, { fix: '`corpgrid run --print -- COMMAND` writes a job file' });
+    throw new GridError('BAD_SPEC', `${source.name} is empty`, { fix: ifEmpty });
   }
   checkAliases(document, source.name, lineCounter);
   const value = valueOf(document, source.name);
@@ -51,18 +72,21 @@ export async function readJobFile(source: TextSource): Promise<unknown> {
   const typed = valueOf(document, source.name);
   if (!isRecord(value) || !isRecord(typed)) return value;
   const [jobs, typedJobs] = [value['jobs'], typed['jobs']];
-  if (!isRecord(jobs) || !isRecord(typedJobs)) return withTypedText(value, typed);
-  return { ...value, jobs: Object.fromEntries(Object.entries(jobs).map(([key, job]) => [key, withTypedText(job, typedJobs[key])])) };
+  if (!isRecord(jobs) || !isRecord(typedJobs)) return withTypedText(value, typed, typedFields);
+  return {
+    ...value,
+    jobs: Object.fromEntries(Object.entries(jobs).map(([key, job]) => [key, withTypedText(job, typedJobs[key], typedFields)])),
+  };
 }
 
 function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-function withTypedText(job: unknown, typed: unknown): unknown {
+function withTypedText(job: unknown, typed: unknown, fields: readonly string[]): unknown {
   // The arguments of a kernel are numbers.
   if (isRecord(job) && job['kind'] === 'kernel') return job;
-  return TEXT_FIELDS.reduce((result, field) => replaced(result, typed, field.split('.')), job);
+  return fields.reduce((result, field) => replaced(result, typed, field.split('.')), job);
 }
 
 /** A copy of `value` that has what `other` has at the path. Copies, because aliases share objects. */

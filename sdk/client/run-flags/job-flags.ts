@@ -9,6 +9,14 @@ export interface JobFlags {
   readonly input?: readonly string[];
   readonly output?: readonly string[];
   readonly env?: readonly string[];
+  readonly conda?: readonly string[];
+  readonly channel?: readonly string[];
+  readonly pip?: readonly string[];
+  readonly npm?: readonly string[];
+  readonly image?: string;
+  readonly lock?: string;
+  /** False with `--no-environment`. */
+  readonly environment?: boolean;
   readonly okExit?: string;
   readonly cpus?: string;
   readonly memory?: string;

@@ -1,3 +1,5 @@
+import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
+import { splitPackages } from '#contract/environments/environment-fields.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { JobFile } from '#contract/jobs/job-file.ts';
 import { CheckpointSignal, VariableName } from '#contract/jobs/process-fields.ts';
@@ -21,6 +23,12 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['inputs', '--input'],
   ['outputs', '--output'],
   ['env', '--env'],
+  ['environment.conda', '--conda'],
+  ['environment.channels', '--channel'],
+  ['environment.pip', '--pip'],
+  ['environment.npm', '--npm'],
+  ['environment.image', '--image'],
+  ['environment.lock', '--lock'],
   ['okExitCodes', '--ok-exit'],
   ['resources.cores', '--cpus'],
   ['resources.gpu', '--gpus'],
@@ -64,13 +72,20 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
   checkProgram(program, command.length);
   const written = pruned({
     version: 1,
-    name: options.name ?? (path.basename(program).slice(0, 120).toWellFormed() || 'job'),
+    name:
+      options.name ??
+      (path
+        .basename(program === IMAGE_ENTRYPOINT ? (options.image ?? '') : program)
+        .slice(0, 120)
+        .toWellFormed() ||
+        'job'),
     run: command,
     shards: shardsOf(options),
     workdir: options.workdir,
     inputs: options.input,
     outputs: options.output,
     env: given(options.env, envOf),
+    environment: environmentOf(options),
     okExitCodes: options.okExit?.split(',').map((code) => parseWhole(code.trim(), '--ok-exit', 0, 255)),
     limits: pruned({
       memoryMiB: given(options.memory, (text) => parseMiB(text, '--memory', 1024 * 1024)),
@@ -127,6 +142,14 @@ function shardsOf({ each, csv, jsonl, array, grid }: JobFlags): object | undefin
   if (second === undefined) return shards;
   const fix = 'a job has one source of shards: list the combinations in a CSV file, or submit one job for each value';
   throw badFlag(`--${second}`, `cannot be combined with --${first}`, fix);
+}
+
+function environmentOf({ conda, channel, pip, npm, image, lock, environment }: JobFlags): object | false | undefined {
+  const listOf = (texts?: readonly string[]): string[] | undefined => texts?.flatMap(splitPackages);
+  const fields = pruned({ conda: listOf(conda), channels: listOf(channel), pip: listOf(pip), npm: listOf(npm), image, lock });
+  if (environment !== false) return fields;
+  if (fields === undefined) return false;
+  throw badFlag('--no-environment', 'cannot be combined with the options that name an environment', 'leave it out');
 }
 
 function assignmentsOf(texts: readonly string[], flag: string, form: string): [name: string, value: string][] {

@@ -33,7 +33,7 @@ export const ACCESS = {
 export const OPEN_TO = {
   inference: /^\w+ \/(v1\/|api\/(whoami|sign-out|receipts\/:id)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|log|receipts|cluster|devices|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|environments|builders|log|receipts|cluster|devices|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
 } as const;
 
 /** The rows that leave no entry in the audit log. */
@@ -121,6 +121,14 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/devices/:id/undrain': { access: 'admin', of: the.worker },
   'POST /api/devices/:id/pardon': { access: 'admin', of: the.worker, body: { app: 'ab'.repeat(32) }, status: 409 },
   'POST /api/devices/:id/revoke': { access: 'admin', of: (scene) => the.spareDevice(scene) },
+
+  'GET /api/environments': { access: 'anyKey' },
+  'GET /api/environments/:id': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment },
+  'GET /api/environments/:id/lock': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment, status: 409 },
+  'DELETE /api/environments/:id': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment },
+  'GET /api/builders': { access: 'anyKey' },
+  'PUT /api/builders/:id': { access: 'admin', of: (scene) => the.spareDevice(scene) },
+  'DELETE /api/builders/:id': { access: 'admin', of: (scene) => the.spareDevice(scene) },
 
   'GET /api/trust': { access: 'anyKey' },
   'GET /api/models': { access: 'anyKey' },

@@ -28,6 +28,17 @@ export const cancelledJob: Resource = async (scene) => {
   return id;
 };
 
+/** No connected device is a builder, so its build never starts. */
+export const unbuiltEnvironment: Resource = async ({ owner }) => {
+  const spec = { version: 1, name: 'secret-job', run: ['true'], shards: { count: 1 }, environment: { conda: [`secret-${randomUUID()}`] } };
+  const job = idOf(await owner.submit({ id: randomUUID(), spec } as never));
+  for (;;) {
+    const { state, environment } = await owner.job(job);
+    if (state !== 'queued') throw new Error(`the job is ${state}`);
+    if (environment?.id !== undefined) return environment.id;
+  }
+};
+
 export function fileForm(name = 'input.jsonl'): FormData {
   const form = new FormData();
   form.set('purpose', 'batch');

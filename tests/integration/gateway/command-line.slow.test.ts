@@ -378,7 +378,7 @@ describe('the command line', () => {
   it('sweeps unreferenced objects, for administrators only', async () => {
     await upload(grid.client, Buffer.from('wanted just now'));
     const before = await kept();
-    const nothing = { jobs: 0, answers: 0, usage: 0, batches: 0, objects: 0, bytes: 0, checkpoints: 0 };
+    const nothing = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0, objects: 0, bytes: 0, checkpoints: 0 };
     const dry = await run(['objects', 'sweep', '--dry-run', '--json']);
     expect([dry.code, JSON.parse(dry.stdout)]).toEqual([0, { dryRun: true, ...nothing, uploads: 0, adopted: 0 }]);
     const swept = await run(['objects', 'sweep', '--json']);

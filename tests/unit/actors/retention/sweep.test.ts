@@ -84,7 +84,7 @@ describe('a sweep', () => {
     for (let n = 0; n < 2_100; n++) await keepBytes({ store, objects }, new Uint8Array([n & 255, n >> 8]), 0);
     const young = await keepBytes({ store, objects }, BYTES, NOW - UNWANTED_MS);
     const report = await sweep({ store, objects, at: NOW, goOn });
-    const nothing = { jobs: 0, answers: 0, usage: 0, batches: 0 };
+    const nothing = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
     expect(report).toEqual({ dryRun: false, ...nothing, objects: 2_100, bytes: 4_200, checkpoints: 0, uploads: 0, adopted: 0 });
     const left: ObjectRef[] = [];
     for await (const object of objects.list()) left.push(object);

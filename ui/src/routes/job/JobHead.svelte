@@ -36,6 +36,11 @@
           <span class="state"><Cell kind={glyphOfJob(jobStatus(summary), summary.verified)} />{jobStatus(summary)}</span>
           <span>Submitted by {summary.submittedBy}, {clock(summary.submittedAt, now.current)}</span>
           <span title="SHA-256 of the module: {summary.module}">module <code>sha256 {shortHash(summary.module)}</code></span>
+          {#if summary.environment}
+            <span title={summary.environment.hash && `Hash of the environment: ${summary.environment.hash}`}>
+              {summary.environment.name}{#if summary.environment.build}{' '}(<a href={jobHref(summary.environment.build)}>build</a>){/if}
+            </span>
+          {/if}
           {#if summary.reused}<span>{counted(summary.reused, 'result')} reused from earlier jobs</span>{/if}
           {#if summary.inherited}<span>{counted(summary.inherited.shards, 'result')} inherited from <a href={jobHref(summary.inherited.job)}>the earlier run</a></span>{/if}
           {#if !summary.verified}<Badge>Unverified: one device</Badge>{/if}

@@ -1,0 +1,59 @@
+import { archOf, type EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+import { type BuildOrder, environmentName, type EnvironmentRequest, imageOf } from '#contract/environments/environment-request.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { canonicalJson } from '#runtime/identity/canonical.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import type { DeviceRow } from '#store/rows.ts';
+
+/** Which build a job's request needs. All functions are pure. */
+
+const BUILD_LIMITS = { memoryMiB: 2048, timeoutSeconds: 2 * 3600, outputMiB: 4096, scratchMiB: 32_768 };
+
+/** The order of packages does not matter. That of channels does. */
+export function environmentId(tenant: string, { request, platform }: BuildOrder): string {
+  const sorted = (names?: readonly string[]): string[] | undefined => names && [...new Set(names)].sort();
+  const { conda, pip, pipConstraints } = request;
+  const normal = JSON.stringify({ ...request, conda: sorted(conda), pip: sorted(pip), pipConstraints: sorted(pipConstraints) });
+  return sha256Hex(Buffer.from(canonicalJson([tenant, platform, JSON.parse(normal)])));
+}
+
+/** The build inherits what decides when the job that waits for it may run, and more memory if that job has more. */
+export function buildSpec(build: BuildOrder, { priority, constraints, limits }: JobSpec): JobSpec {
+  const spec = JobSpec.parse({
+    version: 1,
+    name: `build ${environmentName(build.request)}`,
+    run: ['corpgrid-build'],
+    shards: { count: 1 },
+    limits: { ...BUILD_LIMITS, memoryMiB: Math.min(Math.max(BUILD_LIMITS.memoryMiB, limits.memoryMiB), 2 * BUILD_LIMITS.memoryMiB) },
+    priority,
+    constraints: {
+      power: constraints?.power,
+      owner: constraints?.owner,
+      // Packages run code while they are installed. An image is only unpacked.
+      ...(imageOf(build.request) === undefined && { arch: [archOf(build.platform)] }),
+    },
+  });
+  return { ...spec, build };
+}
+
+/** The platform that the request itself or the job's constraints demand; null if either will do. */
+export function demandedPlatform({ lock }: EnvironmentRequest, { constraints }: JobSpec): EnvironmentPlatform | null {
+  const [arch, ...others] = new Set(constraints?.arch);
+  return lock?.platform ?? (arch === undefined || others.length > 0 ? null : `linux-${arch}`);
+}
+
+/** The platform of most Linux devices, among those for which a builder exists. */
+export function commonestPlatform(request: EnvironmentRequest, devices: readonly DeviceRow[]): EnvironmentPlatform {
+  const linux = devices.filter(({ state, capabilities }) => state !== 'revoked' && capabilities?.os === 'linux');
+  const weightOf = (arch: string): number => {
+    const own = linux.filter(({ capabilities }) => capabilities?.arch === arch);
+    const isBuildable = imageOf(request) !== undefined || own.some(({ builder }) => builder);
+    return own.length + (isBuildable ? linux.length : 0);
+  };
+  return weightOf('arm64') > weightOf('x64') ? 'linux-arm64' : 'linux-x64';
+}
+
+/** Formats the hash of a seed as a UUID of version 8. */
+export function buildJobId(seed: string): string {
+  return sha256Hex(Buffer.from(seed)).replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');
+}

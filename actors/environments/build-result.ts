@@ -1,0 +1,56 @@
+import { storedArchive } from '#actors/job/check-environment.ts';
+import type { Services } from '#actors/services.ts';
+import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
+import { readManifest } from '#runtime/environments/archive.ts';
+import { EnvironmentError } from '#runtime/environments/manifest.ts';
+import type { JobRow } from '#store/rows.ts';
+
+export type BuildServices = Pick<
+  Services<'shardsOf' | 'votesOf' | 'attemptsOf' | 'grantObjects' | 'completeEnvironment' | 'deleteEnvironment'>,
+  'store' | 'objects'
+>;
+
+export type BuildResult =
+  | { readonly type: 'building' }
+  | { readonly type: 'ready'; readonly built: BuiltEnvironment }
+  | { readonly type: 'failed'; readonly reason: string };
+
+/**
+ * Reads how the build job of the environment `id` has ended, and records that: a result is cached, and a failure deletes the environment's
+ * row. Any number of coordinators may do this for the same build.
+ */
+export async function settleBuild(services: BuildServices, id: string, build: JobRow, at: number): Promise<BuildResult> {
+  const result = await resultOf(services, build, at);
+  if (result.type === 'ready') await services.store.completeEnvironment(id, build.id, result.built);
+  if (result.type === 'failed') await services.store.deleteEnvironment(id, build.id);
+  return result;
+}
+
+async function resultOf(services: BuildServices, build: JobRow, at: number): Promise<BuildResult> {
+  if (build.state === 'done') return readArchive(services, build, at);
+  if (build.state === 'cancelled') return { type: 'failed', reason: 'its build was cancelled; submit the job again to start a new one' };
+  if (build.state !== 'failed') return { type: 'building' };
+  const attempt = (await services.store.attemptsOf(build.id, 0)).findLast(({ state }) => state === 'failed');
+  return { type: 'failed', reason: attempt?.reason ?? build.reason ?? 'the reason is unknown' };
+}
+
+async function readArchive({ store, objects }: BuildServices, build: JobRow, at: number): Promise<BuildResult> {
+  const lost = { type: 'failed', reason: 'its archive is missing from the store; submit the job again to start a new build' } as const;
+  const archive = (await store.shardsOf(build.id, 0))[0]?.output ?? null;
+  if (archive === null) return lost;
+  await store.grantObjects(build.tenant, [archive], at);
+  if ((await objects.head(archive.sha256)) === null) {
+    // A small output exists only in its vote.
+    const bytes = (await store.votesOf(build.id, 0)).find((vote) => vote.refusal === null && vote.output.sha256 === archive.sha256)?.bytes;
+    if (!bytes) return lost;
+    await objects.put(bytes, archive);
+  }
+  try {
+    const { id, platform, layout } = await readManifest(storedArchive(objects, archive));
+    if (platform === build.spec.build?.platform) return { type: 'ready', built: { id, archive, platform, layout } };
+    return { type: 'failed', reason: `the builder delivered an environment for ${platform}; upgrade its agent` };
+  } catch (error) {
+    if (error instanceof EnvironmentError) return { type: 'failed', reason: `the builder delivered an invalid archive: ${error.message}` };
+    throw error;
+  }
+}

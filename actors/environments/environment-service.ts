@@ -1,0 +1,71 @@
+import { storedArchive } from '#actors/job/check-environment.ts';
+import type { JobService } from '#actors/job/jobs.protocol.ts';
+import type { Services } from '#actors/services.ts';
+import type { EnvironmentSummary } from '#contract/api/environments.ts';
+import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { readManifest } from '#runtime/environments/archive.ts';
+import { GridError } from '#runtime/errors.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+import type { EnvironmentRow } from '#store/environments.ts';
+
+import { settleBuild } from './build-result.ts';
+
+const MAX_PARALLEL_LOOKUPS = 8;
+
+/** The cache of environments as the API shows it. `tenant` is the caller's, or null for an admin. */
+export interface EnvironmentService {
+  list(tenant: string | null): Promise<EnvironmentSummary[]>;
+  /** @throws GridError NOT_FOUND, also for the environment of another tenant */
+  find(id: string, tenant: string | null): Promise<EnvironmentSummary>;
+  /** @throws GridError CONFLICT while it is being built */
+  lock(id: string, tenant: string | null): Promise<EnvironmentLock>;
+  /** Cancels its build if that is still running. Jobs that already have the environment keep it. */
+  remove(id: string, tenant: string | null): Promise<void>;
+}
+
+export function createEnvironmentService(services: Services, jobs: Pick<JobService, 'control'>, clock: Clock): EnvironmentService {
+  const { store, objects } = services;
+
+  /** Null if its build has failed. A build that no job waits for any more is settled here. */
+  async function summaryOf(row: EnvironmentRow): Promise<EnvironmentSummary | null> {
+    if (row.built !== null) return { ...row, state: 'ready' };
+    const build = await store.findJob(row.build);
+    const result = build && (await settleBuild(services, row.id, build, clock.wall()));
+    if (result === null || result.type === 'failed') return null;
+    return result.type === 'ready' ? { ...row, built: result.built, state: 'ready' } : { ...row, state: 'building' };
+  }
+
+  async function find(id: string, tenant: string | null): Promise<EnvironmentSummary> {
+    const row = await store.findEnvironment(id);
+    const summary = row === null || (tenant !== null && row.tenant !== tenant) ? null : await summaryOf(row);
+    if (summary === null) throw new GridError('NOT_FOUND', `no environment ${id}`, { fix: '`corpgrid environments` lists them' });
+    return summary;
+  }
+
+  return {
+    find,
+    async list(tenant) {
+      const summaries = await mapBounded(await store.listEnvironments(tenant), MAX_PARALLEL_LOOKUPS, summaryOf);
+      return summaries.filter((summary) => summary !== null);
+    },
+    async lock(id, tenant) {
+      const { built, build } = await find(id, tenant);
+      if (built === null) {
+        throw new GridError('CONFLICT', `the environment ${id} is still being built`, { fix: `wait for its build, job ${build}` });
+      }
+      const { lock = 'null' } = await readManifest(storedArchive(objects, built.archive));
+      return EnvironmentLock.parse(JSON.parse(lock));
+    },
+    async remove(id, tenant) {
+      const { state, build } = await find(id, tenant);
+      if (state === 'building') {
+        await jobs.control(build, 'cancel', tenant).catch((error: unknown) => {
+          // The build has just ended.
+          if ((error as GridError).code !== 'CONFLICT') throw error;
+        });
+      }
+      await store.deleteEnvironment(id, build);
+    },
+  };
+}

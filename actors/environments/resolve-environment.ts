@@ -1,0 +1,109 @@
+import type { Services } from '#actors/services.ts';
+import type { EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+import { type BuildOrder, environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { EnvironmentRow } from '#store/environments.ts';
+import { partitionOf } from '#store/partition.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import { buildJobId, buildSpec, commonestPlatform, demandedPlatform, environmentId } from './build-job.ts';
+import { type BuildServices, settleBuild } from './build-result.ts';
+
+/**
+ * Turns the `environment` of a queued job into its `builtEnvironment`.
+ *
+ *   asked ──the cache has it──────────────────────────────────▶ ready
+ *     └────claims the row, creates the build job──▶ waiting ──▶ ready | broken
+ *
+ * The row of the environment names the one build job, so coordinators need no lock. Whoever finds that job missing creates it, which is
+ * idempotent. A waiting job records its build in its spec, so that it fails with that build while a later job starts a new one.
+ */
+
+export type EnvironmentStoreMethods = keyof BuildServices['store'] | 'claimEnvironment' | 'createJob' | 'findJob' | 'listDevices';
+
+export interface Resolver {
+  readonly services: Pick<Services<EnvironmentStoreMethods>, 'store' | 'objects' | 'epochs'>;
+  /** The wall clock, ms. */
+  readonly at: number;
+  readonly random: () => number;
+  /** Wakes the actor of a new job. */
+  readonly created: (job: string) => void;
+}
+
+/** `spec` is the job's own unless it has to be stored again. */
+export type Resolution =
+  | { readonly type: 'ready'; readonly spec: JobSpec }
+  | { readonly type: 'waiting' | 'broken'; readonly spec: JobSpec; readonly reason: string };
+
+/** One stale row is normal; more need other jobs that keep leaving one. The next poll tries again. */
+const MAX_CLAIMS = 3;
+
+export function lacksEnvironment({ environment, builtEnvironment }: JobSpec): boolean {
+  return environment !== undefined && builtEnvironment === undefined;
+}
+
+export async function resolveEnvironment(resolver: Resolver, job: JobRow): Promise<Resolution> {
+  const { services, at } = resolver;
+  const { spec } = job;
+  if (spec.environment === undefined || spec.builtEnvironment !== undefined) return { type: 'ready', spec };
+  const awaited = spec.environmentBuild;
+  const build = awaited === undefined ? null : await services.store.findJob(awaited.job);
+  if (awaited === undefined || build === null) return claim(resolver, job, spec.environment);
+  const result = await settleBuild(services, awaited.environment, build, at);
+  if (result.type === 'ready') return { type: 'ready', spec: { ...spec, builtEnvironment: result.built } };
+  if (result.type === 'building') return waiting(spec, build.id);
+  return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
+}
+
+function waiting(spec: JobSpec, build: string): Resolution {
+  return { type: 'waiting', spec, reason: `waits for the build of its environment (job ${build})` };
+}
+
+async function claim(resolver: Resolver, job: JobRow, request: EnvironmentRequest): Promise<Resolution> {
+  const { services, at, random } = resolver;
+  const { store } = services;
+  const platform: EnvironmentPlatform = demandedPlatform(request, job.spec) ?? commonestPlatform(request, await store.listDevices());
+  const order = { request, platform };
+  const wanted = { id: environmentId(job.tenant, order), tenant: job.tenant, name: environmentName(request), platform };
+  for (let n = 0; n < MAX_CLAIMS; n++) {
+    const row = await store.claimEnvironment({ ...wanted, build: buildJobId(`${job.id} ${at} ${random()}`) }, at);
+    const spec = { ...job.spec, environmentBuild: { environment: row.id, job: row.build } };
+    const found = row.built === null ? await joinBuild(resolver, job, order, row) : await reuse(resolver, row);
+    if (found === 'building') return waiting(spec, row.build);
+    if (found !== null) return { type: 'ready', spec: { ...spec, builtEnvironment: found } };
+    await store.deleteEnvironment(row.id, row.build);
+  }
+  throw new Error(`the environment ${wanted.id} was replaced ${MAX_CLAIMS} times in a row`);
+}
+
+/** Null if the archive is lost, as after the import of a database without its objects. */
+async function reuse({ services, at }: Resolver, { tenant, built }: EnvironmentRow): Promise<EnvironmentRow['built']> {
+  if (built === null) return null;
+  await services.store.grantObjects(tenant, [built.archive], at);
+  return (await services.objects.head(built.archive.sha256)) === null ? null : built;
+}
+
+/** Null if the row's build has failed or was deleted before this job asked. */
+async function joinBuild(
+  { services, at, created }: Resolver,
+  { tenant, submittedBy, spec }: JobRow,
+  order: BuildOrder,
+  row: EnvironmentRow,
+): Promise<EnvironmentRow['built'] | 'building'> {
+  const build = await services.store.findJob(row.build);
+  if (build !== null) {
+    const result = await settleBuild(services, row.id, build, at);
+    return result.type === 'ready' ? result.built : result.type === 'building' ? 'building' : null;
+  }
+  const epoch = services.epochs.get(partitionOf(row.build));
+  if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the build yet');
+  try {
+    await services.store.createJob({ id: row.build, tenant, submittedBy, spec: buildSpec(order, spec), at }, epoch);
+  } catch (error) {
+    if (error instanceof GridError && error.code === 'CONFLICT') return null;
+    throw error;
+  }
+  created(row.build);
+  return 'building';
+}

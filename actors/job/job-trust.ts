@@ -1,0 +1,27 @@
+import type { AppTrust, TrustBook } from '#actors/quorum/trust-book.ts';
+import { type JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
+import { systemsOf } from '#contract/jobs/job-systems.ts';
+import { kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
+import { programOf } from '#store/program.ts';
+
+/** The reputation page of a job's program. */
+export interface JobTrust {
+  readonly page: AppTrust;
+  /** Switches to the page of the job's final spec. Call it before the first shard is leased. */
+  update(spec: JobSpec): Promise<void>;
+}
+
+/** The built environment is part of the program, so a job that still waits for one gets a page that forwards to the current program's. */
+export async function openJobTrust(book: TrustBook, spec: JobSpec): Promise<JobTrust> {
+  const pageOf = (of: JobSpec): Promise<AppTrust> =>
+    book.page(programOf(of).sha256, of.kind, needsProcessTree(of), kernelNeedsOf(of), systemsOf(of), of.builtEnvironment);
+  let current = await pageOf(spec);
+  if (spec.environment === undefined || spec.builtEnvironment !== undefined) return { page: current, update: () => Promise.resolve() };
+  const page = new Proxy(current, {
+    get(_first, name) {
+      const member: unknown = Reflect.get(current, name);
+      return typeof member === 'function' ? (member.bind(current) as unknown) : member;
+    },
+  });
+  return { page, update: async (resolved) => void (current = await pageOf(resolved)) };
+}

@@ -1,0 +1,109 @@
+import { mkdtemp, realpath } from 'node:fs/promises';
+import { homedir } from 'node:os';
+import path from 'node:path';
+
+import { completeOutput, type Outcome } from '#agent/drivers/complete-output.ts';
+import type { Driver, DriverContext, DriverRequest } from '#agent/drivers/driver.ts';
+import { oneLine } from '#agent/drivers/one-line.ts';
+import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import { type BuildOrder, ENVIRONMENT_BUILDS, type EnvironmentRequest, imageOf } from '#contract/environments/environment-request.ts';
+import { explainIssues } from '#contract/explain.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
+
+import { BuildFailure } from './build-failure.ts';
+import { BuildWorkspace } from './build-workspace.ts';
+import { activate, installConda, solveConda } from './conda.ts';
+import { pullImage } from './image.ts';
+import { installNpm, resolveNpm } from './npm.ts';
+import { packBuild } from './pack-build.ts';
+import { installPip, resolvePip } from './pip.ts';
+import { type Machine, readIfPossible, SettingsError } from './sources/settings.ts';
+
+/**
+ * The files of an environment have a fixed time, so Python would take its bytecode for stale and compile it at every start. Packages ship
+ * tests and templates that do not compile. The history has the time of the build, which would change the environment's hash.
+ */
+const FINISH = `
+cd ${ENVIRONMENT_PATH} || exit
+if [ -x bin/python ]; then
+  library=$(bin/python -I -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
+  bin/python -I -B -W ignore -m compileall -qq -f -j 4 --invalidation-mode unchecked-hash -x '/(tests?|idlelib|lib2to3)/' "$library" 2>/dev/null
+fi
+: >conda-meta/history
+chmod -R a+rX .`;
+
+export function builderMachine(): Machine {
+  return { env: process.env, home: homedir(), read: readIfPossible };
+}
+
+/** Adds builds to the process driver, which runs their commands. A build's output is the archive of its environment. */
+export function withBuilds(driver: Required<Driver>, context: DriverContext, machine: () => Machine = builderMachine): Required<Driver> {
+  async function build(request: DriverRequest, { request: wanted, platform }: BuildOrder): Promise<Outcome> {
+    const folder = await realpath(await mkdtemp(path.join(context.trialFolder, 'build-')));
+    try {
+      const workspace = await BuildWorkspace.create({ folder, request, platform, machine: machine(), run: (step) => driver.run(step) });
+      const target = { platform, output: request.outputPath };
+      const image = imageOf(wanted);
+      const { lock, variables } =
+        image === undefined ? await installPackages(workspace, wanted) : { lock: { image: await pullImage(workspace, image) } };
+      const contents =
+        variables === undefined ? { ociLayout: workspace.tree } : { folder: workspace.tree, layout: 'prefix' as const, variables };
+      workspace.note('packing the environment');
+      await packBuild(context, request, folder, { ...target, ...contents, lock: lockText({ version: 1, platform, ...lock }) });
+      return { ok: true, seconds: workspace.seconds };
+    } catch (error) {
+      if (request.signal.aborted) return { ok: false, reason: 'stopped' };
+      if (error instanceof BuildFailure) return { ok: false, reason: oneLine(error.message), machineFailed: error.isMachineFault };
+      if (error instanceof SettingsError)
+        return { ok: false, reason: oneLine(`on the builder, ${error.message}. Fix: an admin must correct it`) };
+      if (error instanceof Error && 'syscall' in error) throw error;
+      return { ok: false, reason: oneLine(`a package manager printed what this agent cannot read: ${String(error)}`) };
+    } finally {
+      await removeTree(folder);
+    }
+  }
+
+  return {
+    ...driver,
+    async fingerprint() {
+      const found = await driver.fingerprint();
+      return found.state === 'healthy' && process.platform === 'linux'
+        ? { ...found, features: [...(found.features ?? []), ENVIRONMENT_BUILDS] }
+        : found;
+    },
+    run(request) {
+      const order = request.process?.build;
+      return order === undefined ? driver.run(request) : completeOutput(request, () => build(request, order));
+    },
+  };
+}
+
+/** Each package manager first resolves its part of the lock, unless the request has one, and then installs exactly that. */
+async function installPackages(
+  workspace: BuildWorkspace,
+  request: EnvironmentRequest,
+): Promise<{ lock: object; variables?: Record<string, string> }> {
+  const conda = request.lock?.conda ?? (await solveConda(workspace, request));
+  await installConda(workspace, conda);
+  const variables = await activate(workspace);
+  const active = { ...variables, PATH: `${variables['PATH']}:/usr/bin:/bin:/usr/local/bin` };
+  const pip = request.lock?.pip ?? (request.pip && (await resolvePip(workspace, request, active)));
+  if (pip !== undefined && pip.length > 0) await installPip(workspace, pip, active);
+  const npm = request.lock?.npm ?? (request.npm && (await resolveNpm(workspace, request.npm, active)));
+  if (npm !== undefined) {
+    await installNpm(workspace, npm, active);
+    variables['PATH'] += `:${ENVIRONMENT_PATH}/node_modules/.bin`;
+  }
+  await workspace.run({ tool: 'micromamba', goal: 'finish the environment', argv: ['/bin/sh', '-c', FINISH] });
+  return { lock: { conda, pip, npm }, variables };
+}
+
+function lockText(lock: object): string {
+  const { data, error } = EnvironmentLock.safeParse(lock);
+  if (error === undefined) return JSON.stringify(data);
+  const { path: field, message } = explainIssues(error);
+  throw new BuildFailure(
+    `the packages cannot be locked: ${field}: ${message}. Fix: ask for fewer packages, and only for those of the builder’s sources`,
+  );
+}

@@ -1,0 +1,97 @@
+import { oneLine } from '#agent/drivers/one-line.ts';
+
+/** Turns what a package manager printed into the reason of a failed build: the tool's own words, and a fix. */
+
+export type Tool = 'micromamba' | 'uv' | 'npm' | 'crane';
+
+/** Ends a build. Its message is shown to the user. */
+export class BuildFailure extends Error {
+  /** Another builder may succeed. */
+  readonly isMachineFault: boolean;
+
+  constructor(message: string, isMachineFault = false) {
+    super(message);
+    this.isMachineFault = isMachineFault;
+  }
+}
+
+const MAX_WORDS_LENGTH = 1200;
+
+/** Advice of the tools that does not apply to a build, and lines without information. */
+const NOISE: Readonly<Record<Tool, RegExp>> = {
+  micromamba:
+    /^warning |If you (run into|still are)|mamba clean|github\.com\/mamba-org|^(critical libmamba )?Could not solve for environment specs$/,
+  uv: /^(Using Python|Resolved|Prepared|Download(ing|ed)|Building|Built) /,
+  npm: /^npm (warn|notice)|complete log of this run|^npm error( 404)?$|Note that you can also install|tarball, folder, http url/,
+  crane: /^\d{4}\/\d\d\/\d\d /,
+};
+
+const CHECK_NAME = 'check the name and the version of the package';
+const RELAX = 'relax the versions that conflict, or leave one of the packages out';
+
+/** The first match applies. */
+const FIXES: readonly (readonly [Tool | null, RegExp, string])[] = [
+  [null, /No space left on device|ENOSPC/, 'free disk space on the builder, or add another with `corpgrid builders add`'],
+  [null, /certificate|CERT_/i, 'an admin must add the source’s certificate authority to the builder, as with SSL_CERT_FILE'],
+  [
+    null,
+    /hash mismatch|EINTEGRITY|(sha256|checksum).*(match|incorrect|error)/i,
+    'the source has another file than the lock names: resolve the packages again',
+  ],
+  ['crane', /no child with platform/, 'choose an image for that platform, or set constraints.arch to one that the image has'],
+  ['crane', /MANIFEST_UNKNOWN|NAME_UNKNOWN|NOT_FOUND|404 Not Found/, 'check the name and the tag of the image'],
+  [
+    'crane',
+    /UNAUTHORIZED|DENIED|\b40[13]\b/,
+    'check the name of the image; for a private one, an admin must run `docker login` on the builder',
+  ],
+  [null, /refused the builder’s credentials|\bE?401\b/, 'an admin must renew the builder’s credentials for that source'],
+  [
+    null,
+    /cannot reach |Could not connect|ECONN|timed out/i,
+    'try again; if it persists, an admin must check the builder’s package sources and proxy (`corpgrid doctor` there lists them)',
+  ],
+  [
+    'micromamba',
+    /does not exist \(perhaps|nothing provides/,
+    `${CHECK_NAME}; one outside the builder’s channels needs its channel, as in bioconda::samtools`,
+  ],
+  ['micromamba', /not installable|incompatible|conflicts/, RELAX],
+  ['micromamba', /not loaded|repodata/, 'check the names of the channels'],
+  ['micromamba', /\b404\b/, 'the channel no longer has a file of the lock: resolve the packages again'],
+  ['uv', /not found in the (package registry|provided package locations)|there (is|are) no versions? of/, CHECK_NAME],
+  [
+    'uv',
+    /Failed to build|no wheels with a matching/,
+    'take this package from conda, or choose a version or a Python for which it has wheels',
+  ],
+  ['uv', /require-hashes/, 'pin every requirement with its hashes, or none'],
+  ['uv', /No solution found/, RELAX],
+  ['npm', /E404|ETARGET/, CHECK_NAME],
+  ['npm', /ERESOLVE/, RELAX],
+  ['npm', /EUSAGE/, 'update the lockfile with `npm install`'],
+  ['npm', /EBADPLATFORM/, 'leave the package out, or set constraints.arch to an architecture that it supports'],
+  ['npm', /command failed/, 'an install script failed; the tools that it needs can come from conda'],
+];
+
+export interface ToolFailure {
+  readonly tool: Tool;
+  /** What the step was for, as in "could not solve the packages". */
+  readonly goal: string;
+  readonly output: string;
+  /** The first `host:port` that the proxy refused. */
+  readonly refused?: string | undefined;
+}
+
+export function explainFailure({ tool, goal, output, refused }: ToolFailure): string {
+  const lines = output.split(/[\r\n]+/).map((line) => line.replace(/^[\s│├└─╰▶×]+/, '').trimEnd());
+  const kept = [...new Set(lines.filter((line) => line !== '' && !NOISE[tool].test(line)))];
+  const text = kept.map((line) => line.replace(/^(npm error|corpgrid:|Error:|error:?|(error|critical) +libmamba)\s+/, '')).join(' ');
+  // The cause is at the start of a solver's explanation, and at the end of a compiler's output.
+  const half = MAX_WORDS_LENGTH / 2;
+  const said = oneLine(text.length <= MAX_WORDS_LENGTH ? text : `${text.slice(0, half)} … ${text.slice(-half)}`, MAX_WORDS_LENGTH + 3);
+  const variable = tool === 'crane' ? 'CORPGRID_BUILD_REGISTRIES' : 'CORPGRID_BUILD_HOSTS';
+  const known = FIXES.find(([of, pattern]) => (of ?? tool) === tool && pattern.test(text))?.[2];
+  const fix = refused === undefined ? known : `an admin can allow ${refused} with ${variable} on the builder`;
+  return `${tool} could not ${goal}: ${said.replace(/\.$/, '') || 'it gave no reason'}. Fix: ${fix ?? 'see the log of the build'}`;
+}

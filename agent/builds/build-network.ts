@@ -1,0 +1,116 @@
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { getCACertificates } from 'node:tls';
+import { fileURLToPath } from 'node:url';
+
+import type { AddressScope } from '#agent/network/address-scope.ts';
+import { type Handler, type ProxyOptions, proxyVariables } from '#agent/network/proxy.ts';
+import type { Bind } from '#agent/sandbox/process-tree.ts';
+import { canonicalPattern, covers, namesHost } from '#contract/jobs/host-pattern.ts';
+import { type ProxySettings, readProxySettings } from '#runtime/net/proxy.ts';
+
+import { createRelay } from './source-relay.ts';
+import { type Machine, SettingsError, words } from './sources/settings.ts';
+import { type Connection, hasCredentials, type Source } from './sources/source.ts';
+
+/** Where the public sources keep their files. */
+const FILE_HOSTS: Readonly<Record<string, string>> = {
+  'pypi.org:443': 'files.pythonhosted.org:443',
+  'conda.anaconda.org:443': 'binstar-cio-packages-prod.s3.amazonaws.com:443',
+};
+/** The folders beside `simple` in which the usual layouts of a local Python index keep its files. */
+const INDEX_FOLDERS = ['files', 'packages'];
+const AUTHORITY_VARIABLES = ['SSL_CERT_FILE', 'REQUESTS_CA_BUNDLE', 'CURL_CA_BUNDLE'];
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[\w+/=\s]+-----END CERTIFICATE-----/g;
+
+/** What the commands of one package manager may reach: the sources that were added, and the hosts of CORPGRID_BUILD_HOSTS. */
+export class BuildNetwork {
+  /** The machine's certificate authorities and those of the package manager, in PEM form. */
+  readonly authorities: readonly string[];
+  /** Sources that are folders of the builder. */
+  readonly binds: Bind[] = [];
+  readonly #proxy: ProxySettings | undefined;
+  readonly #hosts: string[];
+  readonly #handlers = new Map<string, Handler>();
+  /** The real origin of each made-up one. */
+  readonly #origins = new Map<string, string>();
+  #folders = 0;
+
+  constructor(machine: Machine, { proxy, authorities }: Connection) {
+    const { env } = machine;
+    const files = [...authorities, ...AUTHORITY_VARIABLES.map((name) => env[name])];
+    // Only the certificates: such a file may also hold a private key.
+    const own = files.flatMap((file) => (file ? machine.read(file) : undefined)?.match(CERTIFICATE) ?? []);
+    this.authorities = [...new Set([...getCACertificates('default'), ...own].map((pem) => pem.trim()))];
+    this.#proxy = readProxySettings(proxy ? { ...env, http_proxy: proxy, https_proxy: proxy } : env, () => undefined);
+    this.#hosts = words(env['CORPGRID_BUILD_HOSTS']).map((text) => {
+      const pattern = canonicalPattern(text);
+      if (pattern === null) throw new SettingsError('CORPGRID_BUILD_HOSTS has an entry that is not HOST or HOST:PORT');
+      return pattern;
+    });
+  }
+
+  /** Lets commands reach the source, and returns the address under which they find it, without a slash at its end. */
+  add(source: Source, { hasLinks = false, isRelayed = hasCredentials(source) } = {}): string {
+    const { url } = source;
+    if (url.protocol === 'file:') return this.#mount(path.resolve(fileURLToPath(url)));
+    const target = `${url.hostname}:${url.port || (url.protocol === 'https:' ? 443 : 80)}`;
+    const fileHost = FILE_HOSTS[target];
+    if (fileHost !== undefined) this.allow(fileHost);
+    if (!isRelayed) this.allow(target);
+    return `${isRelayed ? this.#relay(source, hasLinks) : url.origin}${url.pathname}`.replace(/\/$/, '');
+  }
+
+  allow(pattern: string): void {
+    this.#hosts.push(canonicalPattern(pattern) ?? pattern);
+  }
+
+  #relay(source: Source, hasLinks: boolean): string {
+    const host = `source-${this.#handlers.size + 1}.invalid`;
+    const alias = `http://${host}`;
+    this.#handlers.set(`${host}:80`, createRelay({ source, alias, hasLinks, proxy: this.#proxy, authorities: this.authorities }));
+    this.#origins.set(alias, source.url.origin);
+    return alias;
+  }
+
+  #mount(folder: string): string {
+    const parent = `/corpgrid/sources/${(this.#folders += 1)}`;
+    const name = path.basename(folder);
+    for (const each of name === 'simple' ? [name, ...INDEX_FOLDERS] : [name]) {
+      const source = path.join(path.dirname(folder), each);
+      if (existsSync(source)) this.binds.push({ source, target: `${parent}/${each}` });
+    }
+    return `file://${parent}/${encodeURIComponent(name)}`;
+  }
+
+  /** Replaces the made-up hosts in a message. */
+  withRealHosts(text: string): string {
+    return text.replaceAll(/(https?:\/\/)?(source-\d+\.invalid)/g, (whole, scheme: string | undefined, host: string) => {
+      const origin = this.#origins.get(`http://${host}`);
+      return origin === undefined ? whole : scheme === undefined ? new URL(origin).host : origin;
+    });
+  }
+
+  /** The sandbox has no server of its own, so requests for loopback go to the proxy too. */
+  get variables(): Record<string, string> {
+    return { ...proxyVariables([]), no_proxy: '', NO_PROXY: '' };
+  }
+
+  /** `onRefusal` receives the `host:port` of each connection that is refused. */
+  proxyOptions(onRefusal: (target: string) => void): Omit<ProxyOptions, 'note'> {
+    return {
+      upstream: this.#proxy,
+      handlers: this.#handlers,
+      scopeFor: (target): AddressScope | null => {
+        if (target.includes('.invalid:')) return null;
+        return namesHost(this.#hosts, target) ? 'local' : this.#hosts.some((pattern) => covers(pattern, target)) ? 'public' : null;
+      },
+      explain: ({ kind, target }) => {
+        // crane tries TLS first.
+        if (target.includes('.invalid:')) return 'the registry is reached without TLS';
+        onRefusal(target);
+        return `${target} was refused: ${kind === 'host' ? 'it is not a package source of this builder' : 'its address is not public'}`;
+      },
+    };
+  }
+}

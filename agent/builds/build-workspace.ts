@@ -1,0 +1,152 @@
+import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { DriverRequest, DriverResult } from '#agent/drivers/driver.ts';
+import type { Bind } from '#agent/sandbox/process-tree.ts';
+import { ENVIRONMENT_PATH, type EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+
+import { BuildFailure, explainFailure, type Tool } from './build-failure.ts';
+import type { BuildNetwork } from './build-network.ts';
+import { type BuildTool, toolFolder } from './build-tools.ts';
+import type { Machine } from './sources/settings.ts';
+
+/**
+ * The folder of one build on the agent's disk, and the commands that work in it. Each command gets a new sandbox with:
+ *
+ *   tree    ENVIRONMENT_PATH, writable: what is being built
+ *   files   FILES_PATH, read-only: what the agent wrote for the tools
+ *
+ * The agent never opens anything below `tree`, where packages may have put links. A command's result is its standard output.
+ */
+
+const FILES_PATH = '/corpgrid/build';
+const MAX_STDERR_LENGTH = 64 * 1024;
+const MAX_STDOUT_MIB = 64;
+
+export interface Step {
+  readonly tool: Tool;
+  /** Completes "could not". */
+  readonly goal: string;
+  readonly argv: readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
+  /** Left out: the command has no network. */
+  readonly network?: BuildNetwork;
+  /** Its standard output is data, and is not logged. */
+  readonly isQuery?: boolean;
+  /** The error messages that a failed command wrote to its standard output. */
+  readonly errorsIn?: (stdout: string) => string;
+}
+
+export interface BuildOptions {
+  readonly folder: string;
+  readonly request: DriverRequest;
+  readonly platform: EnvironmentPlatform;
+  readonly machine: Machine;
+  /** The process driver. */
+  readonly run: (request: DriverRequest) => Promise<DriverResult>;
+}
+
+export class BuildWorkspace {
+  readonly tree: string;
+  readonly platform: EnvironmentPlatform;
+  readonly machine: Machine;
+  readonly #options: BuildOptions;
+  readonly #files: string;
+  readonly #binds: Bind[];
+  #seconds = 0;
+
+  private constructor(options: BuildOptions) {
+    this.#options = options;
+    this.platform = options.platform;
+    this.machine = options.machine;
+    this.tree = path.join(options.folder, 'tree');
+    this.#files = path.join(options.folder, 'files');
+    this.#binds = [
+      { source: this.tree, target: ENVIRONMENT_PATH, isWritable: true },
+      { source: this.#files, target: FILES_PATH },
+    ];
+  }
+
+  static async create(options: BuildOptions): Promise<BuildWorkspace> {
+    const workspace = new BuildWorkspace(options);
+    for (const folder of [workspace.tree, workspace.#files]) await mkdir(folder).then(() => chmod(folder, 0o755));
+    return workspace;
+  }
+
+  /** The time that its commands have run. */
+  get seconds(): number {
+    return this.#seconds;
+  }
+
+  note(text: string): void {
+    this.#options.request.log?.('stderr', Buffer.from(`corpgrid: ${text}\n`));
+  }
+
+  /** Makes a tool available to later commands, and returns its path there. */
+  async tool(name: BuildTool): Promise<string> {
+    const target = `/corpgrid/tools/${name}`;
+    const source = await toolFolder(name, (text) => this.note(text), this.#options.request.signal);
+    if (!this.#binds.some((bind) => bind.target === target)) this.#binds.push({ source, target });
+    return `${target}/bin/${name}`;
+  }
+
+  /** Returns the path under which commands find the file. */
+  async write(name: string, text: string): Promise<string> {
+    const file = path.join(this.#files, name);
+    await writeFile(file, text);
+    await chmod(file, 0o644);
+    return `${FILES_PATH}/${name}`;
+  }
+
+  /** Resolves to what the command wrote. @throws BuildFailure */
+  async run({ tool, goal, argv, env, network, isQuery = false, errorsIn }: Step): Promise<{ stdout: string; stderr: string }> {
+    const { folder, request, run } = this.#options;
+    const outputPath = path.join(folder, 'stdout');
+    const printed = { stdout: [] as Uint8Array[], stderr: '' };
+    const decoder = new TextDecoder();
+    let refused: string | undefined;
+    const result = await run({
+      modulePath: '',
+      args: [],
+      inputPath: request.inputPath,
+      outputPath,
+      limits: { ...request.limits, outputMiB: MAX_STDOUT_MIB },
+      signal: request.signal,
+      ...(request.started && { started: request.started }),
+      process: {
+        argv,
+        env: { ...(network && (await this.#networkVariables(network))), NO_COLOR: '1', ...env },
+        layers: [],
+        okExitCodes: [0],
+        cores: 1,
+        gpus: 0,
+        binds: [...this.#binds, ...(network?.binds ?? [])],
+        network: network?.proxyOptions((target) => (refused ??= target)),
+      },
+      log(stream, bytes) {
+        if (stream === 'stderr') printed.stderr = (printed.stderr + decoder.decode(bytes, { stream: true })).slice(-MAX_STDERR_LENGTH);
+        else if (errorsIn !== undefined) printed.stdout.push(Buffer.from(bytes));
+        if (stream === 'stderr' || !isQuery) request.log?.(stream, bytes);
+      },
+    });
+    this.#seconds += result.seconds ?? 0;
+    if (result.ok) {
+      const stdout = await readFile(outputPath, 'utf8');
+      await rm(outputPath);
+      return { stdout, stderr: printed.stderr };
+    }
+    // A limit or the machine ended it.
+    if (!result.reason.startsWith('the program ended with'))
+      throw new BuildFailure(`${tool} could not ${goal}: ${result.reason}`, result.machineFailed);
+    const errors = errorsIn?.(Buffer.concat(printed.stdout).toString()) ?? '';
+    if (errors !== '') request.log?.('stderr', Buffer.from(`${errors}\n`));
+    const output = `${printed.stderr}\n${errors}`;
+    throw new BuildFailure(explainFailure({ tool, goal, output: network?.withRealHosts(output) ?? output, refused }));
+  }
+
+  async #networkVariables({ authorities, variables }: BuildNetwork): Promise<Record<string, string>> {
+    const bundle = await this.write('authorities.pem', `${authorities.join('\n')}\n`);
+    const names = ['SSL_CERT_FILE', 'CURL_CA_BUNDLE', 'REQUESTS_CA_BUNDLE', 'MAMBA_SSL_VERIFY', 'NODE_EXTRA_CA_CERTS'];
+    return { ...variables, ...Object.fromEntries(names.map((name) => [name, bundle])) };
+  }
+}

@@ -1,0 +1,129 @@
+import { z } from 'zod';
+
+import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import type { LockedCondaPackage } from '#contract/environments/environment-lock.ts';
+import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
+import { packageName } from '#contract/environments/packages.ts';
+
+import { BuildFailure } from './build-failure.ts';
+import { BuildNetwork } from './build-network.ts';
+import type { BuildWorkspace } from './build-workspace.ts';
+import { readCondaSources } from './sources/conda-sources.ts';
+
+/** The interpreters of requests that name packages for them, but no version of their own. */
+const DEFAULT_PYTHON = 'python=3.12';
+const DEFAULT_NODE = 'nodejs=24';
+
+const SUBDIRS = { 'linux-x64': 'linux-64', 'linux-arm64': 'linux-aarch64' } as const;
+const ARCHITECTURES = { 'linux-x64': 'x86_64', 'linux-arm64': 'aarch64' } as const;
+/** An environment must run on every agent, not only on its builder. The agent's own Node needs these versions. */
+const OLDEST_SYSTEM = { CONDA_OVERRIDE_GLIBC: '2.28', CONDA_OVERRIDE_LINUX: '4.18' };
+const MAMBA = { MAMBA_ROOT_PREFIX: '/tmp/mamba' };
+const CREATE = ['create', '--no-rc', '--yes', '--prefix', ENVIRONMENT_PATH];
+
+const Solution = z.object({ actions: z.object({ LINK: z.array(z.object({ url: z.string(), sha256: z.string().optional() })) }) });
+const Report = z.object({ log_history: z.array(z.object({ level: z.string(), message: z.string() })) });
+
+/** The conda packages of a request, with the interpreters that its other packages need. */
+export function condaPackagesOf({ conda = [], pip, npm }: EnvironmentRequest): string[] {
+  const has = (name: string): boolean => conda.some((each) => packageName(each) === name);
+  return [
+    ...conda,
+    ...(pip !== undefined && !has('python') ? [DEFAULT_PYTHON] : []),
+    ...(npm !== undefined && !has('nodejs') ? [DEFAULT_NODE] : []),
+  ];
+}
+
+/** With `--json`, micromamba reports its errors on its standard output. */
+export function mambaErrors(stdout: string): string {
+  try {
+    const errors = Report.parse(JSON.parse(stdout)).log_history.filter(({ level }) => level === 'error' || level === 'critical');
+    return errors.map(({ message }) => message).join('\n');
+  } catch {
+    return stdout;
+  }
+}
+
+/** The network for these channels, and their addresses in the sandbox by name. */
+function openChannels({ machine }: BuildWorkspace, namesOf: (own: readonly string[]) => readonly string[]) {
+  const sources = readCondaSources(machine);
+  const network = new BuildNetwork(machine, sources);
+  const addresses = new Map(Array.from(new Set(namesOf(sources.channels)), (name) => [name, network.add(sources.channel(name))]));
+  return { network, addresses };
+}
+
+export async function solveConda(workspace: BuildWorkspace, request: EnvironmentRequest): Promise<LockedCondaPackage[]> {
+  const { platform } = workspace;
+  const packages = condaPackagesOf(request).map((name) => (name.includes('::') ? name.split('::') : [undefined, name]));
+  const named = packages.flatMap(([channel]) => channel ?? []);
+  const { network, addresses } = openChannels(workspace, (own) => [...(request.channels ?? []), ...own, ...named]);
+  const micromamba = await workspace.tool('micromamba');
+  workspace.note(`solving ${packages.length} conda packages for ${platform} with ${[...addresses.keys()].join(', ')}`);
+  const { stdout } = await workspace.run({
+    tool: 'micromamba',
+    goal: 'solve the packages',
+    argv: [
+      micromamba,
+      ...CREATE,
+      '--dry-run',
+      '--json',
+      '--platform',
+      SUBDIRS[platform],
+      '--override-channels',
+      ...[...addresses.values()].flatMap((address) => ['--channel', address]),
+      ...packages.map(([channel, name = '']) => (channel === undefined ? name : `${addresses.get(channel)}::${name}`)),
+    ],
+    env: { ...MAMBA, ...OLDEST_SYSTEM, CONDA_OVERRIDE_ARCHSPEC: ARCHITECTURES[platform], CONDA_OVERRIDE_CUDA: request.cuda ?? '' },
+    network,
+    isQuery: true,
+    errorsIn: mambaErrors,
+  });
+  return Solution.parse(JSON.parse(stdout)).actions.LINK.map(({ url, sha256 }) => {
+    const [, address, file = ''] = /^(.*)\/([^/]+\/[^/]+)$/.exec(url) ?? [];
+    const channel = [...addresses].find(([, each]) => each === address)?.[0];
+    if (channel === undefined)
+      throw new BuildFailure(`${file} is not in one of the channels. Fix: name its channel as in CHANNEL::PACKAGE`);
+    return { channel, file: decodeURIComponent(file), ...(sha256 && { sha256 }) };
+  });
+}
+
+export async function installConda(workspace: BuildWorkspace, packages: readonly LockedCondaPackage[]): Promise<void> {
+  const { network, addresses } = openChannels(workspace, () => packages.map(({ channel }) => channel));
+  const lines = packages.map(({ channel, file, sha256 }) => `${addresses.get(channel)}/${file}${sha256 === undefined ? '' : `#${sha256}`}`);
+  const explicit = await workspace.write('explicit.txt', ['@EXPLICIT', ...lines, ''].join('\n'));
+  const micromamba = await workspace.tool('micromamba');
+  workspace.note(`installing ${packages.length} conda packages`);
+  await workspace.run({
+    tool: 'micromamba',
+    goal: 'install the packages',
+    argv: [micromamba, ...CREATE, '--always-copy', '--no-pyc', '--log-level', 'error', '--file', explicit],
+    env: MAMBA,
+    network,
+  });
+}
+
+/** The variables of the shell and of micromamba itself. */
+const OWN_VARIABLES = /^(_|PWD|OLDPWD|SHLVL|HOME|PS1|MAMBA_.*|CONDA_(SHLVL|PROMPT_MODIFIER|DEFAULT_ENV|BACKUP_.*)|CORPGRID_.*)$/;
+
+/** The variables that differ after activation, from the output of `env -0`. PATH keeps only the environment's own folders. */
+export function activatedVariables(output: string): Record<string, string> {
+  const all = output.split('\0').map((entry) => /^([A-Za-z_]\w*)=(.*)$/s.exec(entry));
+  const variables = Object.fromEntries(
+    all.flatMap((match) => (match?.[1] === undefined || OWN_VARIABLES.test(match[1]) ? [] : [[match[1], match[2] ?? '']])),
+  );
+  const folders = (variables['PATH'] ?? '').split(':').filter((folder) => folder.startsWith(`${ENVIRONMENT_PATH}/`));
+  return { ...variables, PATH: [...new Set([...folders, `${ENVIRONMENT_PATH}/bin`])].join(':') };
+}
+
+/** Packages write their activation scripts for bash. */
+const ACTIVATE = `
+shell=$(command -v bash || echo /bin/sh)
+"$1" shell activate --shell bash --prefix "$2" >/tmp/activate.sh || exit
+exec env -i PATH=/usr/bin:/bin HOME=/tmp "$shell" -c '{ . /tmp/activate.sh; } >&2; exec /usr/bin/env -0'`;
+
+/** Runs the packages' activation scripts once, so that jobs need no shell. */
+export async function activate(workspace: BuildWorkspace): Promise<Record<string, string>> {
+  const argv = ['/bin/sh', '-c', ACTIVATE, 'sh', await workspace.tool('micromamba'), ENVIRONMENT_PATH];
+  const { stdout } = await workspace.run({ tool: 'micromamba', goal: 'activate the environment', argv, env: MAMBA, isQuery: true });
+  return activatedVariables(stdout);
+}

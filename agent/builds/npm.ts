@@ -1,0 +1,73 @@
+import { z } from 'zod';
+
+import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
+import { type NpmManifest, NpmPackages, withoutRegistry } from '#contract/environments/packages.ts';
+
+import { BuildNetwork } from './build-network.ts';
+import type { BuildWorkspace } from './build-workspace.ts';
+import { readNpmSources } from './sources/npm-sources.ts';
+
+type NpmLock = NonNullable<EnvironmentLock['npm']>;
+
+/** `nodedir` gives native add-ons the headers of the environment's Node, which node-gyp would otherwise download. */
+const SETTINGS = ['audit=false', 'fund=false', 'update-notifier=false', 'fetch-retry-mintimeout=1000', `nodedir=${ENVIRONMENT_PATH}`];
+const RESOLVE = 'cp "$1" . && npm install --package-lock-only --ignore-scripts >&2 && cat package-lock.json';
+const INSTALL = `cd ${ENVIRONMENT_PATH} && cp "$1" "$2" . && npm ci && rm package.json package-lock.json && mkdir -p node_modules`;
+
+/** Returns a function that runs shell text with the npm of the environment and the builder's registries. */
+async function openNpm(workspace: BuildWorkspace, variables: Readonly<Record<string, string>>) {
+  const sources = readNpmSources(workspace.machine);
+  const network = new BuildNetwork(workspace.machine, sources);
+  const registries = Array.from(sources.registries, ([key, source]) => `${key}=${network.add(source, { hasLinks: true })}/`);
+  const env = { ...variables, npm_config_userconfig: await workspace.write('npmrc', [...registries, ...SETTINGS].join('\n')) };
+  return (goal: string, script: string, files: readonly string[], isQuery = false) =>
+    workspace.run({ tool: 'npm', goal, argv: ['/bin/sh', '-c', script, 'sh', ...files], env, network, isQuery });
+}
+
+/**
+ * A lock without the registry's addresses. Without them npm cannot tell that a package satisfies a tag such as `latest`, so tags become
+ * versions.
+ */
+export function npmLockOf(manifest: NpmManifest, packages: NpmPackages): NpmLock {
+  const pinned = (name: string, range: string): string => {
+    const version = packages[`node_modules/${name}`]?.['version'];
+    return /^(?!v\d|x$)[a-z][\w.-]*$/i.test(range) && typeof version === 'string' ? version : range;
+  };
+  const { overrides, ...kinds } = manifest;
+  const own = Object.fromEntries(
+    Object.entries(kinds).map(([kind, ranges = {}]) => [
+      kind,
+      Object.fromEntries(Object.entries(ranges).map(([name, range]) => [name, pinned(name, range)])),
+    ]),
+  );
+  return { manifest: { ...own, ...(overrides && { overrides }) }, packages: { ...withoutRegistry(packages), '': own } };
+}
+
+export async function resolveNpm(
+  workspace: BuildWorkspace,
+  wanted: NonNullable<EnvironmentRequest['npm']>,
+  variables: Record<string, string>,
+): Promise<NpmLock> {
+  const { manifest, packages } = wanted;
+  if (packages !== undefined) return npmLockOf(manifest, packages);
+  const npm = await openNpm(workspace, variables);
+  workspace.note('resolving the npm packages');
+  const { stdout } = await npm('resolve the packages', RESOLVE, [await workspace.write('package.json', JSON.stringify(manifest))], true);
+  return npmLockOf(manifest, z.object({ packages: NpmPackages }).parse(JSON.parse(stdout)).packages);
+}
+
+export async function installNpm(
+  workspace: BuildWorkspace,
+  { manifest, packages }: NpmLock,
+  variables: Record<string, string>,
+): Promise<void> {
+  const npm = await openNpm(workspace, variables);
+  const files = [
+    await workspace.write('package.json', JSON.stringify(manifest)),
+    await workspace.write('package-lock.json', JSON.stringify({ lockfileVersion: 3, requires: true, packages })),
+  ];
+  workspace.note(`installing ${Object.keys(packages).length - 1} npm packages`);
+  await npm('install the packages', INSTALL, files);
+}

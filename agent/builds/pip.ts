@@ -1,0 +1,74 @@
+import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
+
+import { BuildNetwork } from './build-network.ts';
+import type { BuildWorkspace, Step } from './build-workspace.ts';
+import { readPythonSources } from './sources/python-sources.ts';
+
+/** Wheels for the oldest C library that an agent can have. */
+const PLATFORMS = { 'linux-x64': 'x86_64-manylinux_2_28', 'linux-arm64': 'aarch64-manylinux_2_28' } as const;
+
+/** Returns a function that runs `uv pip` on the environment's Python, with the builder's indexes. */
+async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<string, string>>) {
+  const sources = readPythonSources(workspace.machine);
+  const network = new BuildNetwork(workspace.machine, sources);
+  const indexes = sources.indexes.map((source) => network.add(source, { hasLinks: true }));
+  const options = [
+    '--python',
+    `${ENVIRONMENT_PATH}/bin/python`,
+    '--python-platform',
+    PLATFORMS[workspace.platform],
+    ...(indexes.length === 0
+      ? ['--no-index']
+      : indexes.flatMap((index, n) => [n === indexes.length - 1 ? '--default-index' : '--index', index])),
+    ...sources.findLinks.flatMap((source) => [
+      '--find-links',
+      network.add(source, { hasLinks: true }) + (/\/$/.exec(source.url.pathname)?.[0] ?? ''),
+    ]),
+  ];
+  const env = { ...variables, UV_NO_CONFIG: '1', UV_NO_PROGRESS: '1', UV_NO_WRAP: '1', UV_PYTHON_DOWNLOADS: 'never', UV_LINK_MODE: 'copy' };
+  const uv = await workspace.tool('uv');
+  return (goal: string, args: readonly string[], more?: Partial<Step>) =>
+    workspace.run({ tool: 'uv', goal, argv: [uv, 'pip', ...args, ...options], env, network, ...more });
+}
+
+/** The requirements in the output of `uv pip compile`, each on one line. */
+export function compiledRequirements(output: string): string[] {
+  const lines = output.replaceAll(/\s*\\\n\s*/g, ' ').split('\n');
+  return lines.map((line) => line.trim()).filter((line) => /^\w/.test(line));
+}
+
+/**
+ * Pins what has to be installed in addition to the conda packages, which are kept where they satisfy a requirement. Requirements with
+ * hashes are a lock already.
+ */
+export async function resolvePip(
+  workspace: BuildWorkspace,
+  request: EnvironmentRequest,
+  variables: Record<string, string>,
+): Promise<string[]> {
+  const { pip = [], pipConstraints = [] } = request;
+  const uv = await openUv(workspace, variables);
+  const wanted = await workspace.write('requirements.txt', pip.join('\n'));
+  const constraints = pipConstraints.length === 0 ? [] : ['-c', await workspace.write('constraints.txt', pipConstraints.join('\n'))];
+  const hasHashes = pip.some((line) => line.includes(' --hash'));
+  workspace.note(`resolving ${pip.length} Python requirements`);
+  const goal = 'resolve the requirements';
+  const { stderr } = await uv(goal, ['install', '--dry-run', '-r', wanted, ...constraints, ...(hasHashes ? ['--require-hashes'] : [])]);
+  if (hasHashes) return [...pip];
+  const pins = Array.from(stderr.matchAll(/^ \+ (\S+(?: @ \S+)?)/gm), ([, pin]) => pin);
+  if (pins.length === 0) return [];
+  const compile = ['compile', '--quiet', '--no-deps', '--generate-hashes', '--no-header', '--no-annotate'];
+  const { stdout } = await uv(goal, [...compile, await workspace.write('pins.txt', pins.join('\n'))], { isQuery: true });
+  return compiledRequirements(stdout);
+}
+
+export async function installPip(
+  workspace: BuildWorkspace,
+  requirements: readonly string[],
+  variables: Record<string, string>,
+): Promise<void> {
+  const uv = await openUv(workspace, variables);
+  workspace.note(`installing ${requirements.length} Python packages`);
+  await uv('install the packages', ['install', '--quiet', '--no-deps', '-r', await workspace.write('locked.txt', requirements.join('\n'))]);
+}

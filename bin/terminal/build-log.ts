@@ -1,0 +1,38 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { followLogs } from '#sdk/client/read-logs.ts';
+
+import { LogPrinter } from './log-printer.ts';
+
+/** Shows on stderr what the build that a job waits for is doing. */
+export interface BuildLog {
+  /** Starts to follow the job's build, once it waits for one. */
+  update(job: JobSummary): void;
+  /** With `finish`, the rest of the log is printed first. Never rejects. */
+  end(how: 'finish' | 'stop'): Promise<void>;
+}
+
+/** `beforePrint` clears the progress line. */
+export function createBuildLog(client: GridClient, beforePrint: () => void): BuildLog {
+  const stopped = new AbortController();
+  const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
+  let following: Promise<void> | undefined;
+  return {
+    update({ state, environment }) {
+      if (state !== 'queued' || environment?.build === undefined || environment.hash !== undefined) return;
+      // The job itself reports a build that fails or a grid that is lost.
+      following ??= followLogs(client, environment.build, { stream: 'stderr', signal: stopped.signal }, (entry) => {
+        beforePrint();
+        return printer.print(entry);
+      }).catch(() => undefined);
+    },
+    async end(how) {
+      const timer = setTimeout(() => stopped.abort(), how === 'finish' ? LAST_LINES_MS : 0);
+      await following;
+      clearTimeout(timer);
+    },
+  };
+}
+
+/** A job that is cancelled leaves its build running, so the end of the log is not awaited for longer. */
+const LAST_LINES_MS = 2_000;

@@ -1,0 +1,28 @@
+import { z } from 'zod';
+
+import { BuiltEnvironment, EnvironmentPlatform } from '../environments/built-environment.ts';
+import { DeviceId, JobId, Sha256 } from '../primitives.ts';
+
+/** An entry of a tenant's cache of environments. */
+export const EnvironmentSummary = z.strictObject({
+  /** The same tenant, platform and request always have the same id. */
+  id: Sha256,
+  tenant: z.string(),
+  /** The request in one line. */
+  name: z.string(),
+  platform: EnvironmentPlatform,
+  state: z.enum(['building', 'ready']),
+  /** The build job, which has the logs. */
+  build: JobId,
+  /** Null while it is being built. Its `id` is the hash that receipts name. */
+  built: BuiltEnvironment.nullable(),
+  createdAt: z.number(),
+  usedAt: z.number(),
+});
+export type EnvironmentSummary = z.infer<typeof EnvironmentSummary>;
+
+/** The environment of a job. `id` and `build` are absent until the coordinator has looked it up, and `hash` until it is ready. */
+export const JobEnvironment = z.strictObject({ name: z.string(), id: Sha256.optional(), build: JobId.optional(), hash: Sha256.optional() });
+
+export const Builder = z.strictObject({ id: DeviceId, name: z.string(), state: z.string(), arch: z.string().nullable() });
+export type Builder = z.infer<typeof Builder>;

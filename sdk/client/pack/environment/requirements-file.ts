@@ -1,0 +1,88 @@
+import { PipRequirement } from '#contract/environments/packages.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { besides, type PackageFiles, parsed, quoted } from './package-files.ts';
+
+/** Reads pip's requirements format (https://pip.pypa.io/en/stable/reference/requirements-file-format/). */
+
+export interface Requirements {
+  readonly pip: string[];
+  readonly pipConstraints: string[];
+}
+
+const MAX_DEPTH = 16;
+const OPTION = /^(--[\w-]+|-\w)[ =]*(.*)$/;
+/** They change how pip works, but not which packages are wanted. */
+const IGNORED = ['--pre', '--prefer-binary', '--only-binary', '--no-binary', '--trusted-host', '--use-feature'];
+const SOURCES = ['-i', '--index-url', '--extra-index-url', '-f', '--find-links', '--no-index'];
+const PYPI = /^https:\/\/pypi\.(python\.)?org\/simple\/?$/;
+
+/** Text that was copied from a web page or a document has no-break spaces. */
+export function pipRequirement(text: string, where: string): string {
+  const line = text.replaceAll(/\s+/g, ' ').trim();
+  if (/^(\.|\/|~|\w:\\)/.test(line) || /^[^@]*\.(whl|tar\.gz|zip)$/.test(line) || /^[\w+]+:\/\//.test(line)) {
+    const fix = 'name a package of the index, or write NAME @ https://…; your own code belongs in the working directory';
+    throw new GridError('BAD_SPEC', `${where}: ${quoted(line)} is a path or an address, not a package`, { fix });
+  }
+  if (/\/\/[^/@\s]*:[^/@\s]*@/.test(line)) {
+    const fix = 'remove them: a job and its lock are stored, and visible to your whole tenant';
+    throw new GridError('BAD_SPEC', `${where}: ${quoted(line)} contains credentials`, { fix });
+  }
+  return parsed(PipRequirement, line, `${where}: ${quoted(line)}`);
+}
+
+/** Joins continued lines and drops comments. Each line keeps the number of its first. */
+function logicalLines(lines: readonly string[]): [number: number, text: string][] {
+  const logical: [number, string][] = [];
+  let isContinued = false;
+  for (const [n, line] of lines.entries()) {
+    const text = line.replace(/(^|\s)#.*/, '').trimEnd();
+    const [number, start] = (isContinued ? logical.pop() : undefined) ?? [n + 1, ''];
+    isContinued = text.endsWith('\\');
+    logical.push([number, start + (isContinued ? text.slice(0, -1) : text)]);
+  }
+  return logical.flatMap(([number, text]) => (text.trim() === '' ? [] : [[number, text.trim()]]));
+}
+
+interface Origin {
+  /** The file that `-r` and `-c` are relative to. */
+  readonly file: string;
+  readonly kind: keyof Requirements;
+  readonly depth: number;
+}
+
+export class RequirementsReader {
+  readonly found: Requirements = { pip: [], pipConstraints: [] };
+  readonly #files: PackageFiles;
+
+  constructor(files: PackageFiles) {
+    this.#files = files;
+  }
+
+  async readFile(file: string, kind: Origin['kind'] = 'pip', depth = 0): Promise<void> {
+    if (depth > MAX_DEPTH)
+      throw new GridError('BAD_SPEC', `${file} includes itself`, { fix: 'remove the -r or -c line that leads back to it' });
+    for (const [number, text] of logicalLines(await this.#files.lines(file))) {
+      await this.#read(text, `line ${number} of ${file}`, { file, kind, depth });
+    }
+  }
+
+  /** The `pip` section of an environment.yml. */
+  async readSection(lines: readonly string[], file: string): Promise<void> {
+    for (const [, text] of logicalLines(lines)) await this.#read(text, `the pip section of ${file}`, { file, kind: 'pip', depth: 0 });
+  }
+
+  async #read(text: string, where: string, { file, kind, depth }: Origin): Promise<void> {
+    const [, option, value = ''] = OPTION.exec(text) ?? [];
+    if (option === undefined) return void this.found[kind].push(pipRequirement(text, where));
+    const named = besides(file, value.replace(/^file:/, ''));
+    if (option === '-r' || option === '--requirement') return this.readFile(named, kind, depth + 1);
+    if (option === '-c' || option === '--constraint') return this.readFile(named, 'pipConstraints', depth + 1);
+    if (option === '--require-hashes' || (SOURCES.includes(option) && PYPI.test(value))) return;
+    if (IGNORED.includes(option)) return this.#files.warn(`${where}: ${option} is ignored`);
+    const fix = SOURCES.includes(option)
+      ? 'remove the line: packages come from the indexes that the builder’s uv is configured with'
+      : 'remove the line; your own code belongs in the working directory';
+    throw new GridError('BAD_SPEC', `${where}: the option ${option} is not supported`, { fix });
+  }
+}

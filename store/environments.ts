@@ -1,0 +1,34 @@
+import type { BuiltEnvironment, EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+
+/** A tenant's request for an environment, which is being built or is ready. Requests whose build failed have no row. */
+export interface EnvironmentRow {
+  /** The hash of the tenant, the platform and the request. */
+  readonly id: string;
+  readonly tenant: string;
+  readonly name: string;
+  readonly platform: EnvironmentPlatform;
+  /** The id of the build job. The job is created after this row, and may be deleted before it. */
+  readonly build: string;
+  /** Null until the result of the build has been recorded. */
+  readonly built: BuiltEnvironment | null;
+  readonly createdAt: number;
+  readonly usedAt: number;
+}
+
+export type NewEnvironment = Pick<EnvironmentRow, 'id' | 'tenant' | 'name' | 'platform' | 'build'>;
+
+export interface EnvironmentMethods {
+  /** Stores the row unless one has its id, marks the stored one as used, and returns it. Concurrent callers get the same build. */
+  claimEnvironment(environment: NewEnvironment, at: number): Promise<EnvironmentRow>;
+  /** Records the result, unless the row is gone or belongs to another build. The row then keeps the archive from the sweep. */
+  completeEnvironment(id: string, build: string, built: BuiltEnvironment): Promise<void>;
+  findEnvironment(id: string): Promise<EnvironmentRow | null>;
+  /** Of one tenant, or with null of all. The most recently used come first. */
+  listEnvironments(tenant: string | null): Promise<readonly EnvironmentRow[]>;
+  /** Deletes the row if it belongs to this build. */
+  deleteEnvironment(id: string, build: string): Promise<void>;
+  /** Deletes the environments that no job has asked for since `before`, and returns their number. A dry run only counts them. */
+  pruneEnvironments(before: number, dryRun: boolean): Promise<number>;
+  /** Allows or forbids a device to build environments. */
+  setBuilder(device: string, isBuilder: boolean): Promise<void>;
+}
