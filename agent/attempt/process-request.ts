@@ -41,7 +41,8 @@ export async function withProcessRequest<T>(
     ];
     const request = processRequestOf(order, layers, place);
     if (order.environment === undefined) return run(request);
-    const wanted = { ...order.environment, archive: remoteArchive(order.environment.archive, place.transfer) };
+    const archive = remoteArchive(order.environment.archive, place.transfer);
+    const wanted = { ...order.environment, archive, signal: place.transfer.signal };
     return place.environments.with(wanted, (environment) => run({ ...request, environment }));
   });
 }

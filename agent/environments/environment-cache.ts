@@ -1,3 +1,4 @@
+import { addAbortListener } from 'node:events';
 import { mkdir, mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -37,16 +38,27 @@ export interface WantedEnvironment {
   readonly tenant: string;
   readonly id: string;
   readonly archive: ArchiveSource;
+  /** Ends the wait for other installations. The archive's own reads end a download. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** Runs tasks one at a time, in the order of their arrival. */
 class Lock {
   #last: Promise<unknown> = Promise.resolve();
 
-  run<T>(task: () => Promise<T>): Promise<T> {
-    const result = this.#last.then(task);
-    this.#last = result.catch(() => undefined);
-    return result;
+  /** If `signal` aborts before the task's turn, it rejects at once and the task never runs. */
+  async run<T>(task: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const [earlier, done, aborted] = [this.#last, Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    this.#last = earlier.then(() => done.promise);
+    const listener = signal && addAbortListener(signal, () => aborted.resolve());
+    try {
+      await Promise.race([earlier, aborted.promise]);
+      signal?.throwIfAborted();
+      return await task();
+    } finally {
+      listener?.[Symbol.dispose]();
+      done.resolve();
+    }
   }
 }
 
@@ -121,7 +133,7 @@ export class EnvironmentCache {
    * Calls `use` with the environment, which stays in the cache until that has settled. Concurrent callers share one download; if its caller
    * is stopped, the next one continues it.
    *
-   * @throws EnvironmentError, NoRoomError, or what reading the archive throws
+   * @throws EnvironmentError, NoRoomError, the reason of `signal`, or what reading the archive throws
    */
   async with<T>(wanted: WantedEnvironment, use: (environment: Environment) => Promise<T>): Promise<T> {
     const key = cacheKeyOf(wanted.tenant, wanted.id);
@@ -129,7 +141,7 @@ export class EnvironmentCache {
     this.#users.set(key, (this.#users.get(key) ?? 0) + 1);
     try {
       const install = async (): Promise<Environment> => (await this.#installed(key)) ?? this.#install(wanted, key, store);
-      return await use((await this.#installed(key)) ?? (await store.installing.run(install)));
+      return await use((await this.#installed(key)) ?? (await store.installing.run(install, wanted.signal)));
     } finally {
       const users = (this.#users.get(key) ?? 1) - 1;
       if (users === 0) this.#users.delete(key);

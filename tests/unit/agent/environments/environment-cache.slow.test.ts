@@ -25,8 +25,8 @@ async function sceneOf(maxBytes = 100 * MIB) {
   let now = 1e12;
   const open = (): Promise<EnvironmentCache> => new EnvironmentCache({ folder, maxBytes, now: () => (now += 1000) }).open();
   let cache = await open();
-  const use = <T>(archive: Archive, then: (root: string) => T | Promise<T>, tenant = 'a'): Promise<T> =>
-    cache.with({ tenant, id: archive.id, archive }, async (environment) => then(environment.folder));
+  const use = <T>(archive: Archive, then: (root: string) => T | Promise<T>, tenant = 'a', signal?: AbortSignal): Promise<T> =>
+    cache.with({ tenant, id: archive.id, archive, signal }, async (environment) => then(environment.folder));
   return {
     folder,
     use,
@@ -54,6 +54,25 @@ const packages = (count: number): TreeFiles =>
 const keysOf = (...archives: Archive[]): string[] => archives.map(({ id }) => cacheKeyOf('a', id)).sort();
 
 describe('the cache of environments', { timeout: 60_000 }, () => {
+  it('does not keep a stopped attempt waiting for the download of another', async () => {
+    const { pack, use, treeOf } = await sceneOf();
+    const [first, stopped, last] = [await pack({ a: '1' }), await pack({ b: '2' }), await pack({ c: '3' })];
+    const [reading, network, stop] = [Promise.withResolvers<void>(), Promise.withResolvers<void>(), new AbortController()];
+    const read: Archive['read'] = async (...range) => {
+      reading.resolve();
+      await network.promise;
+      return first.read(...range);
+    };
+    const downloading = treeOf({ ...first, read });
+    await reading.promise;
+    const [waiting, following] = [use(stopped, () => 'ran', 'a', stop.signal), treeOf(last)];
+    stop.abort(new Error('cancelled'));
+    await expect(waiting).rejects.toThrow('cancelled');
+    expect([stopped.sent, last.sent]).toEqual([0, 0]);
+    network.resolve();
+    expect((await Promise.all([downloading, following])).flatMap((tree) => Object.keys(tree))).toEqual(['a', 'c']);
+  });
+
   it('installs the packed tree with fixed modes and times, from one download for all who ask at once', async () => {
     const scene = await sceneOf();
     const large = randomBytes(2 * PACK_BYTES + 5);
