@@ -11,6 +11,7 @@ import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { EXIT, note, sayJson } from '#bin/terminal/print.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { environmentName } from '#contract/environments/environment-request.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
@@ -30,6 +31,7 @@ import { interruptible } from './interruptible.ts';
 export async function runLocally(job: PackedJob, { out, json }: RunDelivery): Promise<void> {
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-local-'));
   try {
+    refuseEnvironment(job);
     await interruptible(async (signal) => {
       const row = await firstRow(job);
       const label = inputLabel(shardInputOf(job.spec, 0, row));
@@ -53,6 +55,15 @@ export async function runLocally(job: PackedJob, { out, json }: RunDelivery): Pr
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
+}
+
+/** Without its environment the command would run with this machine's programs, and its result would say nothing about the grid's. */
+function refuseEnvironment({ spec: { environment } }: PackedJob): void {
+  if (environment === undefined) return;
+  throw new GridError('BAD_CONFIGURATION', `only a grid can build the job’s environment (${environmentName(environment)})`, {
+    path: '--local',
+    fix: 'leave out --local. To use this machine’s programs instead, leave out the environment’s options, or ignore a script’s header with --no-environment',
+  });
 }
 
 function bytesOf({ objects }: PackedJob, { sha256 }: ObjectRef): AsyncIterable<Uint8Array> {
