@@ -92,7 +92,7 @@ export function fileEntry(name: string, contents: string | Buffer) {
   return { type: 'file', path: name, size: bytes.length, sha256: sha256Hex(bytes), executable: false };
 }
 
-export type TarEntry = HeaderData & { readonly path: string; readonly text?: string };
+export type TarEntry = HeaderData & { readonly path: string; readonly text?: string | Buffer };
 
 /** A tar archive with any entries. Long and non-ASCII names get a PAX header. */
 export function tarOf(entries: readonly TarEntry[]): Buffer {
@@ -100,7 +100,7 @@ export function tarOf(entries: readonly TarEntry[]): Buffer {
     const body = Buffer.from(text);
     const header = new Header({ type: 'File', mode: 0o755, size: body.length, mtime: new Date(0), uid: 0, gid: 0, ...fields });
     if (fields.mode === undefined && header.type === 'File') header.mode = 0o644;
-    const pax = header.encode() ? [new Pax({ path: fields.path, linkpath: fields.linkpath }).encode()] : [];
+    const pax = header.encode() ? [new Pax({ path: fields.path, ...(fields.linkpath && { linkpath: fields.linkpath }) }).encode()] : [];
     return [...pax, header.block ?? Buffer.alloc(0), body, Buffer.alloc(-body.length & 511)];
   });
   return Buffer.concat([...blocks, Buffer.alloc(1024)]);
