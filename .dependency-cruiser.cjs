@@ -75,7 +75,7 @@ const rules = [
         PROTOCOL,
         // Helpers that two actors share are kept beside their main user.
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
-        '^actors/ownership/',
+        '^actors/(environments|ownership)/',
         '^actors/model-download/range-hashes\\.ts$',
         '^actors/retention/(sweep|want-object)\\.ts$',
       ],

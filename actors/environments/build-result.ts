@@ -1,4 +1,4 @@
-import { storedArchive } from '#actors/job/check-environment.ts';
+import { storedArchive } from './check-environment.ts';
 import type { Services } from '#actors/services.ts';
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { readManifest } from '#runtime/environments/archive.ts';

@@ -1,4 +1,4 @@
-import { storedArchive } from '#actors/job/check-environment.ts';
+import { storedArchive } from './check-environment.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { EnvironmentSummary } from '#contract/api/environments.ts';

@@ -14,7 +14,7 @@ import { emptyTally } from '#store/job-tally.ts';
 import { partitionOf } from '#store/partition.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 
-import { checkEnvironment } from './check-environment.ts';
+import { checkEnvironment } from '#actors/environments/check-environment.ts';
 import { checkModules } from './check-module.ts';
 import { inheritableShards } from './inheritance.ts';
 import { outputCount, specAgain } from './job-needs.ts';

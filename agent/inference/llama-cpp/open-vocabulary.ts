@@ -1,7 +1,7 @@
 import { getLlama, LlamaLogLevel } from 'node-llama-cpp';
 
-import type { LoadOptions } from '../../host-protocol.ts';
-import { type ModelText, modelTextOf } from '../../llama-cpp/loaded-model.ts';
+import type { LoadOptions } from '../host-protocol.ts';
+import { type ModelText, modelTextOf } from './loaded-model.ts';
 
 /** Loads a model's tokenizer and chat template with node-llama-cpp, without the weights. */
 export async function openVocabulary(options: LoadOptions): Promise<ModelText> {
