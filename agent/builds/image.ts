@@ -17,7 +17,7 @@ const DOCKER_HUB = 'https://index.docker.io/v1/';
  */
 export async function pullImage(workspace: BuildWorkspace, image: string): Promise<string> {
   const { registry, repository, version } = parseImage(image);
-  const { isAllowed, isNamed, isPlainHttp, login } = readRegistry(registry, workspace.machine);
+  const { isAllowed, isNamed, isPlainHttp, isRelayed, login } = readRegistry(registry, workspace.machine);
   if (!isAllowed) {
     throw new BuildFailure(`${registry} is not a registry of the builder. Fix: an admin can add it to CORPGRID_BUILD_REGISTRIES there`);
   }
@@ -28,7 +28,6 @@ export async function pullImage(workspace: BuildWorkspace, image: string): Promi
     url: new URL(`${isPlainHttp ? 'http' : 'https'}://${registry}/v2`),
     authorization: login?.auth && `Basic ${login.auth}`,
   };
-  const isRelayed = isPlainHttp || /^(localhost|127\.)/.test(registry);
   const host = isRelayed ? new URL(network.add(source, { isRelayed })).host : registry;
   if (!isRelayed && isNamed) network.allow(registry);
   const auths = login === undefined || isRelayed ? {} : { [registry === 'docker.io' ? DOCKER_HUB : registry]: login };

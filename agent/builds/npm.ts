@@ -12,7 +12,14 @@ import { readNpmSources } from './sources/npm-sources.ts';
 type NpmLock = NonNullable<EnvironmentLock['npm']>;
 
 /** `nodedir` gives native add-ons the headers of the environment's Node, which node-gyp would otherwise download. */
-const SETTINGS = ['audit=false', 'fund=false', 'update-notifier=false', 'fetch-retry-mintimeout=1000', `nodedir=${ENVIRONMENT_PATH}`];
+const SETTINGS = [
+  'audit=false',
+  'fund=false',
+  'omit-lockfile-registry-resolved=true',
+  'update-notifier=false',
+  'fetch-retry-mintimeout=1000',
+  `nodedir=${ENVIRONMENT_PATH}`,
+];
 const RESOLVE = 'cp "$1" . && npm install --package-lock-only --ignore-scripts >&2 && cat package-lock.json';
 const INSTALL = `cd ${ENVIRONMENT_PATH} && cp "$1" "$2" . && npm ci && rm package.json package-lock.json && mkdir -p node_modules`;
 
@@ -35,13 +42,14 @@ export function npmLockOf(manifest: NpmManifest, packages: NpmPackages): NpmLock
     const version = packages[`node_modules/${name}`]?.['version'];
     return /^(?!v\d|x$)[a-z][\w.-]*$/i.test(range) && typeof version === 'string' ? version : range;
   };
-  const { overrides, ...kinds } = manifest;
-  const own = Object.fromEntries(
+  const { overrides, peerDependenciesMeta, ...kinds } = manifest;
+  const pins = Object.fromEntries(
     Object.entries(kinds).map(([kind, ranges = {}]) => [
       kind,
       Object.fromEntries(Object.entries(ranges).map(([name, range]) => [name, pinned(name, range)])),
     ]),
   );
+  const own = { ...pins, ...(peerDependenciesMeta && { peerDependenciesMeta }) };
   return { manifest: { ...own, ...(overrides && { overrides }) }, packages: { ...withoutRegistry(packages), '': own } };
 }
 

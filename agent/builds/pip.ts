@@ -38,6 +38,14 @@ export function compiledRequirements(output: string): string[] {
   return lines.map((line) => line.trim()).filter((line) => /^\w/.test(line));
 }
 
+/** What `uv pip install --dry-run` would add. A package from a URL is `NAME @ URL`, or `NAME==VERSION (from URL)` once uv has cached it. */
+export function plannedRequirements(output: string): string[] {
+  return Array.from(output.matchAll(/^ \+ ([\w.-]+)(==\S+)?(?: @ (\S+)| \(from (\S+)\))?/gm), ([, name, version = '', given, cached]) => {
+    const url = given ?? cached;
+    return url === undefined ? `${name}${version}` : `${name} @ ${url}`;
+  });
+}
+
 /**
  * Pins what has to be installed in addition to the conda packages, which are kept where they satisfy a requirement. Requirements with
  * hashes are a lock already.
@@ -56,7 +64,7 @@ export async function resolvePip(
   const goal = 'resolve the requirements';
   const { stderr } = await uv(goal, ['install', '--dry-run', '-r', wanted, ...constraints, ...(hasHashes ? ['--require-hashes'] : [])]);
   if (hasHashes) return [...pip];
-  const pins = Array.from(stderr.matchAll(/^ \+ (\S+(?: @ \S+)?)/gm), ([, pin]) => pin);
+  const pins = plannedRequirements(stderr);
   if (pins.length === 0) return [];
   const compile = ['compile', '--quiet', '--no-deps', '--generate-hashes', '--no-header', '--no-annotate'];
   const { stdout } = await uv(goal, [...compile, await workspace.write('pins.txt', pins.join('\n'))], { isQuery: true });

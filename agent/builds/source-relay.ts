@@ -16,7 +16,7 @@ import { hasCredentials, type Source } from './sources/source.ts';
 
 const MAX_REDIRECTS = 5;
 const MAX_PAGE_BYTES = 128 * MIB;
-const REQUEST_HEADERS = ['accept', 'range', 'user-agent'];
+const REQUEST_HEADERS = ['accept', 'user-agent'];
 const RESPONSE_HEADERS = ['content-type', 'content-range', 'accept-ranges', 'docker-content-digest'];
 const PACKAGE_FILE = /\.(whl|whl\.metadata|tar\.gz|tar\.bz2|tgz|zip|conda)$/;
 
@@ -77,7 +77,8 @@ async function fetchSource(
   const { Agent, fetch, ProxyAgent } = await import('undici');
   const tls = { ca: [...authorities] };
   const headers = Object.fromEntries(REQUEST_HEADERS.flatMap((name) => (typeof given[name] === 'string' ? [[name, given[name]]] : [])));
-  if (PACKAGE_FILE.test(first.pathname)) headers['accept-encoding'] = 'identity';
+  // Never a range of a page: `sendPage` removes credentials only from a whole one.
+  if (PACKAGE_FILE.test(first.pathname)) Object.assign(headers, { 'accept-encoding': 'identity' }, given.range && { range: given.range });
   for (let [url, hops] = [first, 0]; ; hops++) {
     const proxy = settings && proxyFor(url, settings);
     const dispatcher = proxy === undefined ? new Agent({ connect: tls }) : new ProxyAgent({ uri: proxy, requestTls: tls, proxyTls: tls });

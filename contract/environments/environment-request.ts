@@ -60,7 +60,7 @@ function packageList({ conda = [], pip = [], npm, lock }: EnvironmentRequest): s
   }
   const lists = {
     conda,
-    pip: pip.map((line) => line.replace(/ *(;|@| --hash).*/, '')),
+    pip: pip.map((line) => line.replace(/(;|@| --hash).*/, '').trimEnd()),
     npm: Object.keys({ ...npm?.manifest.dependencies, ...npm?.manifest.devDependencies }),
   };
   const parts = Object.entries(lists).flatMap(([tool, names]) => (names.length === 0 ? [] : `${tool}: ${names.join(' ')}`));

@@ -22,6 +22,9 @@ export const CondaPackage = z
     'expected a conda package, such as numpy, python=3.12, "pandas>=2,<3" or bioconda::samtools',
   );
 
+const NO_CREDENTIALS = 'the address contains credentials, which would be stored with the job and visible to your whole tenant: remove them';
+const lacksCredentials = (text: unknown): boolean => typeof text !== 'string' || !/https?:\/\/[^/@\s]+@/i.test(text);
+
 /** A line of a requirements file: PEP 508, optionally followed by `--hash` options. */
 export const PipRequirement = z
   .string()
@@ -31,7 +34,8 @@ export const PipRequirement = z
     'expected a Python requirement, such as requests, numpy==2.1 or "uvicorn[standard]>=0.30"',
   )
   .refine((line) => !/ -(?!-hash[= ])/.test(line), 'of the options of a requirement, only --hash is supported')
-  .refine((line) => !/^[^;]*@ *(?!(git\+)?https?:\/\/)\S/.test(line), 'a local path cannot be installed: name a package of the index');
+  .refine(lacksCredentials, NO_CREDENTIALS)
+  .refine((line) => !/^[^;@]*@ *(?!(git\+)?https?:\/\/)\S/.test(line), 'a local path cannot be installed: name a package of the index');
 
 const NpmName = z
   .string()
@@ -41,6 +45,7 @@ const NpmName = z
 const NpmRange = z
   .string()
   .max(500)
+  .refine(lacksCredentials, NO_CREDENTIALS)
   .refine(
     (range) => !/^(file:|link:|workspace:|\.{1,2}(\/|$)|\/|~\/)/.test(range),
     'a local path cannot be installed: name a version of the registry',
@@ -55,22 +60,27 @@ export const NpmManifest = z.strictObject({
   devDependencies: Dependencies,
   optionalDependencies: Dependencies,
   peerDependencies: Dependencies,
+  peerDependenciesMeta: JsonObject.optional(),
   overrides: JsonObject.optional(),
 });
 export type NpmManifest = z.infer<typeof NpmManifest>;
 
 /** The `packages` of a package-lock.json of version 2 or 3. */
 export const NpmPackages = z
-  .record(z.string(), JsonObject)
+  .record(
+    z.string(),
+    JsonObject.refine(({ resolved }) => lacksCredentials(resolved), NO_CREDENTIALS),
+  )
   .refine((packages) => JSON.stringify(packages).length <= MAX_LOCK_LENGTH, 'the lockfile is larger than 2 MiB');
 export type NpmPackages = z.infer<typeof NpmPackages>;
 
 /** Drops the addresses of a registry's tarballs. npm then fetches them from the registry that it is configured with. */
-export function withoutRegistry(packages: NpmPackages): NpmPackages {
+export function withoutRegistry<T>(packages: Record<string, Record<string, T>>): Record<string, Record<string, T>> {
   return Object.fromEntries(
     Object.entries(packages).map(([location, entry]) => {
       const { resolved, ...rest } = entry;
-      return [location, typeof resolved === 'string' && /^https?:.*\/-\/.*\.tgz$/.test(resolved) ? rest : entry];
+      const isTarball = typeof resolved === 'string' && /^https?:/.test(resolved) && resolved.includes('/-/') && resolved.endsWith('.tgz');
+      return [location, isTarball ? rest : entry];
     }),
   );
 }

@@ -133,8 +133,8 @@ export interface Tables {
   readonly batches: Map<string, BatchRow & { readonly holder: string | null; readonly heldUntil: number }>;
   /** By batch and line. */
   readonly batchResults: Map<string, BatchResultRow>;
-  /** By step, time and tenant. */
   readonly environments: Map<string, EnvironmentRow>;
+  /** By step, time and tenant. */
   readonly historyBuckets: Map<string, HistoryBucketRow>;
   /** By hour and device. */
   readonly availability: Map<string, { readonly hour: number; readonly minutes: string }>;

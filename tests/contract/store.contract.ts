@@ -5,6 +5,7 @@ import { storeCheckpointsContract } from './store-checkpoints.contract.ts';
 import { storeClaimContract } from './store-claim.contract.ts';
 import { storeCommandsContract } from './store-commands.contract.ts';
 import { storeCommitContract } from './store-commit.contract.ts';
+import { storeEnvironmentsContract } from './store-environments.contract.ts';
 import { storeJobsContract } from './store-jobs.contract.ts';
 import { storeModelsContract } from './store-models.contract.ts';
 import { storeGridHistoryContract } from './store-grid-history.contract.ts';
@@ -34,6 +35,7 @@ export function storeContract(open: OpenStore): void {
   storeObjectsContract(open);
   storeHistoryContract(open);
   storeGridHistoryContract(open);
+  storeEnvironmentsContract(open);
   storeOpenWorkContract(open);
   storeRetentionContract(open);
 }

@@ -13,6 +13,8 @@ export interface Registry {
   /** The configuration names it, so it may have an address in the company's network or on the builder itself. */
   readonly isNamed: boolean;
   readonly isPlainHttp: boolean;
+  /** The agent itself connects to it, whatever its address. Only a named registry can be both this and allowed. */
+  readonly isRelayed: boolean;
   readonly login: z.infer<typeof Login> | undefined;
 }
 
@@ -34,10 +36,12 @@ export function readRegistry(registry: string, machine: Machine): Registry {
   const login = logins.find(([name]) => hostOf(name) === registry)?.[1];
   const isLoopback = /^(localhost|127\.[\d.]+)(:|$)/.test(registry);
   const isNamed = entry !== undefined || login !== undefined;
+  const isPlainHttp = entry?.startsWith('http://') === true || (isLoopback && entry?.startsWith('https://') !== true);
   return {
     isAllowed: entry !== undefined || ((listed.length === 0 || listed.includes('*')) && (isNamed || !isLoopback)),
     isNamed,
-    isPlainHttp: entry?.startsWith('http://') === true || (isLoopback && entry?.startsWith('https://') !== true),
+    isPlainHttp,
+    isRelayed: isPlainHttp || isLoopback,
     login,
   };
 }

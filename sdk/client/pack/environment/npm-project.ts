@@ -19,7 +19,7 @@ const Lockfile = z.object(
   'expected a package-lock.json',
 );
 
-/** A package.json alone is resolved anew. A lockfile is installed as it is. */
+/** A package.json alone is resolved again. A lockfile is installed as it is. */
 export async function readNpm(files: PackageFiles, names: readonly string[]): Promise<NpmRequest> {
   const other = names.find((name) => OTHER_LOCKFILES.includes(path.basename(name)));
   if (other !== undefined) {
@@ -43,7 +43,7 @@ export async function readNpm(files: PackageFiles, names: readonly string[]): Pr
   const manifest = parsed(Manifest, await files.json(manifestFile), manifestFile);
   // The project's own name and version would make equal dependencies look like different environments.
   const own = parsed(Manifest, packages[''] ?? {}, file);
-  return { manifest, packages: withoutRegistry(parsed(NpmPackages, { ...packages, '': own }, file)) };
+  return { manifest, packages: parsed(NpmPackages, withoutRegistry<unknown>({ ...packages, '': own }), file) };
 }
 
 function dependencyOf(text: string): [name: string, range: string][] {

@@ -24,10 +24,6 @@ export function pipRequirement(text: string, where: string): string {
     const fix = 'name a package of the index, or write NAME @ https://…; your own code belongs in the working directory';
     throw new GridError('BAD_SPEC', `${where}: ${quoted(line)} is a path or an address, not a package`, { fix });
   }
-  if (/\/\/[^/@\s]*:[^/@\s]*@/.test(line)) {
-    const fix = 'remove them: a job and its lock are stored, and visible to your whole tenant';
-    throw new GridError('BAD_SPEC', `${where}: ${quoted(line)} contains credentials`, { fix });
-  }
   return parsed(PipRequirement, line, `${where}: ${quoted(line)}`);
 }
 
@@ -75,7 +71,7 @@ export class RequirementsReader {
   async #read(text: string, where: string, { file, kind, depth }: Origin): Promise<void> {
     const [, option, value = ''] = OPTION.exec(text) ?? [];
     if (option === undefined) return void this.found[kind].push(pipRequirement(text, where));
-    const named = besides(file, value.replace(/^file:/, ''));
+    const named = besides(file, value.replace(/^(["'])(.*)\1$/, '$2').replace(/^file:/, ''));
     if (option === '-r' || option === '--requirement') return this.readFile(named, kind, depth + 1);
     if (option === '-c' || option === '--constraint') return this.readFile(named, 'pipConstraints', depth + 1);
     if (option === '--require-hashes' || (SOURCES.includes(option) && PYPI.test(value))) return;
