@@ -1,4 +1,5 @@
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -44,9 +45,7 @@ export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, i
     file: process.execPath,
     args: ['--no-warnings', ...engineFlags(), PROGRAM],
     cwd: path.parse(PROGRAM).root,
-    reads: [...new Set([...SOURCES, path.join(ROOT, 'package.json'), lockfile, ...packages])]
-      .filter((file) => existsSync(file))
-      .concat(slicePath),
+    reads: [...new Set([...SOURCES, lockfile, ...packages])].filter((file) => existsSync(file)).concat(slicePath),
     writes: [],
     memoryMiB: memoryBytes / MIB,
     // Also without a GPU, because this shows the system's C++ library to the process.
@@ -56,8 +55,14 @@ export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, i
   };
 }
 
-/** npm may have installed the dependencies in the package, or beside it. */
+/**
+ * The folders in which Node finds the dependencies. In an npm package `ROOT` is `dist/`, and npm installs them in the package or in any
+ * folder above it.
+ */
 function dependencyFolders(): string[] {
-  const holder = path.dirname(ROOT);
-  return [path.join(ROOT, 'node_modules'), ...(path.basename(holder) === 'node_modules' ? [holder] : [])];
+  const manifest = path.join(ROOT, 'package.json');
+  const { dependencies, optionalDependencies } = JSON.parse(readFileSync(manifest, 'utf8')) as Record<string, object | undefined>;
+  const searched = createRequire(manifest).resolve.paths('koffi') ?? [];
+  const names = Object.keys({ ...dependencies, ...optionalDependencies });
+  return names.flatMap((name) => searched.find((folder) => existsSync(path.join(folder, name))) ?? []);
 }
