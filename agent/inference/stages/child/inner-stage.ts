@@ -16,23 +16,30 @@ export function serveFrames(
   slice: Pick<LoadedSlice, 'shape' | 'forward'> & { readonly cache: { clear(): void } },
   outlet: RingOutlet,
 ): (frame: Uint8Array) => void {
-  let current: { readonly reader: FrameReader; readonly writer: FrameWriter; hasFailed: boolean } | undefined;
+  let current: { readonly reader: FrameReader; readonly writer: FrameWriter } | undefined;
+  const failedRoutes = new Set<number>();
   return (frame) => {
+    let route = current?.reader.route ?? 0;
     try {
-      const route = routeOf(frame);
-      if (current === undefined || route > current.reader.route) {
+      route = routeOf(frame);
+      if (route < (current?.reader.route ?? 0) || failedRoutes.has(route)) return;
+      const { width } = slice.shape;
+      const next =
+        current?.reader.route === route ? current : { reader: new FrameReader(route, slice.shape), writer: new FrameWriter(route, width) };
+      const batch = next.reader.read(frame);
+      // Only a valid first frame starts a route. A damaged route number would otherwise make all later routes look old.
+      if (next !== current) {
+        current = next;
+        failedRoutes.clear();
         slice.cache.clear();
-        current = { reader: new FrameReader(route, slice.shape), writer: new FrameWriter(route, slice.shape.width), hasFailed: false };
       }
-      if (route < current.reader.route || current.hasFailed) return;
-      const batch = current.reader.read(frame);
       if (batch === undefined) return;
-      for (const result of current.writer.framesOf({ segments: batch.segments, rows: slice.forward(batch) })) outlet.sendFrame(result);
+      for (const result of next.writer.framesOf({ segments: batch.segments, rows: slice.forward(batch) })) outlet.sendFrame(result);
     } catch (error) {
       if (!(error instanceof BadFrame)) throw error;
-      if (current?.hasFailed === true) return;
-      if (current !== undefined) current.hasFailed = true;
-      outlet.routeFailed(badFrameFailure(current?.reader.route ?? 0, error));
+      if (failedRoutes.has(route)) return;
+      failedRoutes.add(route);
+      outlet.routeFailed(badFrameFailure(route, error));
     }
   };
 }
