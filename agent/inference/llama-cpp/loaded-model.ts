@@ -24,7 +24,7 @@ export interface ModelText {
   readonly origin: { readonly engine: string; readonly template: string };
 }
 
-/** A model that is ready to generate, whole (engine.ts) or split (../stages/head.ts). */
+/** A model that is ready to generate, whole (engine.ts) or split (../stages/child/head.ts). */
 export interface LoadedModel extends ModelText {
   readonly purpose: ModelPurpose;
   readonly options: LoadOptions;

@@ -4,7 +4,7 @@ import type { Distribution } from '../token-sampler.ts';
 
 /**
  * What generations, audits and scoring need from a model's context. library-sequence.ts implements it on node-llama-cpp, and
- * ../stages/stage-sequence.ts on the stages of a split model. Both give the same results.
+ * ../stages/child/stage-sequence.ts on the stages of a split model. Both give the same results.
  */
 
 /** A completion's position in its grammar. It belongs to the engine that compiled it. */
