@@ -87,7 +87,8 @@ export class LoadedSlice {
       const segments = [{ sequence: 0, position: 0, rows, checkpoint: false }];
       const batch = { segments, rows: new Float32Array(rows * this.shape.width) };
       if (layers.to < modelLayers) this.forward(batch);
-      else this.finish(batch, [rows - 1]);
+      // A slice with all layers does not overwrite embeddings, so for some architectures it must not be given rows.
+      else this.finish(layers.from === 0 ? { segments, tokens: Array.from({ length: rows }, () => 0) } : batch, [rows - 1]);
     }
     this.cache.clear();
   }
