@@ -30,7 +30,7 @@ export const kernels: Benchmark = {
       const [figures, ratios]: [Record<string, number>, Record<string, number>] = [{}, {}];
       const targets: Record<string, Target> = {};
       for (const subject of share(await findSubjects(folder, note))) {
-        const found = await measure(subject, quick ? 1 : 7);
+        const found = await measure(subject, quick ? 1 : 5);
         for (const [figure, value] of Object.entries(found)) figures[`${subject.name}.${figure}`] = rounded(value);
         ratios[`${subject.name}.stepRate/bare`] = rounded(found.bareStepMs / found.stepMs);
         ratios[`${subject.name}.copyRate/bare`] = rounded(found.copyMiBPerSecond / found.bareCopyMiBPerSecond);

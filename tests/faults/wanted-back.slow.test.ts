@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect, it } from 'vitest';
@@ -9,6 +9,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { newKey } from '#tests/integration/gateway/visitors.ts';
 import { untilOver } from '#tests/support/fault-job.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { laptop } from '#tests/support/laptop.ts';
 import { childrenOf, stateOf } from '#tests/support/process-list.ts';
 import { runModule } from '#tests/support/run-module.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -18,18 +19,6 @@ import { startTestGrid, untilPresent } from './grid-under-test.ts';
 const FILE = path.resolve('examples/long-walk/long-walk.wasm');
 /** Seven seconds on an idle machine, which leaves time to unplug it. */
 const ARGS = ['200', '16000000', '7'];
-
-/** What Linux shows of a machine with a battery, which is plugged in. */
-async function laptop(systemRoot: string): Promise<{ readonly systemRoot: string; readonly plug: (into: 0 | 1) => Promise<void> }> {
-  const supplies = path.join(systemRoot, 'sys/class/power_supply');
-  for (const [name, type] of Object.entries({ AC: 'Mains', BAT0: 'Battery' })) {
-    await mkdir(path.join(supplies, name), { recursive: true });
-    await writeFile(path.join(supplies, name, 'type'), `${type}\n`);
-  }
-  const plug = (into: 0 | 1): Promise<void> => writeFile(path.join(supplies, 'AC/online'), `${into}\n`);
-  await plug(1);
-  return { systemRoot, plug };
-}
 
 it.runIf(process.platform === 'linux')(
   'a shard is suspended with a checkpoint while its machine is unplugged, and then resumes',
