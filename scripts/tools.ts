@@ -25,7 +25,9 @@ const TOOLS: readonly Tool[] = [
     command: 'bwrap',
     args: ['--version'],
     without: 'the sandbox of attempts (tests/unit/agent)',
-    files: ['commands', 'commands.slow', 'sdk.slow', 'references.slow', 'package.slow'].map((name) => `tests/integration/${name}.test.ts`),
+    files: ['built-environments.slow', 'commands', 'commands.slow', 'sdk.slow', 'references.slow', 'package.slow'].map(
+      (name) => `tests/integration/${name}.test.ts`,
+    ),
   },
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
   {
@@ -52,6 +54,13 @@ const TOOLS: readonly Tool[] = [
     args: ['--version'],
     without: 'flattened images against those that umoci unpacks',
     files: ['tests/unit/runtime/environments/umoci.slow.test.ts'],
+  },
+  {
+    name: 'micromamba',
+    command: 'micromamba',
+    args: ['--version'],
+    without: 'the build of an image, which installs crane from conda-forge',
+    files: ['tests/unit/agent/builds/image.slow.test.ts'],
   },
   {
     name: 'busybox',

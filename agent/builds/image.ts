@@ -37,5 +37,7 @@ export async function pullImage(workspace: BuildWorkspace, image: string): Promi
   workspace.note(`pulling ${image} for ${workspace.platform}`);
   const digest = (await workspace.run({ ...step, argv: [...crane, 'digest', `${host}/${repository}${version}`] })).stdout.trim();
   await workspace.run({ ...step, argv: [...crane, 'pull', '--format', 'oci', `${host}/${repository}@${digest}`, ENVIRONMENT_PATH] });
+  // crane's layers are private to the job's user, and under an agent that is root the packer has another user.
+  await workspace.run({ tool: 'crane', goal: step.goal, argv: ['/bin/chmod', '-R', 'a+rX', ENVIRONMENT_PATH] });
   return `${registry}/${repository}@${digest}`;
 }
