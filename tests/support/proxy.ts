@@ -6,6 +6,8 @@ export interface Proxy {
   readonly url: string;
   /** The number of open connections. */
   readonly open: number;
+  /** The number of bytes that came from the grid. */
+  readonly received: number;
   /** Breaks all connections at once, and all new ones, until `mend`. */
   cut(): void;
   /** Drops all traffic until `mend`. Connections stay open, and new ones are accepted. */
@@ -26,6 +28,7 @@ export async function startProxy(target: string): Promise<Proxy> {
   let { hostname, port } = new URL(target);
   const lines = new Set<Line>();
   let state: 'passing' | 'cut' | 'swallowing' = 'passing';
+  let received = 0;
 
   function end(line: Line): void {
     lines.delete(line);
@@ -40,6 +43,7 @@ export async function startProxy(target: string): Promise<Proxy> {
     line.near.setNoDelay(true);
     line.far.setNoDelay(true);
     lines.add(line);
+    line.far.on('data', (chunk: Buffer) => void (received += chunk.length));
     carry(line, line.near, line.far);
     carry(line, line.far, line.near);
     if (state === 'swallowing') deaden(line);
@@ -68,6 +72,9 @@ export async function startProxy(target: string): Promise<Proxy> {
     url: `http://127.0.0.1:${own}`,
     get open() {
       return lines.size;
+    },
+    get received() {
+      return received;
     },
     cut() {
       state = 'cut';
