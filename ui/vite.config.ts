@@ -21,7 +21,7 @@ export default defineConfig({
     emptyOutDir: true,
     target: 'es2023',
     assetsInlineLimit: 0,
-    // A slow machine's first start says how to open the grid, not which plugin took its time.
+    // On a slow machine, this warning would appear among the instructions of the first start.
     rolldownOptions: { checks: { pluginTimings: false } },
   },
   server: { proxy: { '/api': 'http://127.0.0.1:7070', '/socket.io': { target: 'http://127.0.0.1:7070', ws: true } } },

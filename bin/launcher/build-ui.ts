@@ -88,6 +88,9 @@ export async function buildUi(root: string = ROOT, { output = path.join(root, OU
   // Hashed before the build: a file that changes meanwhile makes the next start build again.
   const record = recordOf(uiInputs(root));
   const fresh = `${output}.${process.pid}`;
+  // With any other NODE_ENV, such as a test runner's, Vite includes Svelte's larger and slower development code.
+  const nodeEnv = process.env['NODE_ENV'];
+  process.env['NODE_ENV'] = 'production';
   try {
     await tools.build({
       configFile: path.join(root, 'ui', 'vite.config.ts'),
@@ -97,6 +100,7 @@ export async function buildUi(root: string = ROOT, { output = path.join(root, OU
     writeFileSync(path.join(fresh, RECORD), record);
     exchange(fresh, output);
   } finally {
+    if (nodeEnv !== undefined) process.env['NODE_ENV'] = nodeEnv;
     rmSync(fresh, { recursive: true, force: true });
   }
 }

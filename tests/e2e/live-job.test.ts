@@ -64,6 +64,7 @@ describe.skipIf(findBrowser() === null)(TITLE, () => {
     const { page, context, complaints } = await visit(browser, { url: `${grid.url}/jobs#key=${grid.adminKey}` });
     // An empty grid says what to do next.
     await page.getByText('corpgrid run --no-workdir -- echo hello').waitFor();
+    expect(await page.evaluate('"__svelte_meta" in document.querySelector("main")'), 'a development build').toBe(false);
     // The key must not stay in the address, where it would be copied along.
     expect(page.url()).not.toContain(grid.adminKey);
 
