@@ -77,6 +77,8 @@ const rules = [
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
         '^actors/(environments|ownership)/',
         '^actors/model-download/range-hashes\\.ts$',
+        '^actors/model-pool/model-need\\.ts$',
+        '^actors/tenant/attempt-key\\.ts$',
         '^actors/retention/(sweep|want-object)\\.ts$',
       ],
       dependencyTypesNot: ['type-only'],

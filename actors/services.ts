@@ -6,6 +6,8 @@ import type { Presence } from '#runtime/presence/presence.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import type { Store } from '#store/store.ts';
 
+import type { SecretVault } from './secrets/secret-vault.ts';
+
 /** The external services that the composition root gives to the actors. `Methods` are the store methods that an actor may call. */
 export interface Services<Methods extends keyof Store = keyof Store> {
   readonly store: Pick<Store, Methods>;
@@ -15,6 +17,7 @@ export interface Services<Methods extends keyof Store = keyof Store> {
   readonly presence: Presence;
   /** The grid's own key: signs manifests and proves the coordinator to agents. */
   readonly key: KeyPair;
+  readonly secrets: SecretVault;
   readonly log: Log;
   /** Retries idempotent work while the database or the object store is unavailable. */
   readonly retrying: <T>(work: () => Promise<T>) => Promise<T>;

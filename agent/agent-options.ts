@@ -1,3 +1,4 @@
+import type { OwnerAccess } from '#agent/access/job-access.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { GpuWish } from '#agent/inference/gpu-plan.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
@@ -28,6 +29,8 @@ export interface AgentOptions {
   readonly jobs?: readonly RunnableKind[] | undefined;
   /** The machine's site, for jobs with site constraints. */
   readonly site?: string | undefined;
+  /** The hosts and folders that jobs may ask for; undefined for none. */
+  readonly access?: OwnerAccess | undefined;
   /** GGUF files, or folders of them, to offer. */
   readonly models: readonly string[];
   /** The GPUs that models may use: all suitable ones, none, or those with these indices. */

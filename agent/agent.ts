@@ -6,6 +6,7 @@ import type { StartStage } from '#agent/models/model-stages.ts';
 import { listSlices } from '#agent/models/slice-files.ts';
 import { StageStock } from '#agent/models/stage-stock.ts';
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
+import { openJobAccess } from '#agent/access/job-access.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
@@ -88,6 +89,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const loadsProjectors = options.llamaServer !== undefined;
     const kept = (await fetched.list()).map((model) => (loadsProjectors ? model : { ...model, projector: undefined }));
     const others = [...kept, ...(await readUpstreams(options, host))];
+    const access = await openJobAccess(options.access, { stateFolder: folder.root, scheduler: host.scheduler, log });
     const membership = await join(folder.root, key, options);
     joined = true;
     const found = await searching;
@@ -148,6 +150,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       kinds: runner.kinds,
       driverFeatures: runner.features,
       sandbox: confinement?.sandbox.grade,
+      access: access.offer,
       installation: options.updates?.installation,
       checkOnly: options.checkOnly,
     });
@@ -210,7 +213,10 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         gridUrl: () => addresses.current(),
         epochs,
         journal,
-        runner: logActivity(runner, { clock: host.clock, log }),
+        runner: logActivity(
+          access.applyTo(runner, () => addresses.current()),
+          { clock: host.clock, log },
+        ),
         cacheFolder: folder.cache,
         bundles: new BundleCache({
           folder: path.join(folder.root, 'bundles'),

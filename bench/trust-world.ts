@@ -21,11 +21,11 @@ import { partitionOf } from '#store/partition.ts';
 import type { Store } from '#store/store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { memoryStoreWithCluster, takePartitions } from '#tests/support/take-partitions.ts';
+import { testVault } from '#tests/support/test-vault.ts';
 
 /**
  * A fleet of honest, flaky and dishonest devices around the real QuorumActor, with the real ledger and store rules, in virtual time.
- * Placement, links and signatures are left out, because they do not affect which result is accepted. Other tests cover signatures;
- * verifying 20 million here would take hours.
+ * Placement, links and signatures (20 million would take hours to verify) are left out: they do not affect which result is accepted.
  */
 
 export type Attack =
@@ -232,16 +232,16 @@ class World {
     const host = virtualHost(1);
     const { store, cluster } = memoryStoreWithCluster();
     const book = createTrustBook(store, host.clock);
-    const page = await book.page(MODULE.sha256, 'wasm');
     const services = {
       objects: memoryObjects(),
       presence: createInProcessPresence(host),
       key: generateKeyPair((length) => new Uint8Array(length).fill(7)),
+      secrets: testVault(store),
       log: silent,
       retrying: <T>(work: () => Promise<T>) => work(),
       epochs: await takePartitions(cluster, 'trust'),
     };
-    const world = new World(options, { host, services, page, book, store });
+    const world = new World(options, { host, services, page: await book.page(MODULE.sha256, 'wasm'), book, store });
     await world.#people();
     return world;
   }

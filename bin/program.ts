@@ -43,6 +43,7 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
     ['keys tokens', async () => (await import('./commands/admin-commands.ts')).adminCommands],
     ['login logout', async () => (await import('./commands/login-commands.ts')).loginCommands],
     ['events', async () => (await import('./commands/events-command.ts')).eventsCommand],
+    ['secrets', async () => (await import('./commands/secret-commands.ts')).secretCommands],
     ['tenants', async () => (await import('./commands/tenant-commands.ts')).tenantCommands],
   ],
   'Diagnostics:': [

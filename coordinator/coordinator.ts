@@ -49,6 +49,7 @@ import { dialWebSocket, joinCluster } from './join-cluster.ts';
 import { notShared } from './not-shared.ts';
 import { openObjects } from './open-objects.ts';
 import { openNodePresence, openPresence } from './open-presence.ts';
+import { openSecrets } from './open-secrets.ts';
 import { createOperator, type Operator } from './operator.ts';
 import { DATABASE_TRIES, patience } from './retry.ts';
 import { checkSharedObjects } from './shared-objects.ts';
@@ -78,6 +79,8 @@ export interface CoordinatorOptions {
   /** Undefined: plain HTTP. */
   readonly tls?: TlsOption | undefined;
   readonly oidc?: OidcSettings | undefined;
+  /** Comma-separated keys that encrypt secrets; undefined: a key file in the data folder. */
+  readonly secretsKey?: string | undefined;
   /** How long the audit log keeps an entry; undefined: a year. */
   readonly keepEventsMs?: number | undefined;
   readonly uiFolder: string;
@@ -215,7 +218,9 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       },
     });
     const { cluster } = joined;
-    const services: Services = { store, ledger, objects, presence, key, log, retrying, epochs: cluster.epochs };
+    const hasPeers = async (): Promise<boolean> => (await membership.store.nodes()).some(({ id }) => id !== coordinatorId);
+    const secrets = await openSecrets({ dataFolder, given: options.secretsKey, store, hasPeers, log });
+    const services: Services = { store, ledger, objects, presence, key, secrets, log, retrying, epochs: cluster.epochs };
 
     // The gateway starts last, so live updates are discarded until then.
     let hall: Audience = { job: () => {}, jobChanged: () => {}, jobsGone: () => {}, device: () => {} };

@@ -41,6 +41,7 @@ import { logRoutes } from './rest/log-routes.ts';
 import { modelRoutes } from './rest/model-routes.ts';
 import { objectRoutes, RELAYED_UPLOAD } from './rest/object-routes.ts';
 import { receiptRoutes } from './rest/receipt-routes.ts';
+import { secretRoutes } from './rest/secret-routes.ts';
 import { signInRoutes } from './rest/sign-in-routes.ts';
 import { tenantRoutes } from './rest/tenant-routes.ts';
 import { trustRoutes } from './rest/trust-routes.ts';
@@ -118,6 +119,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   signInRoutes(app, args);
   eventRoutes(app, args, audit);
   tenantRoutes(app, args);
+  secretRoutes(app, args);
   usageRoutes(app, args);
   receiptRoutes(app, args);
   trustRoutes(app, args);

@@ -1,4 +1,4 @@
-import { ApiKey, AuditEvent, EnrolmentToken, SignInCode, Tenant } from './entities/access.ts';
+import { ApiKey, AuditEvent, EnrolmentToken, Secret, SignInCode, Tenant } from './entities/access.ts';
 import { ReusedShardVotes } from './entities/reused-shards.ts';
 import { AttemptLog, AttemptReport } from './entities/attempt-reports.ts';
 import { ClusterEntity, ClusterNode, ClusterSecret, ClusterTimer, Coordinator, Partition } from './entities/cluster.ts';
@@ -40,6 +40,7 @@ export const entities = [
   ApiKey,
   AuditEvent,
   SignInCode,
+  Secret,
   EnrolmentToken,
   Device,
   FormerKeyEntity,

@@ -1,4 +1,5 @@
 import { AuditedCompletions } from './migrations/2026-12-26-audited-completions.ts';
+import { JobAccess } from './migrations/2026-12-26-job-access.ts';
 import { ModelSettings } from './migrations/2026-12-26-model-settings.ts';
 import { FirstLight } from './migrations/2026-11-23-first-light.ts';
 import { Serving } from './migrations/2026-11-24-serving.ts';
@@ -75,4 +76,5 @@ export const migrations = [
   { name: '2026-12-26-reused-shards', class: ReusedShards },
   { name: '2026-12-26-range-tables', class: RangeTables },
   { name: '2026-12-26-environments', class: Environments },
+  { name: '2026-12-26-job-access', class: JobAccess },
 ];

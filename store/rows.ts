@@ -12,6 +12,8 @@ export interface JobRow {
   readonly partition: number;
   readonly tenant: string;
   readonly submittedBy: string;
+  /** The id of the submitter's API key. Only for a job that calls the grid's models. */
+  readonly submittedKey?: string;
   readonly spec: JobSpec;
   readonly state: JobState;
   readonly reason: string | null;
@@ -147,6 +149,7 @@ export interface NewJob {
   readonly id: string;
   readonly tenant: string;
   readonly submittedBy: string;
+  readonly submittedKey?: string | undefined;
   readonly spec: JobSpec;
   readonly at: number;
   /** Shards that start as accepted, with the results of the job `spec.retryOf`. */

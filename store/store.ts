@@ -41,6 +41,7 @@ import type {
   ReputationRow,
   VoteRow,
 } from './rows.ts';
+import type { SecretMethods } from './secrets.ts';
 import type { StoredModelMethods } from './stored-models.ts';
 import type { TenantMethods } from './tenant-policy.ts';
 import type { TrustQueries } from './trust-queries.ts';
@@ -79,6 +80,7 @@ export interface Store
     OpenWorkMethods,
     RetentionMethods,
     ReuseMethods,
+    SecretMethods,
     TrustQueries,
     UsageMethods,
     StoredModelMethods {

@@ -6,6 +6,8 @@ export interface TenantPolicy {
   readonly maxRunning: number | null;
   /** The maximum number of GPUs in use; null for no limit. */
   readonly maxGpus: number | null;
+  /** The patterns of hosts that its jobs may ask for; absent if there are none. */
+  readonly allowHosts?: readonly string[];
 }
 
 export const DEFAULT_POLICY: TenantPolicy = { weight: 1, maxRunning: null, maxGpus: null };

@@ -1,5 +1,5 @@
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { MemoryShare } from '#actors/placement/fleet-node.ts';
+import type { MemoryShare, TakenMemory } from '#actors/placement/fleet-node.ts';
 import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
@@ -9,7 +9,7 @@ import { MIB } from '#contract/primitives.ts';
 import type { LoadOrder } from './device.protocol.ts';
 import { type Grant, MIN_GPU_SHARE } from './load-choices.ts';
 import { type PlannedLoad, planLoad } from './load-plan.ts';
-import { freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
+import { type Debit, freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
 import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
 import { ADAPTERS } from './agent-features.ts';
 import { modelOfStageKey } from './stage-claim.ts';
@@ -39,7 +39,7 @@ export interface DeviceModelsArgs {
   /** The agent reports a loaded model that was not requested in this session. */
   readonly found: (model: string) => void;
   /** The memory that is unavailable to jobs has changed. */
-  readonly taken: (share: MemoryShare) => void;
+  readonly taken: (share: TakenMemory) => void;
   /** Monotonic, ms. */
   readonly now: () => number;
 }
@@ -96,8 +96,8 @@ export class DeviceModels {
           else this.#stages?.refuse(stage, reason);
         },
         taken: (bytes) => {
-          const mib = (gpu: number | null): number => Math.ceil((bytes[this.#memories.findIndex((pool) => pool.gpu === gpu)] ?? 0) / MIB);
-          taken({ memoryMiB: mib(null), vramMiB: this.#gpus.map((_, gpu) => mib(gpu)) });
+          const held = this.#memories.map(({ gpu }) => this.#memory.onGpu(gpu));
+          taken({ ...this.#shareOf(bytes), ...(held.some((part) => part > 0) && { models: this.#shareOf(held) }) });
         },
       },
       now,
@@ -108,6 +108,11 @@ export class DeviceModels {
   shareLedger(events: StageEvents): { readonly memory: ModelMemory; readonly pools: readonly MemoryPool[] } {
     this.#stages = events;
     return { memory: this.#memory, pools: this.#memories };
+  }
+
+  #shareOf(bytes: Debit): MemoryShare {
+    const mib = (gpu: number | null): number => Math.ceil((bytes[this.#memories.findIndex((pool) => pool.gpu === gpu)] ?? 0) / MIB);
+    return { memoryMiB: mib(null), vramMiB: this.#gpus.map((_, gpu) => mib(gpu)) };
   }
 
   get summaries(): DeviceSummary['models'] {

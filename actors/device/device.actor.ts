@@ -146,6 +146,7 @@ export const deviceActor = defineActor({
       vitals: hello.vitals,
       draining: draining.on,
       isBuilder: row.builder,
+      trusted: row.trusted,
       held: held.all(),
     });
     renewLease();

@@ -65,8 +65,8 @@ export class ModelMemory {
     this.#events = events;
   }
 
-  /** Bytes of one GPU that are charged to models, including models that are still loading. */
-  onGpu(gpu: number): number {
+  /** Bytes of one GPU (null: of main memory) that are charged to models, including models that are still loading. */
+  onGpu(gpu: number | null): number {
     return this.#debited(this.#pools.findIndex((pool) => pool.gpu === gpu));
   }
 

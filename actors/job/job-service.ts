@@ -16,6 +16,7 @@ import type { InheritedShard, JobRow } from '#store/rows.ts';
 
 import { checkEnvironment } from '#actors/environments/check-environment.ts';
 import { checkModules } from './check-module.ts';
+import { checkAccess } from './grant-access.ts';
 import { inheritableShards } from './inheritance.ts';
 import { outputCount, specAgain } from './job-needs.ts';
 import { jobSummary, listedSummary } from './job-view.ts';
@@ -142,6 +143,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   async function submit(submission: Submission, by: Submitter, inherited?: readonly InheritedShard[]): Promise<JobSummary> {
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
+    await checkAccess(services, tenant, submission.spec);
     const sent = await counted(submission.spec, tenant);
     await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(sent), clock.wall());
     const spec = await checkModules(sent, objects);
@@ -149,8 +151,9 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     await checkEnvironment(spec.builtEnvironment, objects);
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
+    const submittedKey = spec.network?.grid === true ? by.keyId : undefined;
     const { created, job } = await store.createJob(
-      { id, tenant, submittedBy: by.name, spec, at: clock.wall(), ...(inherited && { inherited }) },
+      { id, tenant, submittedBy: by.name, submittedKey, spec, at: clock.wall(), ...(inherited && { inherited }) },
       epoch,
     );
     if (job.tenant !== tenant) throw new GridError('CONFLICT', 'this job id is taken', { path: 'id', fix: 'use a fresh random UUID' });

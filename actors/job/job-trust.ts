@@ -1,4 +1,5 @@
 import type { AppTrust, TrustBook } from '#actors/quorum/trust-book.ts';
+import { accessNeedsOf } from '#contract/agent/access-order.ts';
 import { type JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
 import { kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
@@ -12,9 +13,17 @@ export interface JobTrust {
 }
 
 /** The built environment is part of the program, so a job that still waits for one gets a page that forwards to the current program's. */
-export async function openJobTrust(book: TrustBook, spec: JobSpec): Promise<JobTrust> {
+export async function openJobTrust(book: TrustBook, spec: JobSpec, tenant: string): Promise<JobTrust> {
   const pageOf = (of: JobSpec): Promise<AppTrust> =>
-    book.page(programOf(of).sha256, of.kind, needsProcessTree(of), kernelNeedsOf(of), systemsOf(of), of.builtEnvironment);
+    book.page(
+      programOf(of).sha256,
+      of.kind,
+      needsProcessTree(of),
+      kernelNeedsOf(of),
+      systemsOf(of),
+      of.builtEnvironment,
+      accessNeedsOf(of, tenant),
+    );
   let current = await pageOf(spec);
   if (spec.environment === undefined || spec.builtEnvironment !== undefined) return { page: current, update: () => Promise.resolve() };
   const page = new Proxy(current, {

@@ -15,6 +15,7 @@ import { isStaleEpoch } from '#store/stale-epoch.ts';
 
 import { shardFailure } from './failure-reasons.ts';
 import { goneJob, takenJob } from './gone-job.ts';
+import { AccessWithdrawn } from './grant-access.ts';
 import { InheritedLeases } from './inherited-leases.ts';
 import { JobRecord } from './job-record.ts';
 import { createJobSealing } from './job-sealing.ts';
@@ -83,7 +84,7 @@ export const jobActor = defineActor({
     const inherited = new InheritedLeases(active.attempts);
     /** What the QuorumActor knows of the job's inputs. */
     let inputs = { spec: job.row.spec, mergeDigest: mergeInput.digest };
-    const jobTrust = await services.retrying(() => openJobTrust(args.book, job.row.spec));
+    const jobTrust = await services.retrying(() => openJobTrust(args.book, job.row.spec, job.row.tenant));
     const trust = jobTrust.page;
     const isTrusted = (device: string): boolean => trust.memberOf(device)?.trusted === true;
     const commands = createShardCommands({ services, clock: context.clock, job: () => job.row, mergeInput, isTrusted });
@@ -234,7 +235,7 @@ export const jobActor = defineActor({
 
     function commandOf(lease: Lease): ReturnType<typeof commands.commandOf> {
       return commands.commandOf(lease).catch((error: unknown) => {
-        const isLost = error instanceof GridError && error.code === 'OBJECT_MISSING';
+        const isLost = error instanceof GridError && (error.code === 'OBJECT_MISSING' || error instanceof AccessWithdrawn);
         if (isLost) context.self.abort({ index: lease.index, reason: `${error.message}: ${error.fix}` });
         throw error;
       });

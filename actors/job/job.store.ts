@@ -15,6 +15,7 @@ type StateMethods =
   | 'noteDecided'
   | 'seal';
 type ReuseMethods = 'finishedJobsOf' | 'reuseShards' | 'reusedVotes';
+type AccessMethods = 'tenantPolicies' | 'findDevice';
 type ReadMethods = 'shardsOf' | 'attemptsOf' | 'votesOf' | 'checkpointsOf' | 'tallyJobs' | 'historyOf' | 'listDevices' | 'formerKeys';
 
 /** The store methods that a JobActor and its children call. */
@@ -23,6 +24,7 @@ export type JobStoreMethods =
   | ReadMethods
   | ReuseMethods
   | ChildMethods
+  | AccessMethods
   | EnvironmentStoreMethods
   | 'recordObjects'
   | 'grantObjects';

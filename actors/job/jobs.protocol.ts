@@ -107,6 +107,8 @@ export interface Submitter {
   readonly tenant: string;
   readonly name: string;
   readonly role: Role;
+  /** The API key, on whose behalf the job may call models. */
+  readonly keyId?: string;
 }
 
 /** The operations on jobs that the API offers. It reads the store itself, so that a long response never delays the routing actors. */

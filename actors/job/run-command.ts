@@ -104,11 +104,11 @@ export type Remembered<T> = (name: string, make: () => Promise<T>) => Promise<T>
  * Caches what attempts share and what is slow to sign: the module, whose signature would cost more than a shard, and the input of a merge
  * shard. That list can take longer than a device waits for a command, so without the cache no attempt would ever start.
  */
-export function rememberSigned<T>(now: () => number): Remembered<T> {
+export function rememberSigned<T>(now: () => number, keepMs = SIGN_AGAIN_MS): Remembered<T> {
   const signed = new Map<string, { readonly at: number; readonly made: Promise<T> }>();
   return (name, make) => {
     const known = signed.get(name);
-    if (known !== undefined && now() - known.at < SIGN_AGAIN_MS) return known.made;
+    if (known !== undefined && now() - known.at < keepMs) return known.made;
     const made = make();
     signed.set(name, { at: now(), made });
     // A failure must not stay in the cache.

@@ -1,6 +1,7 @@
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { objectOfOtherBytes } from '#contract/agent/grid-fault.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
+import { hasAccess } from '#contract/jobs/job-access.ts';
 import { shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -9,6 +10,7 @@ import type { JobRow } from '#store/rows.ts';
 
 import { withCheckpoint } from './checkpoints.ts';
 import { deleteDamaged } from './damaged-object.ts';
+import { createAccessGranter } from './grant-access.ts';
 import type { JobServices } from './job.store.ts';
 import type { MergeInput } from './merge-input.ts';
 import { type CommandTools, isMergeShard, rememberSigned, runCommand } from './run-command.ts';
@@ -26,7 +28,7 @@ export interface ShardCommandsArgs {
 
 /** Makes the commands of one job's attempts, and knows what each of its shards works on. */
 export interface ShardCommands {
-  /** @throws GridError OBJECT_MISSING if the shard table is lost */
+  /** @throws GridError OBJECT_MISSING if the shard table is lost; AccessWithdrawn */
   commandOf(lease: Lease): Promise<RunCommand>;
   /** Never rejects: an input that cannot be read is empty. */
   inputOf(index: number): Promise<ShardInput>;
@@ -40,6 +42,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
   const rows = 'table' in shards ? new TableRows(objects, shards.table) : null;
   const rowOf = async (index: number): Promise<TableRow | null> =>
     rows === null || isMergeShard(job().spec, index) ? null : rows.row(index);
+  const grant = createAccessGranter(services, clock);
   const tools: CommandTools = {
     objects,
     rowOf,
@@ -62,6 +65,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     async commandOf(lease) {
       const isMerge = isMergeShard(job().spec, lease.index);
       const command = await runCommand(job(), lease, isMerge ? mergeInput.outputs : [], tools);
+      if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
       return withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command);
     },
     inputOf: async (index) => shardInputOf(job().spec, index, await rowOf(index).catch(() => null)),

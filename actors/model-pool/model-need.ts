@@ -1,9 +1,10 @@
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { estimateModelMemory, type KvCacheType } from '#contract/gguf/memory-estimate.ts';
-import type { ModelSettings } from '#contract/inference/model-settings.ts';
+import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import { MIB } from '#contract/primitives.ts';
 import type { ModelRow } from '#store/rows.ts';
-import type { StoredModelRow } from '#store/stored-models.ts';
+import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 /** The settings that determine a stored model's memory, and the bytes that depend on them. */
 export interface ModelSizing extends Pick<ModelSettings, 'sequences' | 'kvCache'> {
@@ -50,4 +51,22 @@ export function needOf(
   const sizing = { sequences, kvCache, cacheBytes: count * sequenceBytes, sequenceBytes, f16SequenceBytes: perSequence('f16') };
   const needsBytes = bytesOf(count, kvCache) + (adapter?.size ?? 0) + projectorMemory(stored.projector);
   return { needsBytes, layers: header.layout?.layers.length ?? header.attention?.layers, sizing };
+}
+
+/** The context of a model that an older version stored without one; a model that was trained on fewer tokens gets fewer. */
+const RELEASED_CONTEXT = 4_096;
+
+export function contextOf({ contextSize, header }: StoredModelRow): number {
+  return contextSize ?? Math.min(RELEASED_CONTEXT, header.contextLength ?? RELEASED_CONTEXT);
+}
+
+/** The least memory with which each stored model loads, in MiB by name. */
+export function storedModelNeeds(models: readonly StoredModelRow[], settings: readonly ModelSettingsRow[]): ReadonlyMap<string, number> {
+  return new Map(
+    models.map((row) => {
+      const own = settings.find(({ name }) => name === row.name)?.settings;
+      const need = needOf({ size: row.size, contextSize: contextOf(row) }, row, undefined, { ...DEFAULT_SETTINGS, ...own });
+      return [row.name, Math.ceil(minBytesOf(need) / MIB)];
+    }),
+  );
 }

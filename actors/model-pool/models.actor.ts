@@ -8,6 +8,7 @@ import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import { answerWhenDone } from './answer-when-done.ts';
 import { childId } from './child-id.ts';
+import { contextOf } from './model-need.ts';
 import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';
 import {
   type FoundModel,
@@ -21,8 +22,6 @@ import {
 import { surveyHosts } from './split/survey.ts';
 
 const ASK = { timeoutMs: 5_000 };
-/** The context of a model that an older version stored without one; a model that was trained on fewer tokens gets fewer. */
-const RELEASED_CONTEXT = 4_096;
 /** A model with no file and no replica is dropped only after two checks in a row: its last device may be reconnecting. */
 const REVIEW_MS = 300_000;
 
@@ -118,9 +117,9 @@ export const modelsActor = defineActor({
     }
 
     function stored(row: StoredModelRow): void {
-      const { name, size, header, createdAt } = row;
+      const { name, size, createdAt } = row;
       const sha256 = modelIdentityOf(row.sha256, row.adapter, sha256Of);
-      const contextSize = row.contextSize ?? Math.min(RELEASED_CONTEXT, header.contextLength ?? RELEASED_CONTEXT);
+      const contextSize = contextOf(row);
       const entry = entryOf({ name, sha256, size, contextSize }, row);
       entry.stored = row;
       entry.createdAt = createdAt;

@@ -1,3 +1,4 @@
+import { type AccessNeeds, accessNeedsOf } from '#contract/agent/access-order.ts';
 import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { classByOf, continuesOnFailure, needsDistinctOwners, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
@@ -33,6 +34,8 @@ export interface Demand {
   readonly environment: Pick<BuiltEnvironment, 'id' | 'layout'> | undefined;
   /** The job builds an environment. */
   readonly isBuild: boolean;
+  readonly access?: AccessNeeds | undefined;
+  readonly callsModels?: boolean;
   /** Null unless the job is a kernel. */
   readonly kernel: KernelNeeds | null;
   readonly continuesOnFailure: boolean;
@@ -48,7 +51,7 @@ function constraintsOf(spec: JobSpec): Constraints {
 }
 
 /** The default is one core. The memory is at least the job's memory limit, because its module may grow to that. */
-export function demandOf(spec: JobSpec): Demand {
+export function demandOf(spec: JobSpec, tenant = ''): Demand {
   const { resources = {} } = spec;
   return {
     kind: spec.kind,
@@ -68,6 +71,8 @@ export function demandOf(spec: JobSpec): Demand {
     needsProcessTree: needsProcessTree(spec),
     environment: spec.builtEnvironment,
     isBuild: spec.build !== undefined,
+    access: accessNeedsOf(spec, tenant),
+    callsModels: spec.network?.grid === true,
     kernel: kernelNeedsOf(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,

@@ -1,3 +1,4 @@
+import type { AccessOffer } from '#contract/agent/access-order.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import { type EnvironmentLayout, layoutsOf } from '#contract/environments/built-environment.ts';
@@ -15,6 +16,25 @@ import { rankOf, type Demand } from './demand.ts';
 export interface MemoryShare {
   readonly memoryMiB: number;
   readonly vramMiB: readonly number[];
+}
+
+/** The memory that is unavailable to jobs. `models` is the part of it that models hold, if they hold any. */
+export interface TakenMemory extends MemoryShare {
+  readonly models?: MemoryShare;
+}
+
+/** What model-room.ts knows and decides about a machine. */
+interface NodeModels {
+  /** The name of each model that the machine offers, and the MiB that it needs. */
+  readonly own: readonly (readonly [name: string, needMiB: number])[];
+  readonly downloads: boolean;
+  /** The GPUs with their own memory that compute models. */
+  readonly gpus: readonly number[];
+  loaded: MemoryShare | undefined;
+  /** The needs of the models for which it keeps memory. */
+  hostedMiB: number[];
+  /** No other connected machine runs jobs that call models. */
+  isOnlyWorker: boolean;
 }
 
 /** One GPU of a machine and the use of its memory. */
@@ -51,6 +71,9 @@ export interface FleetNode {
   readonly canBuild: boolean;
   isBuilder: boolean;
   readonly kernels: KernelSupport;
+  readonly access: AccessOffer | undefined;
+  readonly trusted: boolean;
+  readonly models: NodeModels;
   readonly site: string | null;
   readonly sandboxRank: number;
   readonly classes: MachineClasses;
@@ -84,10 +107,18 @@ export interface NodeOptions {
   readonly capabilities: Capabilities;
   readonly vitals: Vitals;
   readonly draining?: boolean;
+  readonly trusted?: boolean | undefined;
   readonly isBuilder?: boolean | undefined;
 }
 
-export function fleetNode({ device, capabilities: c, vitals, draining = false, isBuilder = false }: NodeOptions): FleetNode {
+export function fleetNode({
+  device,
+  capabilities: c,
+  vitals,
+  draining = false,
+  isBuilder = false,
+  trusted = false,
+}: NodeOptions): FleetNode {
   const kernels = kernelSupportOf(c.features);
   const node: FleetNode = {
     device,
@@ -99,6 +130,16 @@ export function fleetNode({ device, capabilities: c, vitals, draining = false, i
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,
     isBuilder,
     kernels,
+    access: c.access,
+    trusted,
+    models: {
+      own: c.models.map(({ name, size, needsBytes = size }) => [name, Math.ceil(needsBytes / MIB)]),
+      downloads: c.downloadsModels !== false,
+      gpus: c.gpus.flatMap(({ engine, unified }, at) => (engine === undefined || unified === true ? [] : [at])),
+      loaded: undefined,
+      hostedMiB: [],
+      isOnlyWorker: false,
+    },
     site: c.site ?? null,
     sandboxRank: rankOf(c.sandbox),
     classes: machineClasses(c),
@@ -151,8 +192,9 @@ export function readLoad(node: FleetNode, { load, memoryFreeBytes }: { load: num
 }
 
 /** Records the memory that is unavailable to jobs according to the device's ledger. */
-export function readTaken(node: FleetNode, { memoryMiB, vramMiB }: MemoryShare): void {
+export function readTaken(node: FleetNode, { memoryMiB, vramMiB, models }: TakenMemory): void {
   node.takenMemoryMiB = memoryMiB;
+  node.models.loaded = models;
   for (const [i, gpu] of node.gpus.entries()) gpu.takenMiB = vramMiB[i] ?? 0;
 }
 

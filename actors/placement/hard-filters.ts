@@ -1,3 +1,4 @@
+import { accessBlock } from '#contract/agent/access-order.ts';
 import { isDiskFull } from '#contract/agent/vitals.ts';
 import { kernelBlock } from '#contract/jobs/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
@@ -6,6 +7,7 @@ import { MIB } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
 import { fitsGpu, freeCores, freeMemoryMiB, suitsGpu, type FleetNode } from './fleet-node.ts';
+import { crowdsOutModel } from './model-room.ts';
 
 /** The standing of a device with one app. */
 export interface Standing {
@@ -33,6 +35,8 @@ export function standingBlock(node: FleetNode, demand: Demand, standing: Standin
   if (c.os !== undefined && !c.os.includes(node.os)) return 'os';
   if (c.arch !== undefined && !c.arch.includes(node.arch)) return 'arch';
   if (demand.environment !== undefined && !node.layouts.includes(demand.environment.layout)) return 'environment';
+  const accessReason = demand.access === undefined ? null : accessBlock(demand.access, node.access, node.trusted);
+  if (accessReason !== null) return accessReason;
   if (c.sites !== undefined && (node.site === null || !c.sites.includes(node.site))) return 'site';
   if (c.excludeDevices?.includes(node.device) === true) return 'excluded';
   if (node.sandboxRank < demand.sandboxRank) return 'sandbox';
@@ -71,7 +75,7 @@ export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null 
     for (const gpu of node.gpus) if (fitsGpu(demand, gpu)) fitting += 1;
     if (fitting < demand.gpus) return 'vram';
   }
-  return null;
+  return demand.callsModels === true && crowdsOutModel(node, demand) ? 'models' : null;
 }
 
 /** The machine would have capacity if no attempts ran there; use by other programs and models, and a full disk, still count. */

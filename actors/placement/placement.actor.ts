@@ -1,5 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobsRef, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import { storedModelNeeds } from '#actors/model-pool/model-need.ts';
 import type { Services } from '#actors/services.ts';
 import type { MachineClasses } from '#contract/jobs/machine-class.ts';
 import { BUSY_REASONS, type DeviceReason } from '#contract/jobs/why-pending.ts';
@@ -11,6 +12,7 @@ import type { RemainingQuota } from '#store/quota.ts';
 import { demandOf } from './demand.ts';
 import { fleetNode, promisedSince, readLoad, readTaken, readVitals, type FleetNode, type MemoryShare } from './fleet-node.ts';
 import type { OpenJob } from './job-order.ts';
+import { assignModelHosts } from './model-room.ts';
 import { nodeLedger } from './node-ledger.ts';
 import { PlacementProtocol, type SessionOf } from './placement.protocol.ts';
 import { PlacementBook } from './placement.state.ts';
@@ -36,7 +38,9 @@ function classesOf(nodes: Iterable<FleetNode>): ReadonlyMap<string, MachineClass
 }
 
 export interface PlacementArgs {
-  readonly services: Services<'claim' | 'findJob' | 'openJobs' | 'listDevices' | 'reputations' | 'tenantPolicies'>;
+  readonly services: Services<
+    'claim' | 'findJob' | 'openJobs' | 'listDevices' | 'reputations' | 'tenantPolicies' | 'listStoredModels' | 'listModelSettings'
+  >;
   readonly jobs: () => JobsRef;
   /** Whether no other coordinator claims shards or records votes. */
   readonly isAlone: () => boolean;
@@ -65,6 +69,9 @@ export const placementActor = defineActor({
     let roomier = false;
     /** Lost attempts need replacing, so the next claim does not wait to be batched. */
     let hurries = false;
+
+    /** In MiB by name; read while a job that calls models is open. */
+    let storedModels: ReadonlyMap<string, number> | null = null;
 
     /** Sends the memory reserved for jobs to machines that serve models, so that their ledgers do not grant it to a model. */
     function tellPromised(devices: Iterable<string>): void {
@@ -113,6 +120,7 @@ export const placementActor = defineActor({
         return;
       }
       hurries = false;
+      if (storedModels !== null) assignModelHosts([...book.nodes.values()], storedModels);
       const at = context.clock.wall();
       const draws = book.draws(BATCH, at);
       if (draws.length === 0) {
@@ -199,6 +207,19 @@ export const placementActor = defineActor({
       });
     }
 
+    function readModels(then: () => void): void {
+      context.pipe(Promise.all([services.store.listStoredModels(), services.store.listModelSettings()]), (result) => {
+        if (!result.ok) return services.log.warn({ error: result.error }, 'models not read');
+        storedModels = storedModelNeeds(...result.value);
+        then();
+      });
+    }
+
+    function refreshModels(): void {
+      if ([...book.jobs.values()].some(({ demand }) => demand.callsModels)) readModels(claim);
+      else storedModels = null;
+    }
+
     function readPolicies(): void {
       context.pipe(services.store.tenantPolicies(), (result) => {
         if (!result.ok) return services.log.warn({ error: result.error }, 'tenant policies could not be read');
@@ -239,7 +260,10 @@ export const placementActor = defineActor({
     context.every(JOBS_MS, readJobs);
     context.every(STANDINGS_MS, readPolicies);
     context.every(STANDINGS_MS, readStandings);
-    context.every(STANDINGS_MS, readRecord);
+    context.every(STANDINGS_MS, () => {
+      readRecord();
+      refreshModels();
+    });
 
     /** Schedules the next sweep, which repeats while there are jobs. */
     function sweepSoon(): void {
@@ -259,10 +283,10 @@ export const placementActor = defineActor({
     }
 
     return {
-      session({ device, sessionEpoch, ref, capabilities, vitals, draining, isBuilder, held }) {
+      session({ device, sessionEpoch, ref, capabilities, vitals, draining, isBuilder, trusted, held }) {
         if ((sessions.get(device)?.sessionEpoch ?? -1) > sessionEpoch) return;
         sessions.set(device, { sessionEpoch, ref });
-        book.addNode(fleetNode({ device, capabilities, vitals, draining, isBuilder }), held);
+        book.addNode(fleetNode({ device, capabilities, vitals, draining, isBuilder, trusted }), held);
         tellPromised([device]);
         // It adds capacity but no shards: a reconnecting fleet would otherwise repeat the same empty query a hundred times.
         if (claiming) roomier = true;
@@ -313,15 +337,16 @@ export const placementActor = defineActor({
       open({ id, tenant, spec, submittedAt }) {
         const { priority, deadlineSeconds } = spec;
         const deadlineAt = deadlineSeconds === undefined ? null : submittedAt + deadlineSeconds * 1_000;
-        const job = { job: id, tenant, priority, submittedAt, deadlineAt, demand: demandOf(spec) };
+        const job = { job: id, tenant, priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
         const begin = (): void => {
           tellPromised(book.openJob(job));
           sweepSoon();
           claim();
         };
         // A job that cannot be read now is opened at the next scan of running jobs.
-        if (asksRecord(job)) readDevices(begin);
-        else begin();
+        const prepare = job.demand.callsModels === true ? (): void => readModels(begin) : begin;
+        if (asksRecord(job)) readDevices(prepare);
+        else prepare();
       },
       closed(job) {
         book.closeJob(job);

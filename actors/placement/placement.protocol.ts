@@ -8,7 +8,7 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { JobRow } from '#store/rows.ts';
 
-import type { MemoryShare } from './fleet-node.ts';
+import type { TakenMemory } from './fleet-node.ts';
 import type { Attempt } from './held-room.ts';
 import type { Pause } from './host-backoff.ts';
 
@@ -49,6 +49,7 @@ export const PlacementProtocol = protocol('placement', {
       vitals: Vitals;
       draining: boolean;
       isBuilder?: boolean | undefined;
+      trusted?: boolean;
       held: readonly Attempt[];
     }
   >(),
@@ -60,7 +61,7 @@ export const PlacementProtocol = protocol('placement', {
   /** A heartbeat. */
   condition: tell<SessionOf & { vitals: Vitals | null; load: number; memoryFreeBytes: number }>(),
   /** From the device's ledger: the memory used by other programs, and by models from the moment their load is granted. */
-  taken: tell<SessionOf & { share: MemoryShare }>(),
+  taken: tell<SessionOf & { share: TakenMemory }>(),
   /** While `on`, the device gets no new attempts. */
   hold: tell<SessionOf & { why: 'draining' | 'suspended'; on: boolean }>(),
   /** A job is running. Sent again after its actor restarts. */

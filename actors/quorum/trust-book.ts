@@ -1,3 +1,4 @@
+import { accessBlock, type AccessNeeds } from '#contract/agent/access-order.ts';
 import { takesShards } from '#contract/agent/agent-link.ts';
 import { type BuiltEnvironment, canMount } from '#contract/environments/built-environment.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
@@ -34,6 +35,7 @@ export interface TrustBook {
     kernel?: KernelNeeds | null,
     systems?: JobSystems,
     environment?: EnvironmentNeeds,
+    access?: AccessNeeds,
   ): Promise<AppTrust>;
   /** Reads the devices again if the cache is stale. */
   refresh(): Promise<void>;
@@ -115,9 +117,10 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
     kernel: KernelNeeds | null,
     systems: JobSystems,
     environment: EnvironmentNeeds | undefined,
+    access: AccessNeeds | undefined,
   ): Promise<AppTrust> {
     await refresh();
-    const page = new Page(app, kind, needsProcessTree, kernel, systems, environment);
+    const page = new Page(app, kind, needsProcessTree, kernel, systems, environment, access);
     await page.reload();
     return page;
   }
@@ -136,6 +139,7 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
     readonly #kernel: KernelNeeds | null;
     readonly #systems: JobSystems;
     readonly #environment: EnvironmentNeeds | undefined;
+    readonly #access: AccessNeeds | undefined;
 
     constructor(
       app: string,
@@ -144,7 +148,9 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
       kernel: KernelNeeds | null,
       systems: JobSystems,
       environment?: EnvironmentNeeds,
+      access?: AccessNeeds,
     ) {
+      this.#access = access;
       this.#environment = environment;
       this.#needsProcessTree = needsProcessTree;
       this.#kernel = kernel;
@@ -259,7 +265,9 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
       return this.#takesShards(member) && this.quarantineOf(member.id) === null;
     }
 
-    #takesShards({ id, state, capabilities }: Member): boolean {
+    #takesShards({ id, state, capabilities, trusted }: Member): boolean {
+      if (capabilities !== null && this.#access !== undefined && accessBlock(this.#access, capabilities.access, trusted) !== null)
+        return false;
       if (capabilities !== null && this.#systems?.some((os) => os === capabilities.os) === false) return false;
       if (capabilities !== null && this.#environment !== undefined && !canMount(capabilities, this.#environment)) return false;
       if (this.#kernel !== null && capabilities !== null && kernelBlock(this.#kernel, kernelSupportOf(capabilities.features)) !== null)
@@ -285,16 +293,16 @@ export function createTrustBook(store: Pick<Store, 'listDevices' | 'reputations'
 
   return {
     refresh,
-    async page(app, kind, needsProcessTree = false, kernel = null, systems, environment) {
+    async page(app, kind, needsProcessTree = false, kernel = null, systems, environment, access) {
       // The same module can be run by jobs that different devices can take.
-      const key = JSON.stringify([app, needsProcessTree, kernel, systems, environment?.platform, environment?.layout]);
+      const key = JSON.stringify([app, needsProcessTree, kernel, systems, environment?.platform, environment?.layout, access]);
       const known = await pages.get(key);
       if (known !== undefined) {
         // Machines may have joined since the last job of this module.
         await Promise.all([refresh(), known.refresh()]);
         return known;
       }
-      const page = pages.get(key) ?? open(app, kind, needsProcessTree, kernel, systems, environment);
+      const page = pages.get(key) ?? open(app, kind, needsProcessTree, kernel, systems, environment, access);
       pages.set(key, page);
       // A failed read must not stay in the cache.
       page.catch(() => pages.delete(key));

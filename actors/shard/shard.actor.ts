@@ -1,6 +1,7 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import { resultPatienceMs } from '#contract/agent/agent-link.ts';
+import { hasEffects } from '#contract/jobs/job-access.ts';
 import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import { type Fence, fenceText } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -155,6 +156,8 @@ export const shardActor = defineActor({
         keep(device, [{ index, fence }]);
       },
       attempt({ index, fence, event, reason }) {
+        // The attempt is probably still running, so no second one starts before its session has ended.
+        if (event === 'suspect' && hasEffects(job.spec)) return;
         // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
         const kept = event === 'released' ? bookOf(fence)?.idle() : undefined;
         if (kept === undefined) end({ index, fence }, event, reason);

@@ -6,6 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
 
+import { type AttemptClaims, principalOfAttempt, readAttemptKey } from './attempt-key.ts';
 import { makeApiKey, makeEnrolmentToken, parseApiKey, RECOVERED, tokenIdOf } from './key.ts';
 import type { KnownKeys } from './known-keys.ts';
 import { TenantProtocol, type Principal } from './tenant.protocol.ts';
@@ -19,6 +20,8 @@ export interface TenantArgs {
   readonly services: Services<
     | 'createApiKey'
     | 'findApiKeys'
+    | 'findApiKey'
+    | 'attemptsOf'
     | 'listApiKeys'
     | 'revokeApiKey'
     | 'createEnrolmentToken'
@@ -88,7 +91,21 @@ export const tenantActor = defineActor({
       );
     }
 
+    function lookUpAttempt(hash: string, claims: AttemptClaims, reply: Reply<Principal | null>): void {
+      const before = revocations;
+      context.pipe(
+        refuseWhileUnavailable(() => principalOfAttempt(store, claims)),
+        (result) => {
+          if (!result.ok) return reply.reject(result.error);
+          knownKeys.remember(hash, before === revocations ? result.value : null, context.clock.now());
+          reply.resolve(result.value);
+        },
+      );
+    }
+
     function reauthenticate(key: string) {
+      const claims = readAttemptKey(key, services.key);
+      if (claims !== null) return context.answerLater<Principal | null>((reply) => lookUpAttempt(knownKeys.hashOf(key), claims, reply));
       // A malformed key costs no query.
       if (parseApiKey(key) === null) return null;
       return context.answerLater<Principal | null>((reply) => lookUp(knownKeys.hashOf(key), reply));

@@ -11,9 +11,11 @@ export interface Principal {
   readonly role: Role;
   /** The models that the key may use; absent: all. See `isInScope`. */
   readonly models?: readonly string[] | undefined;
+  /** The caller is an attempt of this job, which acts for the key that submitted it (attempt-key.ts). */
+  readonly job?: string;
 }
 
-export interface NewKey extends Omit<Principal, 'keyId'> {
+export interface NewKey extends Omit<Principal, 'keyId' | 'job'> {
   /** Absent: the key does not expire. */
   readonly ttlSeconds?: number | undefined;
   readonly session?: true;

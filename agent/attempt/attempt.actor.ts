@@ -126,6 +126,7 @@ export const attemptActor = defineActor({
         limits,
         kernel,
         gpus,
+        access: command.process?.access,
         process: process && (await moduleInWorkdir(process, module, path.join(folder, 'module'))),
         log: (stream, bytes) => reporter.log(stream, bytes),
         signal: abort.signal,

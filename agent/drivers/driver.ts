@@ -2,6 +2,7 @@ import type { ProxyOptions } from '#agent/network/proxy.ts';
 import type { MachineGpus } from '#agent/sandbox/gpu-access.ts';
 import type { EnvironmentTree, TreeOptions } from '#agent/sandbox/process-tree.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
+import type { AccessOrder } from '#contract/agent/access-order.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
@@ -57,7 +58,7 @@ export interface DriverContext extends Place {
 
 /** Runs an attempt of any kind, with the guarantees of `Driver.run`. */
 export interface JobRunner {
-  run(request: DriverRequest & { kind: RunnableKind }): Promise<DriverResult>;
+  run(request: DriverRequest & { kind: RunnableKind; access?: AccessOrder | undefined }): Promise<DriverResult>;
 }
 
 /** One attempt. All paths are absolute; the caller owns the files. */

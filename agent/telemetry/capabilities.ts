@@ -38,6 +38,7 @@ export function readCapabilities(options: {
   driverFeatures?: readonly string[];
   /** The grade of its sandbox; undefined if it runs no jobs. */
   sandbox?: SandboxGrade | undefined;
+  access?: Capabilities['access'];
   installation?: Capabilities['installation'];
   checkOnly?: boolean | undefined;
 }): Capabilities {
@@ -101,6 +102,8 @@ export function readCapabilities(options: {
     ],
     site: options.site,
     sandbox: options.sandbox,
+    ...(options.access && { access: options.access }),
+    ...(!options.takesModels && options.models.length > 0 && { downloadsModels: false }),
     ...(options.installation && { installation: options.installation }),
     ...(options.checkOnly === true && { checkOnly: true }),
   });

@@ -19,6 +19,8 @@ export function agentCommand(program: Command): void {
     .option('--slots <n>', 'concurrent attempts; 0 serves models only (default: number of cores)')
     .option('--jobs <kinds>', `comma-separated job kinds to accept: ${RUNNABLE_KINDS.join(', ')} (default: all that this machine supports)`)
     .option('--site <name>', 'site of this machine (or CORPGRID_SITE), for jobs with site constraints')
+    .option('--allow-host <host...>', 'hosts that jobs may ask for, as HOST[:PORT], *.DOMAIN or * for any (default: none); Linux only')
+    .option('--share <folder...>', 'folders that jobs may mount read-only, as NAME=/PATH[:TENANT,…] (default tenant: default); Linux only')
     .option('--models <path...>', 'GGUF model files, or folders of them, to serve', [])
     .option('--gpu <which>', 'GPUs that models may use: auto, off, or indices from `corpgrid doctor`, such as 0,2', 'auto')
     .option('--native-kernels', 'accept CUDA and Metal kernels, which unlike WGSL are not memory-safe; needs the system’s sandbox')

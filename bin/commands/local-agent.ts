@@ -3,8 +3,10 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Coordinator } from '#coordinator/coordinator.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import { nodeFlags } from '../launcher/node-flags.js';
+import { type AccessOptions, ownerAccessOf } from './access-options.ts';
 import { ROOT } from './settings.ts';
 
 /** The delay before an agent is restarted. It doubles with each exit, up to `LONGEST_PAUSE_MS`. */
@@ -16,6 +18,19 @@ export interface LocalAgentOptions {
   readonly url: string;
   readonly dataFolder: string;
   readonly level: string;
+  /** The result of `accessArguments`. */
+  readonly access: readonly string[];
+}
+
+/** The agent's options for hosts and folders. Its owner is the admin, so by default it adds no limit to theirs. @throws GridError */
+export function accessArguments(options: AccessOptions & { readonly withAgent?: boolean }): string[] {
+  const { allowHost = process.platform === 'linux' ? ['*'] : [], share = [] } = options;
+  if (options.withAgent !== true && (options.allowHost ?? options.share) !== undefined) {
+    const fix = 'add --with-agent; the hosts of a tenant are set with `corpgrid tenants set NAME --allow-host`';
+    throw new GridError('BAD_CONFIGURATION', '--allow-host and --share are options of the local agent', { fix });
+  }
+  ownerAccessOf(options);
+  return [...allowHost.map((host) => `--allow-host=${host}`), ...share.map((folder) => `--share=${folder}`)];
 }
 
 /**
@@ -42,11 +57,18 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
       path.join(dataFolder, 'local-agent'),
       '--log',
       level,
+      ...options.access,
     ];
     const started = spawn(process.execPath, [...nodeFlags(args), path.join(ROOT, 'bin', 'corpgrid.ts'), ...args], {
       stdio: ['pipe', 'ignore', 'inherit'],
       // The token is passed in the environment, because every user of the machine can read a process's arguments.
-      env: { ...process.env, HF_TOKEN: undefined, CORPGRID_TOKEN: token, CORPGRID_PIN: coordinator.tls?.pin ?? 'none' },
+      env: {
+        ...process.env,
+        HF_TOKEN: undefined,
+        CORPGRID_SECRETS_KEY: undefined,
+        CORPGRID_TOKEN: token,
+        CORPGRID_PIN: coordinator.tls?.pin ?? 'none',
+      },
       // A separate process group, so that Ctrl-C reaches only the coordinator, which then stops the agent first.
       detached: process.platform !== 'win32',
     });

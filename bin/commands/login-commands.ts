@@ -1,9 +1,7 @@
-import { createInterface } from 'node:readline';
-import { Writable } from 'node:stream';
-
 import type { Command } from 'commander';
 
 import { say, sayJson } from '#bin/terminal/print.ts';
+import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { GridError } from '#runtime/errors.ts';
 import { credentialsFile, readCredentials, type StoredGrid, writeCredentials } from '#sdk/client/credentials.ts';
 import { checkGridUrls, createGridClient } from '#sdk/client/grid-client.ts';
@@ -64,20 +62,8 @@ function requireFile(): string {
   });
 }
 
-/** Reads one line; a terminal does not echo it. */
 async function readKey(): Promise<string> {
-  const terminal = process.stdin.isTTY;
-  const lines = createInterface({ input: process.stdin, output: new Writable({ write: (_chunk, _encoding, done) => done() }), terminal });
-  if (terminal) process.stderr.write('API key: ');
-  const line = await new Promise<string | null>((resolve) => {
-    lines
-      .once('line', resolve)
-      .once('close', () => resolve(''))
-      .once('SIGINT', () => resolve(null));
-  });
-  lines.close();
-  if (terminal) process.stderr.write('\n');
-  if (line === null) process.kill(process.pid, 'SIGINT');
-  if (line?.trim()) return line.trim();
+  const key = (await readHiddenLine('API key: ')).trim();
+  if (key !== '') return key;
   throw new GridError('UNAUTHENTICATED', 'no key was given', { path: '--key', fix: 'type or pipe the key, or give --key' });
 }

@@ -15,11 +15,12 @@ import { MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 import { parseMiB } from '#sdk/client/run-flags/units.ts';
 
+import { type AccessOptions, ownerAccessOf } from './access-options.ts';
 import { bringBubblewrap } from './bring-bubblewrap.ts';
 import { parseLevel, parseWhole, version } from './settings.ts';
 import { untilStopped } from './until-stopped.ts';
 
-export interface AgentOptions {
+export interface AgentOptions extends AccessOptions {
   readonly url?: string;
   readonly pin?: string;
   readonly token?: string;
@@ -122,6 +123,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     name: options.name,
     slots: options.slots === undefined ? undefined : parseWhole(options.slots, '--slots', 0, 4096),
     site: options.site ?? (process.env['CORPGRID_SITE'] || undefined),
+    access: ownerAccessOf(options),
     models: options.models,
     jobs: options.jobs === undefined ? undefined : parseKinds(options.jobs),
     gpu: parseGpuWish(options.gpu),

@@ -3,9 +3,11 @@ import path from 'node:path';
 import { checkAgent } from '#bin/doctor/agent.ts';
 import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
+import { checkJobAccess } from '#bin/doctor/job-access.ts';
 import { rateNode } from '#bin/doctor/thresholds.ts';
 import { checkDisk, checkFolder, checkKey, checkPort } from '#bin/doctor/machine.ts';
 import { reportFindings } from '#bin/doctor/report.ts';
+import { checkSecretsKey } from '#bin/doctor/secrets-key.ts';
 import { runSelfTest } from '#bin/doctor/self-test.ts';
 import { checkDatabase, checkDatabaseClock, checkObjects, checkRedis } from '#bin/doctor/servers.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';
@@ -39,6 +41,7 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
     runCheck('data folder', () => checkFolder(data)),
     runCheck('disk space', () => checkDisk(data)),
     runCheck('grid key', () => checkKey(path.join(data, 'keys'), 'grid')),
+    runCheck('secrets key', () => checkSecretsKey(path.join(data, 'keys'), env['CORPGRID_SECRETS_KEY'])),
     runCheck('database', () => checkDatabase(env, data)),
     runCheck('database clock', () => checkDatabaseClock(env, data)),
     runCheck('redis', () => checkRedis(env)),
@@ -48,6 +51,7 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
     runCheck('device key', () => checkKey(path.join(state, 'keys'), 'device')),
     runCheck('local device key', () => checkKey(path.join(data, 'local-agent', 'keys'), 'device')),
     checkAgent(),
+    checkJobAccess(),
     checkGrids(urls),
   ]);
   reportFindings(findings.flat(), options);

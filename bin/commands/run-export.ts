@@ -38,6 +38,7 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
   const log = createLog('export', 'warn');
   const progress = createProgress();
   const ends: (() => Promise<void> | void)[] = [];
+  let secrets = 0;
   try {
     const database = await findDatabase(dataFolder, log);
     ends.push(() => database.close());
@@ -52,7 +53,10 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
       key,
       withObjects: options.listObjects !== true,
       at: Date.now(),
-      onTable: (table, rows) => progress.update(`${table}: ${rows} rows`),
+      onTable(table, rows) {
+        if (table === 'secrets') secrets = rows;
+        progress.update(`${table}: ${rows} rows`);
+      },
       onObjects: (count) => progress.update(`${count} objects`),
       signal,
     });
@@ -62,6 +66,7 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
     const what = options.listObjects === true ? 'names of' : '';
     say(`${file}: ${report.rows} rows, ${what} ${report.objects} objects (${(report.bytes / MIB).toFixed(1)} MiB)`.replace('  ', ' '));
     say('Keep this file secret: it contains the private key of the grid.');
+    if (secrets > 0) say('Secrets stay encrypted in it. Keep their key too: CORPGRID_SECRETS_KEY, or else keys/secrets.key.');
     sayFaults(report);
     if (hasFaults(report)) say('These objects are not in the file. An import restores everything else.');
   } finally {

@@ -26,9 +26,11 @@ import { saveResults } from '#sdk/client/results/save-results.ts';
 import { bringBubblewrap } from './bring-bubblewrap.ts';
 import { DEFAULT_OUT, printOutputs, type RunDelivery } from './finish-run.ts';
 import { interruptible } from './interruptible.ts';
+import { withLocalAccess } from './run/local-access.ts';
+import type { GridOptions } from './settings.ts';
 
 /** Runs the first shard of a packed job on this machine, in the sandbox that agents use, and delivers its result. It needs no grid. */
-export async function runLocally(job: PackedJob, { out, json }: RunDelivery): Promise<void> {
+export async function runLocally(job: PackedJob, { out, json }: RunDelivery, grid: GridOptions): Promise<void> {
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-local-'));
   try {
     refuseEnvironment(job);
@@ -37,7 +39,7 @@ export async function runLocally(job: PackedJob, { out, json }: RunDelivery): Pr
       const label = inputLabel(shardInputOf(job.spec, 0, row));
       note(`running shard 0 of ${mapShardCount(job.spec)}${label === '' ? '' : ` (${label})`} on this machine`);
       const outputPath = path.join(folder, 'output');
-      const result = await runShard(job, row, { folder, outputPath, signal });
+      const result = await runShard(job, row, { folder, outputPath, signal, grid });
       signal.throwIfAborted();
       const report = reportOf(job, row, result, result.ok ? { sha256: await hashFile(outputPath), size: result.size } : null);
       const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(outputPath));
@@ -117,9 +119,10 @@ interface LocalPlace {
   readonly folder: string;
   readonly outputPath: string;
   readonly signal: AbortSignal;
+  readonly grid: GridOptions;
 }
 
-async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPath, signal }: LocalPlace): Promise<DriverResult> {
+async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPath, signal, grid }: LocalPlace): Promise<DriverResult> {
   const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
   const { sandbox, problem } = await findSandbox({ installBubblewrap: bringBubblewrap });
   const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder }).find(
@@ -144,7 +147,7 @@ async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPa
       inputPath,
       outputPath,
       limits,
-      process: processRequestOf(order, layers, { outputPath, limits }),
+      process: withLocalAccess(processRequestOf(order, layers, { outputPath, limits }), job.spec, grid),
       log: (stream, bytes) => void (stream === 'stderr' || outputs !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
       signal,
     });

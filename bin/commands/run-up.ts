@@ -13,14 +13,15 @@ import { credentialsFile } from '#sdk/client/credentials.ts';
 import { checkGridUrl } from '#sdk/client/grid-client.ts';
 
 import { ensureUiBuilt } from '../launcher/build-ui.ts';
-import { startLocalAgent } from './local-agent.ts';
+import type { AccessOptions } from './access-options.ts';
+import { accessArguments, startLocalAgent } from './local-agent.ts';
 import { operatorName, storeOperatorKey } from './operator-credentials.ts';
 import { CLI, DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
 import { beginIn } from './start-folder.ts';
 import { tlsOptionOf, type TlsFlags } from './tls-options.ts';
 import { untilStopped } from './until-stopped.ts';
 
-export interface UpOptions extends TlsFlags {
+export interface UpOptions extends TlsFlags, AccessOptions {
   readonly data: string;
   readonly listen: string;
   readonly port: string;
@@ -48,6 +49,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   const tls = tlsOptionOf(options, process.env);
   const keepEventsMs = msOf(EVENT_DAYS, options.keepEvents);
   const oidc = oidcSettingsOf(process.env);
+  const access = accessArguments(options);
   const stopping = untilStopped();
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);
@@ -66,6 +68,7 @@ export async function runUp(options: UpOptions): Promise<void> {
       keepAnswersMs,
       keepEventsMs,
       oidc,
+      secretsKey: process.env['CORPGRID_SECRETS_KEY'],
       s3,
       advertise: options.advertise === undefined ? undefined : checkGridUrl(options.advertise),
       listen: options.listen,
@@ -96,7 +99,7 @@ export async function runUp(options: UpOptions): Promise<void> {
     const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
     announce(coordinator, { url, dataFolder, stored, firstKey, link: link?.path });
   }
-  const agent = options.withAgent === true ? startLocalAgent({ coordinator, url, dataFolder, level: options.log }) : null;
+  const agent = options.withAgent === true ? startLocalAgent({ coordinator, url, dataFolder, level: options.log, access }) : null;
 
   const signal = await stopping.stopped;
   const failed = signal === 'failed';

@@ -8,17 +8,23 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
-type Policy = GridOptions & { readonly create?: true; readonly weight?: string; readonly maxRunning?: string; readonly maxGpus?: string };
+type Policy = GridOptions & {
+  readonly create?: true;
+  readonly weight?: string;
+  readonly maxRunning?: string;
+  readonly maxGpus?: string;
+  readonly allowHost?: readonly string[];
+};
 
 function sayTenants(list: readonly TenantSummary[]): void {
   sayTable(
-    ['TENANT', 'WEIGHT', 'MAX RUNNING', 'MAX GPUS'],
-    list.map((t) => [t.name, t.weight, t.maxRunning ?? 'none', t.maxGpus ?? 'none']),
+    ['TENANT', 'WEIGHT', 'MAX RUNNING', 'MAX GPUS', 'ALLOWED HOSTS'],
+    list.map((t) => [t.name, t.weight, t.maxRunning ?? 'none', t.maxGpus ?? 'none', t.allowHosts?.join(', ') ?? 'none']),
   );
 }
 
 export function tenantCommands(program: Command): void {
-  const tenants = program.command('tenants').description('manage tenant weights and quotas');
+  const tenants = program.command('tenants').description('manage the weights, quotas and allowed hosts of tenants');
   withGrid(tenants.command('list', { isDefault: true }).description('list the weights and quotas of all tenants')).action(
     async (options: GridOptions) => {
       const list = (await clientOf(options).get('/api/tenants')) as TenantSummary[];
@@ -26,11 +32,14 @@ export function tenantCommands(program: Command): void {
       else sayTenants(list);
     },
   );
-  withGrid(tenants.command('set').argument('<name>').description('change a tenant’s weight or quotas; omitted settings are unchanged'))
+  withGrid(
+    tenants.command('set').argument('<name>').description('change a tenant’s weight, quotas or hosts; omitted settings are unchanged'),
+  )
     .option('--create', 'create the tenant if it does not exist')
     .option('--weight <n>', 'the tenant’s relative share of a fully used grid')
     .option('--max-running <n>', 'maximum concurrent attempts, or none')
     .option('--max-gpus <n>', 'maximum GPUs in use, or none')
+    .option('--allow-host <host...>', 'all hosts that its jobs may ask for, as HOST[:PORT], *.DOMAIN or * for any; or none')
     .action(async (name: string, options: Policy) => {
       const client = clientOf(options);
       if (options.create !== true) await expectTenant(client, name);
@@ -38,6 +47,7 @@ export function tenantCommands(program: Command): void {
         weight: options.weight === undefined ? undefined : parseWeight(options.weight),
         maxRunning: limitOf(options.maxRunning, '--max-running', 1_000_000),
         maxGpus: limitOf(options.maxGpus, '--max-gpus', 100_000),
+        allowHosts: options.allowHost && (await import('./access-options.ts')).parseHosts(options.allowHost),
       })) as TenantSummary;
       if (options.json) sayJson(tenant);
       else sayTenants([tenant]);

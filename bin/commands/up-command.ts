@@ -25,6 +25,8 @@ export function upCommand(program: Command): void {
     .option('--keep-events <days>', 'keep entries of the audit log for this many days (or CORPGRID_KEEP_EVENTS; default: 365)')
     .option('--allow-origin <origin...>', 'browser origins allowed to call the OpenAI-compatible API (CORS), such as https://app.example')
     .option('--with-agent', 'also start an agent on this machine, as a separate process')
+    .option('--allow-host <host...>', 'for --with-agent, as for `corpgrid agent` (default: *, so the tenant’s policy decides)')
+    .option('--share <folder...>', 'for --with-agent, as for `corpgrid agent`')
     .option('--hide-key', 'do not print the first admin key, for output that goes to a log; it is still stored for your commands')
     .option('--json', 'print address, keys and folder as one JSON document')
     .option('--no-ui', 'do not build and serve the web UI')

@@ -1,14 +1,24 @@
 import path from 'node:path';
 
+import type { OwnerAccess } from '#agent/access/job-access.ts';
+import { readMachine } from '#agent/machine/machine-file.ts';
 import { readMembership } from '#agent/session/enrol.ts';
+import { ownerAccessOf } from '#bin/commands/access-options.ts';
 import { checkAgent } from '#bin/doctor/agent.ts';
 import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
+import { checkJobAccess } from '#bin/doctor/job-access.ts';
 import { checkDisk, checkFolder, checkKey } from '#bin/doctor/machine.ts';
 import { reportFindings } from '#bin/doctor/report.ts';
 import { runSelfTest } from '#bin/doctor/self-test.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';
-import { STATE_FOLDER } from '#runtime/programs/locations.js';
+import { MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
+
+async function savedAccess(): Promise<OwnerAccess> {
+  const { args = [] } = (MACHINE_FOLDER === null ? null : await readMachine(MACHINE_FOLDER)) ?? {};
+  const valuesOf = (prefix: string): string[] => args.filter((arg) => arg.startsWith(prefix)).map((arg) => arg.slice(prefix.length));
+  return ownerAccessOf({ allowHost: valuesOf('--allow-host='), share: valuesOf('--share=') });
+}
 
 /** `corpgrid doctor` on a joined machine, which runs no coordinator. */
 export async function doctor(options: { readonly selfTest?: boolean; readonly json?: boolean }): Promise<void> {
@@ -21,6 +31,7 @@ export async function doctor(options: { readonly selfTest?: boolean; readonly js
     runCheck('agent folder', () => checkFolder(STATE_FOLDER)),
     runCheck('device key', () => checkKey(path.join(STATE_FOLDER, 'keys'), 'device')),
     checkAgent(),
+    savedAccess().then(checkJobAccess),
     checkGrids(urls),
   ]);
   reportFindings(findings.flat(), options);

@@ -14,7 +14,7 @@ import { windowsTask } from './windows-task.ts';
 
 /** The variables that a service takes over from the shell that installs it (docs/reference/configuration.md). */
 const SETTINGS: Readonly<Record<ServiceRole, RegExp>> = {
-  agent: /^(?:CORPGRID_|OTEL_|CUDA_|GGML_|VK_|LD_LIBRARY_PATH$|SSL_CERT_(?:FILE|DIR)$|(?:HTTPS?|NO)_PROXY$)/i,
+  agent: /^(?:CORPGRID_(?!SECRETS_KEY$)|OTEL_|CUDA_|GGML_|VK_|LD_LIBRARY_PATH$|SSL_CERT_(?:FILE|DIR)$|(?:HTTPS?|NO)_PROXY$)/i,
   coordinator: /^(?:CORPGRID_|OTEL_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$|(?:MAMBA|CONDA)_EXE$|(?:HTTPS?|NO)_PROXY$)/i,
 };
 /** Credentials of the user, and what an agent has saved in its state folder. */

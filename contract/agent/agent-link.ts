@@ -34,6 +34,7 @@ import {
   SignedRequest,
 } from '../primitives.ts';
 import { MAX_VOTE_BATCH, VoteBatch } from '../receipts/vote-batch.ts';
+import { AccessOffer, AccessOrder } from './access-order.ts';
 import { Installation, RestartMessage, UpdateMessage, UpdateStateMessage } from './agent-update.ts';
 import { AttemptReportMessage, Fault } from './attempt-report.ts';
 import { STAGE_COMMANDS, STAGE_REPORTS, StageInventory } from './stage-link.ts';
@@ -108,6 +109,9 @@ export const Capabilities = z.object({
   site: Label.optional(),
   /** The sandbox grade that its self-test found; absent if it was not tested. */
   sandbox: SandboxGrade.optional(),
+  access: AccessOffer.optional(),
+  /** It serves only its own models. */
+  downloadsModels: z.literal(false).optional(),
   installation: Installation.optional(),
   /** The agent only checks that it can connect, and exits then. It must be given no work. */
   checkOnly: z.literal(true).optional(),
@@ -161,6 +165,7 @@ const ProcessOrder = z.strictObject({
   fileSet: Body.optional(),
   outputs: z.array(z.string()).optional(),
   okExitCodes: OkExitCodes,
+  access: AccessOrder.optional(),
   cores: z.number().positive(),
   gpus: z.number().int().nonnegative(),
 });

@@ -1,8 +1,10 @@
 import { z } from 'zod';
 
+import { TenantName } from './tenant-policy.ts';
+
 /** Shorter text occurs in logs by chance, so it could not be masked. */
 export const MIN_SECRET_BYTES = 4;
-const MAX_SECRET_BYTES = 16 * 1024;
+export const MAX_SECRET_BYTES = 16 * 1024;
 
 const bytesOf = (text: string): number => new TextEncoder().encode(text).length;
 
@@ -15,3 +17,18 @@ export const SecretValue = z
   )
   .refine((value) => bytesOf(value) <= MAX_SECRET_BYTES, `expected at most ${MAX_SECRET_BYTES} bytes`)
   .refine((value) => !/[\0\p{Surrogate}]/u.test(value), 'expected text without NUL: encode binary data in base64');
+
+/** The body of `PUT /api/secrets/NAME`. Another tenant's name needs an admin key. */
+export const SecretChange = z.strictObject({ value: SecretValue, tenant: TenantName.optional() });
+
+/** No route returns a secret's value. */
+export const SecretSummary = z.strictObject({
+  tenant: z.string(),
+  name: z.string(),
+  updatedAt: z.number(),
+  /** The name of the API key that set it. */
+  updatedBy: z.string(),
+  /** False if it was encrypted with a key that this coordinator does not have. */
+  readable: z.boolean(),
+});
+export type SecretSummary = z.infer<typeof SecretSummary>;

@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { HostPatterns } from '../jobs/host-pattern.ts';
+
 export const TenantName = z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'expected a name of lower-case letters, digits and -');
 
 /** The body of `PUT /api/tenants/NAME`: a tenant's quotas, and its weight in a full grid. Omitted fields stay unchanged. */
@@ -7,6 +9,8 @@ export const PolicyChange = z.strictObject({
   weight: z.number().min(0.001).max(1_000).optional(),
   maxRunning: z.number().int().min(0).max(1_000_000).nullable().optional(),
   maxGpus: z.number().int().min(0).max(100_000).nullable().optional(),
+  /** Replaces the hosts that the tenant's jobs may ask for. */
+  allowHosts: HostPatterns.optional(),
 });
 
 /** One tenant in the response of `GET /api/tenants`. A limit of null is unlimited. */
@@ -15,4 +19,6 @@ export interface TenantSummary {
   readonly weight: number;
   readonly maxRunning: number | null;
   readonly maxGpus: number | null;
+  /** Absent if there are none. */
+  readonly allowHosts?: readonly string[];
 }

@@ -47,3 +47,9 @@ export function hasEffects({ network, secrets }: AccessFields): boolean {
 export function hasAccess(spec: AccessFields): boolean {
   return hasEffects(spec) || spec.mounts !== undefined;
 }
+
+/** Gives an unparsed job with effects the default quorum 1. Returns any other value unchanged. */
+export function withEffectDefaults(job: unknown): unknown {
+  if (typeof job !== 'object' || job === null || !hasEffects(job)) return job;
+  return 'quorum' in job && job.quorum !== undefined ? job : { ...job, quorum: 1 };
+}

@@ -7,7 +7,7 @@ import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectR
 import { Comparator } from './comparator.ts';
 import { KernelLaunch, KernelSettings } from './gpu-kernel.ts';
 import { indexCount, IndexRanges } from './index-ranges.ts';
-import { ACCESS_FIELDS } from './job-access.ts';
+import { ACCESS_FIELDS, hasEffects, withEffectDefaults } from './job-access.ts';
 import { checkKernelJob, type KernelFields, type Refuse } from './kernel-rules.ts';
 import { ClassBy } from './machine-class.ts';
 import { combinationOf, gridSize, longestValues, ParameterGrid } from './parameter-grid.ts';
@@ -283,6 +283,13 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
   if (spec.kind !== 'process' && writesInputFiles(spec)) {
     context.addIssue({ code: 'custom', path: ['shards'], message: 'only `kind: process` has a working directory for input files' });
   }
+  if (hasEffects(spec) && (quorumOf(spec) > 1 || (spec.trust !== undefined && 'maxError' in spec.trust))) {
+    const message = 'a job with a network or secrets runs each shard once, because it may have effects: use a quorum of 1';
+    context.addIssue({ code: 'custom', path: [spec.trust === undefined ? 'quorum' : 'trust'], message });
+  }
+  const shadowed = spec.secrets?.find((name) => Object.hasOwn(spec.env ?? {}, name));
+  if (shadowed !== undefined)
+    context.addIssue({ code: 'custom', path: ['env', shadowed], message: 'a secret has this name too: leave one out' });
   const uncacheable = cacheProblem(spec);
   if (uncacheable !== null) context.addIssue({ code: 'custom', path: ['cache'], message: uncacheable });
   if (spec.environment !== undefined && spec.builtEnvironment !== undefined) {
@@ -315,7 +322,7 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
     });
   }
 });
-export const JobSpec = z.preprocess(withRunDefaults, CheckedFields);
+export const JobSpec = z.preprocess((job) => withEffectDefaults(withRunDefaults(job)), CheckedFields);
 export type JobSpec = z.infer<typeof Fields> & {
   /** Only the coordinator sets these: the job from which this one inherited accepted shards, and their number. */
   readonly retryOf?: string | undefined;

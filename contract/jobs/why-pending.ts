@@ -15,6 +15,10 @@ export const DEVICE_REASONS = [
   'os',
   'arch',
   'environment',
+  'access',
+  'hosts',
+  'mount',
+  'secrets',
   'site',
   'excluded',
   'sandbox',
@@ -41,12 +45,22 @@ export const DEVICE_REASONS = [
   'memory',
   'disk',
   'vram',
+  'models',
 ] as const;
 export const DeviceReason = z.enum(DEVICE_REASONS);
 export type DeviceReason = z.infer<typeof DeviceReason>;
 
 /** The device could run the shard, but has no free capacity for it. */
-export const BUSY_REASONS: ReadonlySet<DeviceReason> = new Set(['reserved', 'emptying', 'slots', 'cores', 'memory', 'disk', 'vram']);
+export const BUSY_REASONS: ReadonlySet<DeviceReason> = new Set([
+  'reserved',
+  'emptying',
+  'slots',
+  'cores',
+  'memory',
+  'disk',
+  'vram',
+  'models',
+]);
 
 /** The reasons as text for users; each continues "N devices". */
 export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
@@ -61,6 +75,10 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   os: 'have another operating system',
   arch: 'have another processor architecture',
   environment: 'cannot mount the job’s environment: upgrade the agent, and for an image install bubblewrap 0.12.0 or newer',
+  access: 'cannot give jobs a network, shared folders or secrets, which needs a current agent on Linux',
+  hosts: 'do not allow the job’s hosts: their owner can add them with `corpgrid agent --allow-host`',
+  mount: 'do not share the job’s folders with its tenant: their owner can with `corpgrid agent --share`',
+  secrets: 'are not trusted, as a job with secrets requires: enrol machines with `corpgrid tokens create --trusted`',
   site: 'are at another site',
   excluded: 'are excluded by the job',
   sandbox: 'have a weaker sandbox than the job asks for',
@@ -87,6 +105,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   memory: 'have too little free memory',
   disk: 'have too little free disk',
   vram: 'have too little free GPU memory',
+  models: 'keep their remaining memory for the grid’s models, which the job calls: a lower --memory lets more shards run',
 };
 
 /** What blocks a job's shards regardless of the devices. */

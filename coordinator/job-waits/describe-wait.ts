@@ -29,6 +29,10 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   arch: ({ constraints }) => `has an ${constraints.arch?.join(' or ')} processor`,
   environment: ({ environment }) =>
     `has an agent that is new enough for environments${environment?.layout === 'root' ? ', and bubblewrap 0.12.0 or newer for the image' : ''}`,
+  access: () => 'has a current agent on Linux, which a network, shared folders and secrets need',
+  hosts: ({ access }) => `allows ${access?.hosts.slice(0, 3).join(' and ')} (corpgrid agent --allow-host)`,
+  mount: ({ access }) => `shares ${access?.mounts.slice(0, 3).join(' and ')} with the tenant ${access?.tenant} (corpgrid agent --share)`,
+  secrets: () => 'is trusted, which secrets need (corpgrid tokens create --trusted)',
   site: ({ constraints }) => `is at the site ${constraints.sites?.slice(0, 3).join(' or ')}`,
   excluded: () => 'is left after constraints.excludeDevices',
   sandbox: ({ sandboxRank }) => `has a ${SANDBOX_GRADES[sandboxRank]} sandbox`,
@@ -55,7 +59,8 @@ function unplaceable(demand: Demand, devices: readonly DeviceRow[], barred: Expl
   for (const device of devices) {
     const { id, state, capabilities } = device;
     if (state === 'revoked' || capabilities === null) continue;
-    const node = idleNodes.get(device) ?? fleetNode({ device: id, capabilities, vitals: IDLE, isBuilder: device.builder });
+    const node =
+      idleNodes.get(device) ?? fleetNode({ device: id, capabilities, vitals: IDLE, trusted: device.trusted, isBuilder: device.builder });
     idleNodes.set(device, node);
     const unmet = standingBlock(node, demand, undefined, 0);
     const reason = unmet ?? barred.get(id);

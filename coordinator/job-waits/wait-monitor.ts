@@ -137,7 +137,7 @@ export class WaitMonitor {
     const row = await this.#args.store.findJob(id);
     if (row?.state !== 'running') return;
     const summary = await this.#args.jobs.summary(id, null);
-    const demand = demandOf(row.spec);
+    const demand = demandOf(row.spec, row.tenant);
     // Devices are barred from a job, or back off from it, only after they have worked on it.
     const isUntouched = summary.counts.pending + summary.counts.blocked === summary.shards;
     job.loaded = {

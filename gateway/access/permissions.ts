@@ -1,5 +1,6 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { Role } from '#contract/api/access.ts';
+import { JOB_MODEL_ROUTES } from '#contract/inference/job-model-routes.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**
@@ -34,17 +35,7 @@ const KEYLESS = new Set([
 const ANY_ROLE = ['GET /api/whoami', 'POST /api/sign-out'];
 
 /** Requests to a model. The usage log records them. */
-const MODEL_CALLS = [
-  'POST /v1/chat/completions',
-  'POST /v1/completions',
-  'POST /v1/responses',
-  'POST /v1/embeddings',
-  'POST /v1/rerank',
-  'POST /v1/messages',
-  'POST /v1/messages/count_tokens',
-  'POST /v1/tokenize',
-  'POST /v1/detokenize',
-];
+const MODEL_CALLS = JOB_MODEL_ROUTES.filter((route) => route.startsWith('POST '));
 
 const SOCKET_READS = ['jobs', 'devices', 'watch', 'unwatch', 'shard', 'why', 'devices:unwatch', 'map', 'map:unwatch'].map(
   (event) => `socket ${event}`,
@@ -92,7 +83,10 @@ export function changesState(action: string): boolean {
 }
 
 /** Returns the error to answer with, or undefined if the role may perform the action. */
-export function denial({ role }: Pick<Principal, 'role'>, action: string): GridError | undefined {
+export function denial({ role, job }: Pick<Principal, 'role' | 'job'>, action: string): GridError | undefined {
+  if (job !== undefined && !JOB_MODEL_ROUTES.includes(action)) {
+    return new GridError('FORBIDDEN', `a job can only list and call models; it may not use ${action}`, { fix: 'use an API key' });
+  }
   if (role === 'admin' || role === 'submitter' || ALLOWED[role]?.has(action) === true) return undefined;
   const may = role === 'inference' ? 'can only call models' : 'can only read its tenant’s jobs, and the state of the grid';
   return new GridError('FORBIDDEN', `a key with the role ${role} ${may}; it may not use ${action}`, {

@@ -7,6 +7,7 @@ import { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
 import { DeviceActivity, DeviceAvailability, GridHistory } from '#contract/api/history.ts';
 import { DeviceSummary, DeviceTrust, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import { SweepOrder } from '#contract/api/sweep-report.ts';
+import { SecretChange, SecretSummary } from '#contract/api/secrets.ts';
 import { PolicyChange } from '#contract/api/tenant-policy.ts';
 import { TrustReport } from '#contract/api/trust-report.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
@@ -33,6 +34,7 @@ import * as log from '../rest/log-routes.ts';
 import * as models from '../rest/model-routes.ts';
 import * as objects from '../rest/object-routes.ts';
 import * as receipts from '../rest/receipt-routes.ts';
+import * as secrets from '../rest/secret-routes.ts';
 import * as signIn from '../rest/sign-in-routes.ts';
 import * as tenants from '../rest/tenant-routes.ts';
 import * as usage from '../rest/usage-routes.ts';
@@ -157,7 +159,10 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/keys/:id/limits': { id: 'getKeyLimits', summary: 'Get the rate limits of a key', admin, params: usage.ById },
     'PUT /api/keys/:id/limits': { id: 'setKeyLimits', summary: 'Replace the rate limits of a key', admin, params: usage.ById, body: usage.Limits },
     'GET /api/tenants': { id: 'listTenants', summary: 'List the weights and quotas of tenants', admin },
-    'PUT /api/tenants/:name': { id: 'setTenantPolicy', summary: 'Change the weight or quotas of a tenant', admin, params: tenants.ByName, body: PolicyChange },
+    'PUT /api/tenants/:name': { id: 'setTenantPolicy', summary: 'Change the weight, quotas or allowed hosts of a tenant', admin, params: tenants.ByName, body: PolicyChange },
+    'GET /api/secrets': { id: 'listSecrets', summary: 'List the names of secrets; an admin gets those of all tenants', query: secrets.OfTenant, response: SecretSummary.array() },
+    'PUT /api/secrets/:name': { id: 'setSecret', summary: 'Create or replace a secret', params: secrets.ByName, body: SecretChange, response: SecretSummary },
+    'DELETE /api/secrets/:name': { id: 'deleteSecret', summary: 'Delete a secret', params: secrets.ByName, query: secrets.OfTenant },
     'GET /api/events': { id: 'listAuditEvents', summary: 'Read the audit log, newest first', query: events.Query },
     'GET /api/sign-in': { id: 'getSignInMethods', summary: 'Get the sign-in methods of the web UI' },
     'POST /api/sign-in/links': { id: 'createSignInLink', summary: 'Create a single-use sign-in code', admin, status: 201 },

@@ -49,7 +49,7 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, rando
   app.post('/api/jobs', async (request, reply) => {
     const by = await authenticate(tenants, bearerOf(request));
     const submission = parse(Submission, request.body, 'BAD_SPEC');
-    const summary = await jobs.submit(submission, { tenant: by.tenant, name: by.name, role: by.role });
+    const summary = await jobs.submit(submission, by);
     return reply.code(201).send(summary);
   });
 
@@ -78,9 +78,9 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, rando
   }
 
   app.post('/api/jobs/:id/retry', async (request, reply) => {
-    const { tenant, name, role } = await authenticate(tenants, bearerOf(request));
+    const by = await authenticate(tenants, bearerOf(request));
     const { id = randomId(), failed } = parse(Again, request.body ?? {});
-    return reply.code(201).send(await jobs.retry(parse(ById, request.params).id, id, { tenant, name, role }, failed));
+    return reply.code(201).send(await jobs.retry(parse(ById, request.params).id, id, by, failed));
   });
 
   app.get('/api/jobs/:id/outputs', async (request) => {

@@ -9,7 +9,7 @@ import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts
 
 export const ByName = z.object({ name: TenantName });
 
-/** Quotas and weights of tenants: administrators only. */
+/** Quotas, weights and allowed hosts of tenants: administrators only. */
 export function tenantRoutes(app: FastifyInstance, { tenants, services, placement, host }: GatewayArgs): void {
   app.get('/api/tenants', async (request): Promise<TenantSummary[]> => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
@@ -21,10 +21,12 @@ export function tenantRoutes(app: FastifyInstance, { tenants, services, placemen
     const { name } = parse(ByName, request.params);
     const change = parse(PolicyChange, request.body ?? {});
     const before = (await services.store.tenantPolicies()).get(name) ?? DEFAULT_POLICY;
+    const { allowHosts = before.allowHosts ?? [] } = change;
     const policy = {
       weight: change.weight ?? before.weight,
       maxRunning: change.maxRunning === undefined ? before.maxRunning : change.maxRunning,
       maxGpus: change.maxGpus === undefined ? before.maxGpus : change.maxGpus,
+      ...(allowHosts.length > 0 && { allowHosts: [...new Set(allowHosts)] }),
     };
     await services.store.setTenantPolicy(name, policy, host.clock.wall());
     placement.policiesChanged();

@@ -140,9 +140,7 @@ export function openJobSocket(
       await socket.leave(`map:${mapAudience}`);
       return true;
     });
-    on('submit', (payload) =>
-      jobs.submit(parse(Submission, payload, 'BAD_SPEC'), { tenant: principal.tenant, name: principal.name, role: principal.role }),
-    );
+    on('submit', (payload) => jobs.submit(parse(Submission, payload, 'BAD_SPEC'), principal));
     on('watch', async (payload) => {
       const { job } = parse(Watch, payload);
       // Once to authorise the principal, and again after joining the socket.io room so that no change is missed in between.

@@ -68,6 +68,11 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       flag: '--keep-answers',
     },
     CORPGRID_AUDIT_SHARE: { meaning: 'The share of completions that are [audited](../inference.md#audits), from 0 to 1', default: '0.05' },
+    CORPGRID_SECRETS_KEY: {
+      meaning:
+        'Comma-separated keys that [encrypt secrets](../job-access.md#the-key), the same on every coordinator. The first one encrypts',
+      default: '`keys/secrets.key` in the data folder',
+    },
     HF_TOKEN: { meaning: 'The access token for gated and private repositories. It is sent only to the origin of `HF_ENDPOINT`' },
     HF_ENDPOINT: { meaning: 'The model hub for `hf:` sources', default: 'https://huggingface.co' },
   },

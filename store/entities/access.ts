@@ -12,6 +12,8 @@ export const Tenant = defineEntity({
     /** The maximum of concurrent attempts, and below it of GPUs; null for no limit. */
     maxRunning: p.integer().nullable(),
     maxGpus: p.integer().nullable(),
+    /** The patterns of hosts that its jobs may ask for; null for none. */
+    allowHosts: p.json<string[]>().nullable(),
   },
 });
 
@@ -87,5 +89,18 @@ export const SignInCode = defineEntity({
     name: p.text(),
     role: p.text(),
     expiresAt: p.bigint('number'),
+  },
+});
+
+/** A value that a tenant's jobs can ask for by name, encrypted with a key that is not in the database. */
+export const Secret = defineEntity({
+  name: 'Secret',
+  tableName: 'secrets',
+  properties: {
+    tenant: p.text().primary(),
+    name: p.text().primary(),
+    ciphertext: p.text(),
+    updatedAt: p.bigint('number'),
+    updatedBy: p.text(),
   },
 });

@@ -66,6 +66,8 @@ export const Job = defineEntity({
     partition: p.smallint(),
     tenant: p.text(),
     submittedBy: p.text(),
+    /** The id of the API key, for a job that calls models on its behalf. */
+    submittedKey: p.text().nullable(),
     spec: p.json<JobSpec>().columnType('json'),
     /** Copied from the spec for claims. */
     priority: p.smallint(),

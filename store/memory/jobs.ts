@@ -275,7 +275,7 @@ export function bySubmission(a: Submitted, b: Submitted): number {
   return a.row.submittedAt - b.row.submittedAt || (a.row.id < b.row.id ? -1 : 1);
 }
 
-function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, spec, at, inherited }: NewJob): MemoryJob {
+function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, submittedKey, spec, at, inherited }: NewJob): MemoryJob {
   const shards = Array.from({ length: shardCount(spec) }, (_, index): ShardUnderChange => {
     const state = index < mapShardCount(spec) ? 'pending' : 'blocked';
     return { id: (tables.shardIds += 1), job: id, index, state, wanted: quorumOf(spec), failures: 0, output: null, coreOnly: false };
@@ -290,6 +290,7 @@ function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, spec
     partition: partitionOf(id),
     tenant,
     submittedBy,
+    ...(submittedKey !== undefined && { submittedKey }),
     spec: structuredClone(spec),
     state: 'queued',
     reason: null,

@@ -27,6 +27,7 @@ import { retentionMethods } from './retention.ts';
 import { servingMethods } from './serving.ts';
 import { reputationMethods } from './reputations.ts';
 import { emptyTables, type Tables } from './tables.ts';
+import { secretMethods } from './secrets.ts';
 import { tenantMethods } from './tenants.ts';
 import { Connection, ConnectionLost, Engine, type Pace } from './transaction.ts';
 import { trustQueries } from './trust-queries.ts';
@@ -105,6 +106,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...trustQueries(connection, tables),
         ...answerMethods(connection, tables),
         ...tenantMethods(connection, tables),
+        ...secretMethods(connection, tables),
         claim: (request) => claim(connection, tables, request),
         commit: (changes) => commit(connection, tables, changes),
       };

@@ -31,6 +31,7 @@ import type {
 } from '../rows.ts';
 import type { UsageRow } from '../usage.ts';
 import type { ModelSettingsRow, StoredModelRow } from '../stored-models.ts';
+import type { SecretRow } from '../secrets.ts';
 import type { TenantPolicy } from '../tenant-policy.ts';
 import type { Transaction } from './transaction.ts';
 
@@ -127,6 +128,7 @@ export interface Tables {
   readonly usage: Map<string, UsageRow>;
   readonly answers: Map<string, AnswerRow>;
   readonly keyLimits: Map<string, KeyLimits>;
+  readonly tenantSecrets: Map<string, SecretRow>;
   readonly tenantPolicies: Map<string, TenantPolicy>;
   /** Null: deleted. */
   readonly files: Map<string, FileRow | null>;
@@ -178,6 +180,7 @@ export function emptyTables(): Tables {
     usage: new Map(),
     answers: new Map(),
     keyLimits: new Map(),
+    tenantSecrets: new Map(),
     tenantPolicies: new Map(),
     files: new Map(),
     batches: new Map(),

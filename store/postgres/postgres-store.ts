@@ -47,6 +47,7 @@ import { auditsOf, pardon, reputations } from './reputations.ts';
 import { tallyJobs } from './tally-jobs.ts';
 import type { Database } from './transaction.ts';
 import { trustQueries } from './trust-queries.ts';
+import { secretMethods } from './secrets.ts';
 import { tenantMethods } from './tenant-policies.ts';
 import { unblockMerge } from './unblock-merge.ts';
 import { modelsFirstSeen, recordUsage, usageSums } from './usage.ts';
@@ -138,6 +139,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     usageSums: (query) => usageSums(db, query),
     ...servingMethods(orm),
     ...tenantMethods(db),
+    ...secretMethods(db),
     storeModel: (model) => storeModel(db, model),
     listStoredModels: () => listStoredModels(orm),
     updateStoredModel: (model, change) => updateStoredModel(orm, model, change),

@@ -11,13 +11,14 @@ import type { AttemptRow, Decided, DeviceRow, JobRow, ShardRow } from '../rows.t
  * values that a number cannot hold).
  */
 
-export const JOB_COLUMNS = sql`j.id, j.partition, j.tenant, j.submitted_by, j.spec, j.state, j.reason, j.submitted_at, j.finished_at, j.warning`;
+export const JOB_COLUMNS = sql`j.id, j.partition, j.tenant, j.submitted_by, j.submitted_key, j.spec, j.state, j.reason, j.submitted_at, j.finished_at, j.warning`;
 
 export interface JobRecord {
   id: string;
   partition: number;
   tenant: string;
   submitted_by: string;
+  submitted_key: string | null;
   spec: JobSpec;
   state: JobState;
   reason: string | null;
@@ -32,6 +33,7 @@ export function jobRow(r: JobRecord): JobRow {
     partition: r.partition,
     tenant: r.tenant,
     submittedBy: r.submitted_by,
+    ...(r.submitted_key !== null && { submittedKey: r.submitted_key }),
     spec: r.spec,
     state: r.state,
     reason: r.reason,

@@ -66,6 +66,27 @@ export function storeRecordsContract(open: OpenStore): void {
       expect((await store.tenantPolicies()).get('physics')).toEqual(none);
     });
 
+    it('keeps the allowed hosts of a tenant', async () => {
+      const { store } = await Scene.open(open);
+      const policy = { weight: 1, maxRunning: null, maxGpus: null, allowHosts: ['*.example.com:443', 'db.test:5432'] };
+      await store.setTenantPolicy('art', policy, 1);
+      expect((await store.tenantPolicies()).get('art')).toEqual(policy);
+    });
+
+    it('keeps secrets by tenant, and does not undo a change by encrypting the earlier value again', async () => {
+      const { store } = await Scene.open(open);
+      const secret = { tenant: 'physics', name: 'TOKEN', ciphertext: 'first', updatedAt: 2 ** 40, updatedBy: 'ann' };
+      const [other, changed] = [
+        { ...secret, tenant: 'art' },
+        { ...secret, ciphertext: 'second' },
+      ];
+      for (const row of [secret, other, changed]) await store.saveSecret(row);
+      for (const row of [secret, other]) await store.reencryptSecret(row, 'again');
+      expect(await store.listSecrets(null)).toEqual([{ ...other, ciphertext: 'again' }, changed]);
+      expect([await store.deleteSecret('art', 'TOKEN'), await store.deleteSecret('art', 'TOKEN')]).toEqual([true, false]);
+      expect([await store.listSecrets('art'), await store.listSecrets('physics')]).toEqual([[], [changed]]);
+    });
+
     it('keeps files until they are deleted', async () => {
       const { store } = await Scene.open(open);
       const file = {

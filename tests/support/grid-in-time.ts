@@ -23,6 +23,7 @@ import { expectBalance } from './actors.ts';
 import { type HastyHost, hastyHost } from './hasty-host.ts';
 import { logRecord } from './log-record.ts';
 import { memoryObjects } from './memory-objects.ts';
+import { testVault } from './test-vault.ts';
 
 const ASK = { timeoutMs: 10_000 };
 
@@ -52,7 +53,7 @@ export async function startGridInTime(): Promise<GridInTime> {
   const log: Log = { ...record, child: () => log };
   const ledger = createLedger<Change, Outcome>({ host, commit: (batch) => store.commit(batch), maxBatch: 500, maxDelayMs: 10 });
   const presence = createInProcessPresence(host);
-  const services: Services = {
+  const services: Services = { secrets: testVault(store),
     store, ledger, presence, log, objects: memoryObjects(), key: generateKeyPair(), retrying: (work) => work(), epochs: new Map(),
   }; // prettier-ignore
   const crashes: CrashReport[] = [];

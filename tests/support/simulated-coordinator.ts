@@ -30,6 +30,7 @@ import type { Pace } from '#store/memory/transaction.ts';
 
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { simulatedPresence, type SimulatedPresence } from './simulated-presence.ts';
+import { testVault } from './test-vault.ts';
 
 const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => silent };
 
@@ -109,7 +110,17 @@ export class SimulatedCoordinator {
     });
     const { cluster } = joined;
     this.cluster = cluster;
-    const services: Services = { store, ledger, objects, presence, key, log: silent, retrying, epochs: cluster.epochs };
+    const services: Services = {
+      secrets: testVault(store),
+      store,
+      ledger,
+      objects,
+      presence,
+      key,
+      log: silent,
+      retrying,
+      epochs: cluster.epochs,
+    };
     const refs: GridRefs = spawnGrid(system, {
       services,
       audience: { job: () => {}, jobChanged: () => {}, jobsGone: () => {}, device: () => {} },

@@ -21,6 +21,7 @@ import { memoryStoreWithCluster, takePartitions } from '#tests/support/take-part
 import type { Stage } from './actors.ts';
 import { memoryObjects } from './memory-objects.ts';
 import { type OwnCapabilities, SimulatedDevice, type Answer } from './simulated-device.ts';
+import { testVault } from './test-vault.ts';
 
 /** The module is never run here, but submission validates it. */
 const MODULE = path.resolve(import.meta.dirname, '../../examples/word-count/word-count.wasm');
@@ -70,6 +71,7 @@ export async function simulatedGrid(
   });
   const over = new AbortController();
   const services: Services = {
+    secrets: testVault(store),
     store,
     ledger,
     objects,

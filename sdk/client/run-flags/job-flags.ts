@@ -27,6 +27,10 @@ export interface JobFlags {
   readonly maxOutput?: string;
   readonly maxParallel?: string;
   readonly retries?: string;
+  readonly allowHost?: readonly string[];
+  readonly gridModels?: boolean;
+  readonly mount?: readonly string[];
+  readonly secret?: readonly string[];
   readonly failFast?: boolean;
   readonly cache?: boolean;
   readonly checkpoint?: string;

@@ -30,6 +30,9 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['environment.image', '--image'],
   ['environment.lock', '--lock'],
   ['okExitCodes', '--ok-exit'],
+  ['network.allow', '--allow-host'],
+  ['mounts', '--mount'],
+  ['secrets', '--secret'],
   ['resources.cores', '--cpus'],
   ['resources.gpu', '--gpus'],
   ['limits.memoryMiB', '--memory'],
@@ -87,6 +90,9 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     env: given(options.env, envOf),
     environment: environmentOf(options),
     okExitCodes: options.okExit?.split(',').map((code) => parseWhole(code.trim(), '--ok-exit', 0, 255)),
+    network: pruned({ allow: given(options.allowHost, itemsOf), grid: options.gridModels === true ? true : undefined }),
+    mounts: given(options.mount, itemsOf),
+    secrets: given(options.secret, itemsOf),
     limits: pruned({
       memoryMiB: given(options.memory, (text) => parseMiB(text, '--memory', 1024 * 1024)),
       timeoutSeconds: given(options.time, (text) => parseSeconds(text, '--time', 14)),
@@ -117,6 +123,11 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
 
 function given<T, R>(value: T | undefined, parse: (value: T) => R): R | undefined {
   return value === undefined ? undefined : parse(value);
+}
+
+/** The values of a repeatable flag, each of which may be a list with commas. */
+function itemsOf(values: readonly string[]): string[] {
+  return [...new Set(values.flatMap((value) => value.split(',')).map((item) => item.trim()))];
 }
 
 /** The object without its undefined members, or undefined if none is left. */

@@ -2,7 +2,7 @@ import { createHash, randomUUID } from 'node:crypto';
 
 import * as the from './resources.ts';
 import { CHAT, COMPLETION, MESSAGE, RESPONSE, submission } from './samples.ts';
-import { MODEL, type Role, type Scene } from './scene.ts';
+import { MODEL, type Role, type Scene, TENANT } from './scene.ts';
 
 /**
  * Who may use each HTTP route and socket.io event. The tests fail for one that has no row, send each row's request in every role, and
@@ -16,6 +16,8 @@ export const ACCESS = {
   anyKey: NO_KEY,
   admin: { ...NO_KEY, outsider: 403, colleague: 403, owner: 403 },
   tenantOrAdmin: { ...NO_KEY, outsider: 404 },
+  /** The request names the owner's tenant. */
+  namedTenant: { ...NO_KEY, outsider: 403 },
   tenantOnly: { ...NO_KEY, outsider: 404, admin: 404 },
   keyOnly: { ...NO_KEY, outsider: 404, admin: 404, colleague: 404 },
   /** The request names the owner's objects. */
@@ -163,7 +165,10 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/tokens': { access: 'admin' },
   'POST /api/tokens/:id/revoke': { access: 'admin', of: the.token },
   'GET /api/tenants': { access: 'admin' },
-  'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1 } },
+  'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1, allowHosts: ['api.test'] } },
+  'GET /api/secrets': { access: 'namedTenant', query: { tenant: TENANT } },
+  'PUT /api/secrets/:name': { access: 'namedTenant', of: () => 'TOKEN', body: { value: 'secret value', tenant: TENANT } },
+  'DELETE /api/secrets/:name': { access: 'namedTenant', of: the.secret, query: { tenant: TENANT } },
   'GET /api/usage': { access: 'anyKey', query: { from: '0', to: '9000000000000' } },
   'GET /api/receipts/:id': { access: 'tenantOrAdmin', of: the.receipt },
   'GET /api/actors': { access: 'admin' },

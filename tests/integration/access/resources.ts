@@ -39,6 +39,11 @@ export const unbuiltEnvironment: Resource = async ({ owner }) => {
   }
 };
 
+export const secret: Resource = async ({ owner }) => {
+  await owner.put('/api/secrets/TOKEN', { value: 'secret value' });
+  return 'TOKEN';
+};
+
 export function fileForm(name = 'input.jsonl'): FormData {
   const form = new FormData();
   form.set('purpose', 'batch');

@@ -57,3 +57,21 @@ it('discards the checkpoint state of an expired attempt once its shard is accept
     expect(await books()).toEqual({ attempts: [], checkpointBooks: 1 });
   });
 });
+
+it('replaces an attempt with effects only when its session has ended, not when its socket is lost', async () => {
+  await withSystem(async (stage) => {
+    const states: string[] = [];
+    const submitOwed = async (changes: readonly { state: string }[]) => {
+      states.push(...changes.map(({ state }) => state));
+      return [];
+    };
+    const job = { id: 'job', partition: 0, spec: { limits: { timeoutSeconds: 1 }, secrets: ['TOKEN'] } };
+    const args = { services: { ledger: { submitOwed } }, job, epoch: 1, owner: {} } as unknown as ShardArgs;
+    const shards = stage.system.spawn({ id: 'shards', actor: shardActor, restart: 'temporary', args });
+    const attempt = { index: 0, fence: { epoch: 1, seq: 1 } };
+    shards.adopted({ ...attempt, device: session(stage).device });
+    for (const event of ['suspect', 'expired'] as const) shards.attempt({ ...attempt, job: 'job', event, reason: '' });
+    await stage.host.settle();
+    expect(states).toEqual(['expired']);
+  });
+});

@@ -14,6 +14,14 @@ describe('the flags of `corpgrid run`', () => {
     });
   });
 
+  it('write the hosts, models, folders and secrets that a job asks for', () => {
+    const flags = { allowHost: ['a.test,B.test:80'], gridModels: true, mount: ['sets'], secret: ['A', 'B'] };
+    const { written, job } = jobOfFlags(['true'], flags);
+    expect(written).toMatchObject({ network: { allow: ['a.test', 'B.test:80'], grid: true }, mounts: ['sets'], secrets: ['A', 'B'] });
+    expect(job.network?.allow).toEqual(['a.test:443', 'b.test:80']);
+    expect(() => jobOfFlags(['true'], { allowHost: ['https://a.test'] })).toThrow(expect.objectContaining({ path: '--allow-host' }));
+  });
+
   it('each set their field of a job file', () => {
     const options: RunOptions = {
       name: 'all',

@@ -67,7 +67,7 @@ describe('a job file', () => {
     });
   });
 
-  it.each(['word-count', 'render', 'thumbnails', 'sweep'])('is what the example %s has', (name) => {
+  it.each(['word-count', 'render', 'thumbnails', 'sweep', 'labels'])('is what the example %s has', (name) => {
     const text = readFileSync(new URL(`../../../../examples/${name}/job.yaml`, import.meta.url), 'utf8');
     expect(JobFile.safeParse(parse(text))).toMatchObject({ success: true });
   });

@@ -1,0 +1,100 @@
+import type { SecretSummary } from '#contract/api/secrets.ts';
+import { GridError } from '#runtime/errors.ts';
+import { decrypt, encrypt } from '#runtime/identity/encryption.ts';
+import type { SecretMethods, SecretRow } from '#store/secrets.ts';
+
+export const MAX_TENANT_SECRETS = 256;
+
+export const WRONG_KEY_FIX =
+  'give every coordinator the same CORPGRID_SECRETS_KEY or the same keys/secrets.key; if the key is lost, set the secrets again';
+
+export interface SecretKeys {
+  /** The first one encrypts, and each may decrypt. */
+  list(): readonly Uint8Array[];
+  /** Makes the first key. @throws GridError */
+  create(): Promise<Uint8Array>;
+}
+
+/** Encrypts and decrypts the secrets in the store. A ciphertext is bound to its tenant and name, so it cannot be moved to another row. */
+export class SecretVault {
+  readonly #store: SecretMethods;
+  readonly #keys: SecretKeys;
+
+  constructor(store: SecretMethods, keys: SecretKeys) {
+    this.#store = store;
+    this.#keys = keys;
+  }
+
+  /** @throws GridError CONFLICT if the tenant has too many secrets */
+  async set(secret: Omit<SecretRow, 'ciphertext'>, value: string): Promise<SecretSummary> {
+    const others = (await this.#store.listSecrets(secret.tenant)).filter(({ name }) => name !== secret.name);
+    if (others.length >= MAX_TENANT_SECRETS) {
+      throw new GridError('CONFLICT', `a tenant has at most ${MAX_TENANT_SECRETS} secrets`, {
+        fix: 'delete one with `corpgrid secrets delete`',
+      });
+    }
+    const key = this.#keys.list()[0] ?? (await this.#keys.create());
+    await this.#store.saveSecret({ ...secret, ciphertext: ciphertextOf(secret, value, key) });
+    return { ...secret, readable: true };
+  }
+
+  async list(tenant: string | null): Promise<SecretSummary[]> {
+    const keys = this.#keys.list();
+    return (await this.#store.listSecrets(tenant)).map((row) => {
+      const { ciphertext: _ciphertext, ...summary } = row;
+      return { ...summary, readable: valueOf(row, keys) !== null };
+    });
+  }
+
+  /** @throws GridError NOT_FOUND if one of them does not exist; CONFLICT if it cannot be decrypted */
+  async read(tenant: string, names: readonly string[]): Promise<[name: string, value: string][]> {
+    const [rows, keys] = [await this.#store.listSecrets(tenant), this.#keys.list()];
+    return names.map((name, n) => {
+      const path = `secrets[${n}]`;
+      const row = rows.find((each) => each.name === name);
+      if (row === undefined) {
+        throw new GridError('NOT_FOUND', `the tenant ${tenant} has no secret ${name}`, {
+          path,
+          fix: `set it with \`corpgrid secrets set ${name}\``,
+        });
+      }
+      const value = valueOf(row, keys);
+      if (value !== null) return [name, value];
+      throw new GridError('CONFLICT', `the secret ${name} was encrypted with a key that this coordinator does not have`, {
+        path,
+        fix: WRONG_KEY_FIX,
+      });
+    });
+  }
+
+  /** Encrypts with the first key what only a later key decrypts. Returns the number of those secrets, and of those that no key decrypts. */
+  async rotate(): Promise<{ readonly reencrypted: number; readonly unreadable: number }> {
+    const keys = this.#keys.list();
+    const [first] = keys;
+    const counts = { reencrypted: 0, unreadable: 0 };
+    for (const row of await this.#store.listSecrets(null)) {
+      const value = valueOf(row, keys);
+      if (value === null || first === undefined) counts.unreadable += 1;
+      else if (valueOf(row, [first]) === null) {
+        await this.#store.reencryptSecret(row, ciphertextOf(row, value, first));
+        counts.reencrypted += 1;
+      }
+    }
+    return counts;
+  }
+}
+
+type Named = Pick<SecretRow, 'tenant' | 'name'>;
+
+function contextOf({ tenant, name }: Named): string {
+  return JSON.stringify([tenant, name]);
+}
+
+function ciphertextOf(secret: Named, value: string, key: Uint8Array): string {
+  return encrypt(key, value, contextOf(secret)).toString('base64');
+}
+
+function valueOf(row: SecretRow, keys: readonly Uint8Array[]): string | null {
+  const bytes = Buffer.from(row.ciphertext, 'base64');
+  return keys.reduce<string | null>((value, key) => value ?? decrypt(key, bytes, contextOf(row)), null);
+}

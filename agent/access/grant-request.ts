@@ -1,0 +1,48 @@
+import type { ProcessRequest } from '#agent/drivers/driver.ts';
+import type { AddressScope } from '#agent/network/address-scope.ts';
+import { OWN_ADDRESS, proxyVariables } from '#agent/network/proxy.ts';
+import type { Refusal } from '#agent/network/route.ts';
+import type { AccessOrder, Credentials } from '#contract/agent/access-order.ts';
+import { covers, namesHost } from '#contract/jobs/host-pattern.ts';
+import { proxySettings } from '#runtime/net/proxy.ts';
+
+import { MODEL_VARIABLES, serveGridModels } from './grid-models.ts';
+
+/** What one attempt may reach. */
+export interface Grant extends Pick<AccessOrder, 'hosts' | 'namedHosts'>, Credentials {
+  /** What the machine's owner allows. It covers `hosts`. */
+  readonly ownerHosts: readonly string[];
+  readonly gridUrl: () => string;
+}
+
+/** A wildcard reaches only the internet, because a tenant may control what such a name resolves to. */
+export function scopeFor(
+  { hosts, namedHosts, ownerHosts }: Pick<Grant, 'hosts' | 'namedHosts' | 'ownerHosts'>,
+  target: string,
+): AddressScope | null {
+  if (!hosts.some((pattern) => covers(pattern, target))) return null;
+  if (!namesHost(namedHosts, target)) return 'public';
+  return namesHost(ownerHosts, target) ? 'local' : 'private';
+}
+
+function explain(refusal: Refusal): string {
+  const refused = `the connection to ${refusal.target} was refused`;
+  if (refusal.kind === 'host') return `${refused}: ask for it with --allow-host ${refusal.target}, or in network.allow`;
+  return refusal.scope === 'private'
+    ? `${refused}, as it has a private address: an admin must name it without a wildcard in \`corpgrid tenants set --allow-host\``
+    : `${refused}, as it has an address of this machine or its link: both \`corpgrid tenants set --allow-host\` and \`corpgrid agent --allow-host\` must name it without a wildcard`;
+}
+
+/** Adds the network and the secrets. The job's own variables override those of the network. */
+export function withGrant(request: ProcessRequest, grant: Grant): ProcessRequest {
+  const { hosts, secrets, modelKey, gridUrl } = grant;
+  const hasNetwork = hosts.length > 0 || modelKey !== undefined;
+  const handlers = new Map(modelKey === undefined ? [] : [[OWN_ADDRESS, serveGridModels(gridUrl, modelKey)]]);
+  const variables = { ...(hasNetwork && proxyVariables(hosts)), ...(modelKey !== undefined && MODEL_VARIABLES) };
+  return {
+    ...request,
+    env: { ...variables, ...request.env, ...Object.fromEntries(secrets) },
+    secrets: secrets.map(([, value]) => value),
+    network: hasNetwork ? { scopeFor: (target) => scopeFor(grant, target), upstream: proxySettings(), explain, handlers } : undefined,
+  };
+}

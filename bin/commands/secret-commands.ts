@@ -1,0 +1,84 @@
+import type { Command } from 'commander';
+
+import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
+import { MAX_SECRET_BYTES, type SecretSummary } from '#contract/api/secrets.ts';
+import { SecretName } from '#contract/jobs/job-access.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { withGrid } from './job-commands.ts';
+import { clientOf, type GridOptions } from './settings.ts';
+
+type Options = GridOptions & { readonly tenant?: string };
+
+export function secretCommands(program: Command): void {
+  const secrets = program.command('secrets').description('manage the secrets that jobs get as environment variables');
+  const ofTenant = (command: Command): Command =>
+    withGrid(command.option('--tenant <name>', 'another tenant than that of the key, for admins'));
+
+  ofTenant(secrets.command('list', { isDefault: true }).description('list the names of secrets; their values cannot be read back')).action(
+    async (options: Options) => {
+      const list = (await clientOf(options).get(`/api/secrets${queryOf(options)}`)) as SecretSummary[];
+      if (options.json) return sayJson(list);
+      if (list.length === 0) return say('no secrets: add one with `corpgrid secrets set NAME`');
+      sayTable(
+        ['NAME', 'TENANT', 'UPDATED', 'BY', 'STATE'],
+        list.map((s) => [
+          s.name,
+          s.tenant,
+          new Date(s.updatedAt).toISOString(),
+          s.updatedBy,
+          s.readable ? 'ok' : 'encrypted with an unknown key',
+        ]),
+      );
+    },
+  );
+
+  ofTenant(
+    secrets.command('set').argument('<name>').description('create or replace a secret; the value comes from a prompt or standard input'),
+  ).action(async (name: string, options: Options) => {
+    const [client, route] = [clientOf(options), routeOf(name)];
+    const secret = (await client.put(route, { value: await readValue(name), tenant: options.tenant })) as SecretSummary;
+    if (options.json) sayJson(secret);
+    else say(`stored ${name} for the tenant ${secret.tenant}; a job gets it with --secret ${name}`);
+  });
+
+  ofTenant(secrets.command('delete').argument('<name>').description('delete a secret; jobs that still need it fail')).action(
+    async (name: string, options: Options) => {
+      const deleted = (await clientOf(options).remove(routeOf(name) + queryOf(options))) as Pick<SecretSummary, 'tenant' | 'name'>;
+      if (options.json) sayJson(deleted);
+      else say(`deleted ${name} of the tenant ${deleted.tenant}`);
+    },
+  );
+}
+
+function queryOf({ tenant }: Options): string {
+  return tenant === undefined ? '' : `?tenant=${encodeURIComponent(tenant)}`;
+}
+
+/** The name is checked here and not quoted: in `NAME=VALUE` it would carry the value into URLs and the audit log. */
+function routeOf(name: string): string {
+  const { error } = SecretName.safeParse(name);
+  if (error === undefined) return `/api/secrets/${name}`;
+  throw new GridError('BAD_REQUEST', error.issues[0]?.message ?? 'the name is invalid', {
+    path: 'name',
+    fix: 'give only the name, such as API_TOKEN; the value comes from a prompt or standard input',
+  });
+}
+
+/** All of a pipe, without the line break that `echo` adds. */
+async function readValue(name: string): Promise<string> {
+  if (process.stdin.isTTY) return readHiddenLine(`Value of ${name}: `);
+  let bytes = Buffer.alloc(0);
+  for await (const chunk of process.stdin as AsyncIterable<Buffer>) {
+    bytes = Buffer.concat([bytes, chunk]);
+    if (bytes.length > MAX_SECRET_BYTES + '\r\n'.length) {
+      throw new GridError('TOO_LARGE', `a secret has at most ${MAX_SECRET_BYTES} bytes`, {
+        fix: 'store a key that decrypts the larger file',
+      });
+    }
+  }
+  const text = bytes.toString();
+  if (bytes.equals(Buffer.from(text))) return text.replace(/\r?\n$/, '');
+  throw new GridError('BAD_REQUEST', 'the value is not UTF-8 text', { fix: 'encode binary data in base64' });
+}

@@ -1,0 +1,19 @@
+export interface SecretRow {
+  readonly tenant: string;
+  readonly name: string;
+  /** In base64. The key is never in the database. */
+  readonly ciphertext: string;
+  readonly updatedAt: number;
+  readonly updatedBy: string;
+}
+
+/** The encrypted secrets of tenants. */
+export interface SecretMethods {
+  /** Replaces a secret of the same tenant and name. */
+  saveSecret(secret: SecretRow): Promise<void>;
+  /** By tenant and name. Null: of all tenants. */
+  listSecrets(tenant: string | null): Promise<readonly SecretRow[]>;
+  deleteSecret(tenant: string, name: string): Promise<boolean>;
+  /** Replaces the ciphertext, unless the secret has been changed or deleted since it was read. */
+  reencryptSecret(read: SecretRow, ciphertext: string): Promise<void>;
+}
