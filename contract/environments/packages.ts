@@ -52,7 +52,12 @@ const NpmRange = z
   );
 
 const Dependencies = z.record(NpmName, NpmRange).optional();
-const JsonObject = z.record(z.string(), z.json());
+const Json = z.json();
+/** zod cannot compile a recursive schema, and this one is part of the agent link. */
+const JsonObject = z.record(
+  z.string(),
+  z.unknown().refine((value) => Json.safeParse(value).success, 'expected a JSON value'),
+);
 
 /** The fields of a package.json that decide what is installed. */
 export const NpmManifest = z.strictObject({
