@@ -24,16 +24,19 @@ const IS_SOURCE = /\.[jt]s$/;
 /** Static and dynamic imports, except those of types. */
 const IMPORT = /^(?:import|export) (?!type )(?:[^'";]*? from )?['"]([^'"]+)['"]|\bimport\(['"]([^'"]+)['"]\)/gm;
 const RUNS_OR_LICENSES = /\.(?:[cm]?js|json|wasm)$|^licen[cs]e/i;
-const DEVELOPMENT_FOLDER = /^(?:\..*|node_modules|tests?|benchmarks?|examples?|docs?)$/;
+/** Only at the top of a package. Further down, a folder of such a name may hold its code, as yaml's `dist/doc` does. */
+const DEVELOPMENT_FOLDER = /^(?:tests?|benchmarks?|examples?|docs?)$/;
 
 const inPackage = (file: string, folder = ROOT): string => path.relative(folder, file).replaceAll(path.sep, '/');
 
-async function filesBelow(folder: string, skips: (name: string) => boolean): Promise<string[]> {
+/** Leaves out hidden folders and installed packages, and the direct subfolders that match `skipped`. */
+async function filesBelow(folder: string, skipped?: RegExp): Promise<string[]> {
+  const skips = (name: string): boolean => name === 'node_modules' || name.startsWith('.') || skipped?.test(name) === true;
   const files: string[] = [];
   for (const entry of await readdir(folder, { withFileTypes: true })) {
     const file = path.join(folder, entry.name);
     if (entry.isFile()) files.push(file);
-    else if (entry.isDirectory() && !skips(entry.name)) files.push(...(await filesBelow(file, skips)));
+    else if (entry.isDirectory() && !skips(entry.name)) files.push(...(await filesBelow(file)));
   }
   return files;
 }
@@ -47,7 +50,7 @@ export async function readCompiled(file: string): Promise<Buffer> {
 
 /** The machine's CLI, all of agent/, what those import, and the npm packages that they need. */
 export async function agentPackageContents(warn: (message: string) => void): Promise<PackageContents> {
-  const agent = await filesBelow(path.join(ROOT, 'agent'), (name) => name === 'node_modules' || name.startsWith('.'));
+  const agent = await filesBelow(path.join(ROOT, 'agent'));
   const own = new Set([path.join(ROOT, 'package.json'), path.join(ROOT, ENTRY), ...agent.filter((file) => !file.endsWith('.d.ts'))]);
   // No import names koffi, which is loaded on first use.
   const packages = new Set(['koffi']);
@@ -63,7 +66,7 @@ export async function agentPackageContents(warn: (message: string) => void): Pro
   }
   const needed = [...packages].filter((name) => !ENGINE_PACKAGES.has(name)).sort();
   for (const [target, folder] of await placePackages(needed)) {
-    for (const file of await filesBelow(folder, (name) => DEVELOPMENT_FOLDER.test(name))) {
+    for (const file of await filesBelow(folder, DEVELOPMENT_FOLDER)) {
       if (RUNS_OR_LICENSES.test(path.basename(file))) files.set(`${target}/${inPackage(file, folder)}`, await readFile(file));
     }
   }
