@@ -55,7 +55,10 @@ it('runs a script on each file, delivers the good shards of a failed job with re
     stdout: expect.stringContaining('2 of 2 receipts'),
   });
   await writeFile(path.join(results, 'top/a'), '9pear\n');
-  expect(await corpgrid('verify', 'results')).toMatchObject({ code: 1, stdout: expect.stringContaining('top/a is not the output') });
+  expect(await corpgrid('verify', 'results')).toMatchObject({
+    code: 1,
+    stdout: expect.stringContaining('top/a is not the accepted output'),
+  });
 
   const retried = JSON.parse((await corpgrid('retry', 'top', '--failed', '--json', '--out', 'again')).stdout) as unknown;
   expect(retried).toMatchObject({ state: 'failed', votes: 0, inherited: { shards: 2 }, results: { files: 2, receipts: 2 } });

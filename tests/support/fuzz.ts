@@ -134,6 +134,8 @@ function candidates(schema: z.core.$ZodType, known: KnownValues): fc.Arbitrary<u
       return fc.constantFrom(...def.values);
     case 'enum':
       return fc.constantFrom(...Object.values(def.entries));
+    case 'unknown':
+      return fc.constantFrom(...accepted<unknown>([null, true, 1, 'a', ['a'], { a: { b: 1 } }]));
     case 'boolean':
       return fc.boolean();
     case 'custom':
@@ -150,7 +152,16 @@ function candidates(schema: z.core.$ZodType, known: KnownValues): fc.Arbitrary<u
 }
 
 /** One text for each format that the contract has. */
-const WELL_FORMED_TEXTS = ['a', '1', 'ab'.repeat(32), 'ab'.repeat(64), 'c0ffee00-0000-4000-8000-000000000001', 'dev-0000000000'];
+const WELL_FORMED_TEXTS = [
+  'a',
+  '1',
+  'ab'.repeat(32),
+  'ab'.repeat(64),
+  'c0ffee00-0000-4000-8000-000000000001',
+  'dev-0000000000',
+  'noarch/a-1-0.conda',
+  `a@sha256:${'ab'.repeat(32)}`,
+];
 
 function field(name: string, schema: z.core.$ZodType, known: KnownValues): fc.Arbitrary<unknown> {
   const values = known[name] ?? [];

@@ -44,8 +44,8 @@ describe('the exports of the package', () => {
   it('corpgrid', () => {
     expect(Object.keys(client).sort()).toEqual(['GridError', 'connect', 'verifyReceipt']);
     expect(exportsOf('sdk/index.ts').join(' ')).toBe(
-      'Client ConfigureModel ConnectOptions ErrorCode GridError Job JobDefinition JobSummary LogChunk ModelReport ModelSettings Receipt ReceiptVerdict RunOptions ShardResult ' +
-        'connect verifyReceipt',
+      'Client ConfigureModel ConnectOptions EnvironmentLock EnvironmentSummary ErrorCode GridError Job JobDefinition JobSummary LogChunk ' +
+        'ModelReport ModelSettings Receipt ReceiptVerdict RunOptions ShardResult connect verifyReceipt',
     );
   });
 
