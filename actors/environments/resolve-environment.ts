@@ -16,8 +16,9 @@ import { type BuildServices, settleBuild } from './build-result.ts';
  *   asked ──the cache has it──────────────────────────────────▶ ready
  *     └────claims the row, creates the build job──▶ waiting ──▶ ready | broken
  *
- * The row of the environment names the one build job, so coordinators need no lock. Whoever finds that job missing creates it, which is
- * idempotent. A waiting job records its build in its spec, so that it fails with that build while a later job starts a new one.
+ * The row of the environment names the one build job, so coordinators need no lock. A coordinator that finds that job missing
+ * creates it, which is idempotent. A waiting job records its build in its spec, so that it fails with that build while a later job starts
+ * a new one.
  */
 
 export type EnvironmentStoreMethods = keyof BuildServices['store'] | 'claimEnvironment' | 'createJob' | 'findJob' | 'listDevices';

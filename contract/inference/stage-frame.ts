@@ -1,6 +1,6 @@
 /**
- * The frames that carry hidden states from one stage of a split model to the next. Whoever relays them treats them as opaque bytes, and
- * keeps their order. A batch takes one frame, or several if it is large. All numbers are little-endian.
+ * The frames that carry hidden states from one stage of a split model to the next. Agents and coordinators relay them in order, as
+ * opaque bytes. A batch takes one frame, or several if it is large. All numbers are little-endian.
  *
  *   frame:    version u16 | segments u16 | route u32 | index u32 | the segments | whole rows of `width` 32-bit floats
  *   segment:  position u32 | sequence u16 | rows u16 | flags u32
