@@ -1,6 +1,6 @@
 import type { OwnerAccess } from '#agent/access/job-access.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import type { GpuWish } from '#agent/inference/gpu-plan.ts';
+import type { GpuSelection } from '#agent/inference/gpu-plan.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import type { Installation, RestartMessage, UpdateMessage } from '#contract/agent/agent-update.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
@@ -34,7 +34,7 @@ export interface AgentOptions {
   /** GGUF files, or folders of them, to offer. */
   readonly models: readonly string[];
   /** The GPUs that models may use: all suitable ones, none, or those with these indices. */
-  readonly gpu?: GpuWish;
+  readonly gpu?: GpuSelection;
   /** Accept CUDA and Metal kernels. */
   readonly nativeKernels?: boolean;
   /** A llama-server program that runs model files instead of the built-in engine. */
@@ -70,7 +70,7 @@ export interface AgentOptions {
   /** The clock and scheduler; default: the real ones. */
   readonly host?: Host;
   /** Installs bubblewrap on a Linux machine that has none, and returns its path. */
-  readonly bringBubblewrap?: () => string | undefined;
+  readonly installBubblewrap?: () => string | undefined;
   /** The root of /sys; tests pass a fake tree. */
   readonly systemRoot?: string | undefined;
   /** `onRefused`: the grid refused this device permanently. `onState`: the link opened or was lost. */

@@ -1,11 +1,6 @@
 import { loadavg } from 'node:os';
 import path from 'node:path';
 
-import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
-import type { StartStage } from '#agent/models/model-stages.ts';
-import { listSlices } from '#agent/models/slice-files.ts';
-import { StageStock } from '#agent/models/stage-stock.ts';
-import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
 import { openJobAccess } from '#agent/access/job-access.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
@@ -13,10 +8,14 @@ import { uploadFile } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
 import { createDrivers, selectDrivers } from '#agent/drivers/registry.ts';
+import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { gpuCapabilities, planGpus } from '#agent/inference/gpu-plan.ts';
 import { tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
+import type { StartStage } from '#agent/models/model-stages.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
+import { listSlices } from '#agent/models/slice-files.ts';
+import { StageStore } from '#agent/models/stage-store.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { logSandbox } from '#agent/sandbox/log-sandbox.ts';
@@ -42,6 +41,7 @@ import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { Capabilities, ToAgent, FromAgent } from '#contract/agent/agent-link.ts';
 import type { Pause, Vitals } from '#contract/agent/vitals.ts';
+import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
@@ -74,7 +74,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   const { platform } = process;
   const searching = findGpus({ platform, root: options.systemRoot });
   // An agent without slots only serves models, and needs a sandbox only for its first stage of a split model.
-  const searchSandbox = (): ReturnType<typeof findSandbox> => findSandbox({ installBubblewrap: options.bringBubblewrap });
+  const searchSandbox = (): ReturnType<typeof findSandbox> => findSandbox({ installBubblewrap: options.installBubblewrap });
   let confining = options.slots === 0 ? undefined : searchSandbox();
   let gpus: GpuWatch | undefined;
   let tracing: OtelTracing | undefined;
@@ -104,7 +104,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     });
     gpus = watchGpus(found.gpus, { clock: host.clock, root: options.systemRoot });
     const plan = await planGpus(found.gpus, {
-      wish: options.gpu ?? 'auto',
+      selection: options.gpu ?? 'auto',
       environment: process.env,
       tryEngine: options.llamaServer === undefined ? tryOwnEngine : tryLlamaServer.bind(null, options.llamaServer),
     });
@@ -135,7 +135,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         gpus: plan.uses.length === 0 ? undefined : gpuAccess(process.env, found.gpus, options.systemRoot),
       });
     };
-    const stages = runsStages ? { stock: new StageStock(await listSlices(modelFolder)), start: startStage } : undefined;
+    const stages = runsStages ? { stock: new StageStore(await listSlices(modelFolder)), start: startStage } : undefined;
     const capabilities = readCapabilities({
       version: options.version,
       slots: options.slots,
@@ -154,7 +154,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       installation: options.updates?.installation,
       checkOnly: options.checkOnly,
     });
-    sayGpus(capabilities.gpus, found.problems, log);
+    printGpus(capabilities.gpus, found.problems, log);
     const watch = gpus;
     const readGpus = (): ReturnType<GpuWatch['read']> => watch.read();
     const windows = platform === 'win32' ? openWindowsSensors() : undefined;
@@ -198,7 +198,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       random: () => host.random(),
     });
     /** The connection errors since the last successful connection. Each is logged only once, however often the agent retries. */
-    const troubles = new Set<string>();
+    const loggedProblems = new Set<string>();
 
     system.spawn({
       id: 'session',
@@ -207,7 +207,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       args: {
         capabilities,
         vitals: pausedBy(sensed, paused),
-        watchVitals: watchPause(host, { sensed, paused, sensors: (heard) => watchVitals(host, vitals, heard), read: readPaused }),
+        watchVitals: watchPause(host, { sensed, paused, sensors: (listener) => watchVitals(host, vitals, listener), read: readPaused }),
         readLoad: () => ({ load: loadavg()[0] ?? 0, memoryFreeBytes }),
         key,
         gridUrl: () => addresses.current(),
@@ -260,13 +260,13 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
             onOpen(how) {
               hasConnected = true;
               addresses.keep();
-              troubles.clear();
+              loggedProblems.clear();
               events.onOpen(how);
             },
             onUnreachable(error) {
               const reason = messageOf(error) + viaProxy(addresses.current());
-              if (!troubles.has(reason)) log.warn({ reason }, 'the grid cannot be reached, trying again');
-              troubles.add(reason);
+              if (!loggedProblems.has(reason)) log.warn({ reason }, 'the grid cannot be reached, trying again');
+              loggedProblems.add(reason);
             },
             onFault: (error) => log.warn({ error }, 'the connection to the grid had an error'),
           }),
@@ -295,7 +295,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   }
 }
 
-function sayGpus(gpus: Capabilities['gpus'], problems: readonly string[], log: Log): void {
+function printGpus(gpus: Capabilities['gpus'], problems: readonly string[], log: Log): void {
   for (const { name, memoryBytes, engine, unused } of gpus) {
     if (engine === undefined) log.warn({ gpu: name, reason: unused }, 'models do not use this GPU');
     else log.info({ gpu: name, memoryBytes, engine }, 'models use this GPU');

@@ -34,7 +34,7 @@ type Values = Record<string, number>;
 
 /** Each measurement runs in a fresh process and uses its main thread's CPU time, to exclude other load and earlier garbage. */
 export const actors: Benchmark = {
-  about: 'messages, spawns, asks and memory of the kernel beside a bare loop, one OTP scheduler, nact, XState and Effect',
+  about: 'messages, spawns, asks and memory of the actor runtime, beside a bare loop, one OTP scheduler, nact, XState and Effect',
   async run({ quick, note }) {
     const figures: Values = {};
     const ratios: Values = {};

@@ -26,7 +26,7 @@ const KIB = 1024;
  * buffers have reached their size before the measurement.
  */
 export const array: Benchmark = {
-  about: 'a million shards as one array: submit, run some, restart, cancel; memory of the coordinator',
+  about: 'a job of a million shards: the time to submit, resume and cancel it, and the memory of the coordinator',
   async run({ quick, note }) {
     const figures: Record<string, number> = { shards: MAX_SHARDS };
     const absent: Record<string, string> = {};
@@ -150,7 +150,7 @@ interface Seen {
 function watchOf(grid: Grid): { stop(): Seen } {
   const seen = { peakMiB: 0, longestPauseMs: 0 };
   const over = new AbortController();
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     while (!over.signal.aborted) {
       const asked = performance.now();
       await fetch(new URL('/healthz', grid.url)).then((answer) => answer.arrayBuffer());
@@ -159,7 +159,7 @@ function watchOf(grid: Grid): { stop(): Seen } {
       await sleep(POLL_MS);
     }
   };
-  look().catch(() => {});
+  poll().catch(() => {});
   return {
     stop() {
       over.abort();

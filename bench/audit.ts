@@ -5,10 +5,10 @@ import path from 'node:path';
 
 import { ALIKE } from '#actors/audit/judgement.ts';
 
+import { measureForgeries } from './audit/forgeries.ts';
 import { honestAnswers } from './audit/honest-answers.ts';
 import { largerModel } from './audit/larger-model.ts';
 import { type Variant, VARIANTS, writeVariant } from './audit/model-variants.ts';
-import { swindles } from './audit/swindles.ts';
 import type { Benchmark, Findings } from './benchmark.ts';
 import { writeRandomModel } from './inference/random-model.ts';
 
@@ -42,7 +42,7 @@ const TARGETS: Findings['targets'] = {
  * Audits honest and fraudulent completions of a trained model with the grid's own rules, and measures an audit's cost on a larger model.
  */
 export const audit: Benchmark = {
-  about: 'false alarms among honest answers, frauds caught by an audit, and what an audit costs beside the answer',
+  about: 'false alarms and detected forgeries of completion audits, and the cost of an audit beside the completion',
   inParts: true,
   async run({ quick, note, share }) {
     const folder = await mkdtemp(path.join(os.tmpdir(), 'corpgrid-audit-'));
@@ -65,10 +65,10 @@ export const audit: Benchmark = {
         figures,
         allowed,
         await honestAnswers({ ...options, quick }),
-        await swindles({ ...options, weights: null, count: quick ? 6 : 300 }),
+        await measureForgeries({ ...options, weights: null, count: quick ? 6 : 300 }),
       );
       note('the same where a model in eight bits is asked for');
-      const ofEightBits = await swindles({ ...options, weights: 'eightBits', count: quick ? 4 : 300 });
+      const ofEightBits = await measureForgeries({ ...options, weights: 'eightBits', count: quick ? 4 : 300 });
       for (const [name, value] of Object.entries(ofEightBits)) figures[`${name}OfEightBits`] = value;
       return { figures, ratios, targets: TARGETS, absent: {} };
     } finally {

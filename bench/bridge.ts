@@ -23,7 +23,7 @@ const NARROW = { model: 'narrow', sequences: 4, everyMs: 5 };
  * measured alternately, is a bare HTTP server that returns the same responses without a grid.
  */
 export const bridge: Benchmark = {
-  about: 'OpenAI door: latency, per-token cost, requests/s and memory, beside a bare engine',
+  about: 'latency, cost per token, requests per second and memory of the OpenAI API, beside a bare engine',
   async run({ quick, note }) {
     const rounds = quick ? 2 : 5;
     const seconds = quick ? 1.5 : 4;

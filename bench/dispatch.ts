@@ -57,7 +57,7 @@ type Round = Record<string, number>;
  * completion.
  */
 export const dispatch: Benchmark = {
-  about: 'submit → sealed shards/s through the whole control plane, beside bare SQL, graphile-worker and BullMQ on the same disk',
+  about: 'shards per second from submission to receipt, beside bare SQL, graphile-worker and BullMQ on the same disk',
   async run({ quick, note }) {
     const rounds = quick ? 1 : 3;
     const seconds = quick ? 1.5 : 3;

@@ -42,20 +42,20 @@ interface Chunk {
   readonly error?: { readonly message: string };
 }
 
-export interface Door {
+export interface Endpoint {
   readonly url: string;
   readonly key: string;
   readonly headers?: Readonly<Record<string, string>>;
 }
 
 /**
- * Streams a completion to its end. At each chunk, `heard` gets the number of tokens so far (characters without log-probabilities) and the
+ * Streams a completion to its end. At each chunk, `onTokens` gets the number of tokens so far (characters without log-probabilities) and the
  * device.
  */
 export async function stream(
-  { url, key, headers }: Door,
+  { url, key, headers }: Endpoint,
   body: object,
-  heard: (tokens: number, device: string) => void = () => undefined,
+  onTokens: (tokens: number, device: string) => void = () => undefined,
 ): Promise<Streamed> {
   const response = await fetch(`${url}/v1/chat/completions`, {
     method: 'POST',
@@ -83,7 +83,7 @@ export async function stream(
     held = events.pop() ?? '';
     for (const event of events) read(event, seen);
     seen.arrivals.push(performance.now());
-    heard(seen.tokens.length || seen.content.length + (seen.calls[0]?.arguments.length ?? 0), device);
+    onTokens(seen.tokens.length || seen.content.length + (seen.calls[0]?.arguments.length ?? 0), device);
   }
   return seen;
 }

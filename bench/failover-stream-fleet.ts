@@ -113,7 +113,7 @@ export async function startFleet(names: readonly string[]): Promise<Fleet> {
         if (fault === 'line cut') proxy.cut();
         else proxy.swallow();
         return async () => {
-          proxy.mend();
+          proxy.repair();
           await back();
         };
       case 'drained':

@@ -6,7 +6,7 @@ import type { UsageSum } from '#store/usage.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';
-import { type Door, stream, type Streamed, textOf, writtenOf } from './failover-stream-answer.ts';
+import { type Endpoint, stream, type Streamed, textOf, writtenOf } from './failover-stream-answer.ts';
 import { CONTEXT, type Fault, FAULTS, type Fleet, MODEL, startFleet } from './failover-stream-fleet.ts';
 import { startReader } from './failover-stream-reader.ts';
 
@@ -123,7 +123,7 @@ interface Judged {
  * Waits for the grid's audit of a completion. A batched completion has no reproducible bytes, but another machine can check each token
  * given those before it.
  */
-async function judge({ url, key }: Door, answer: Streamed): Promise<Judged> {
+async function judge({ url, key }: Endpoint, answer: Streamed): Promise<Judged> {
   const { receipt, error } = answer;
   if (error !== null) return { objection: error, movedAt: 0 };
   const deadline = performance.now() + AUDITED_MS;
@@ -182,25 +182,25 @@ interface Trial extends Asked {
   readonly at: number;
 }
 
-async function play(fleet: Fleet, door: Door, trial: Trial): Promise<Outcome> {
+async function runTrial(fleet: Fleet, endpoint: Endpoint, trial: Trial): Promise<Outcome> {
   const { fault, seed, deterministic, at } = trial;
-  const alone = deterministic ? await stream(door, bodyOf(trial)) : null;
+  const alone = deterministic ? await stream(endpoint, bodyOf(trial)) : null;
   // Wait for its audit, which would otherwise disturb the next completion.
-  const doubt = alone === null ? null : (await judge(door, alone)).objection;
+  const doubt = alone === null ? null : (await judge(endpoint, alone)).objection;
   const sampled = { ...trial, kind: 'sampled' } as const;
-  const company = deterministic ? [] : [1, 2].map((n) => stream(door, bodyOf({ ...sampled, seed: seed + n })));
-  const struck = { at: 0, mend: null as Promise<() => Promise<void>> | null };
-  const answer = await stream(door, bodyOf(trial), (tokens, device) => {
-    if (struck.mend !== null || tokens < at || device === '') return;
+  const company = deterministic ? [] : [1, 2].map((n) => stream(endpoint, bodyOf({ ...sampled, seed: seed + n })));
+  const struck = { at: 0, repair: null as Promise<() => Promise<void>> | null };
+  const answer = await stream(endpoint, bodyOf(trial), (tokens, device) => {
+    if (struck.repair !== null || tokens < at || device === '') return;
     struck.at = performance.now();
-    struck.mend = fleet.strike(device, fault);
+    struck.repair = fleet.strike(device, fault);
   });
   const others = await Promise.all(company);
-  const mend = await struck.mend;
-  await mend?.();
-  const { objection, movedAt } = await judge(door, answer);
+  const repair = await struck.repair;
+  await repair?.();
+  const { objection, movedAt } = await judge(endpoint, answer);
   const faults = [doubt, faultOf(trial, answer, alone), objection, ...others.map((other) => faultOf(sampled, other, null))];
-  for (const other of others) faults.push((await judge(door, other)).objection);
+  for (const other of others) faults.push((await judge(endpoint, other)).objection);
   const wrong = faults.find((fault) => fault !== null) ?? null;
   const used = [answer, alone, ...others].filter((each) => each !== null).map(usedBy);
   return { fault, deterministic, wrong, gapMs: gapAfter(answer.arrivals, struck.at), movedAt, used };
@@ -234,17 +234,17 @@ function quantile(sorted: readonly number[], share: number): number {
 }
 
 export const failoverStream: Benchmark = {
-  about: 'streams whose machine is killed, cut off, drained or wanted back: no token lost, and how long they pause',
+  about: 'lost tokens and the pause of streams whose machine is killed, disconnected, drained or reclaimed by its user',
   inParts: true,
   async run({ quick, note, share }) {
     const trials = quick ? trialsOf(1) : [...share(trialsOf(200)), ...share(deadLinesOf(2 * KINDS.length))];
     const fleet = await startFleet(MACHINES);
     try {
       const { key, id } = (await fleet.grid.client.post('/api/keys', { name: 'bench', tenant: 'bench' })) as { key: string; id: string };
-      const door: Door = { url: fleet.grid.url, key };
+      const endpoint: Endpoint = { url: fleet.grid.url, key };
       const outcomes: Outcome[] = [];
       for (const trial of trials) {
-        const outcome = await play(fleet, door, trial);
+        const outcome = await runTrial(fleet, endpoint, trial);
         const remark = remarkOn(outcome);
         if (remark !== null) {
           const { number, kind, fault, at, deterministic, logprobs } = trial;

@@ -53,7 +53,7 @@ class Node {
   }
 
   async hear<K extends Report['report']>(kind: K, order?: Order): Promise<Extract<Report, { report: K }>> {
-    const heard = new Promise<Extract<Report, { report: K }>>((resolve, reject) => {
+    const received = new Promise<Extract<Report, { report: K }>>((resolve, reject) => {
       const listen = (report: Report): void => {
         if (report.report !== kind) return;
         this.#child.off('message', listen);
@@ -63,7 +63,7 @@ class Node {
       void this.#ended.then(() => reject(new Error(`node ${this.id} ended`)));
     });
     if (order !== undefined) this.tell(order);
-    return heard;
+    return received;
   }
 
   tell(order: Order): void {
@@ -84,17 +84,17 @@ class Node {
 function outages(
   times: Extract<Report, { report: 'times' }>['times'],
   victims: readonly string[],
-  begun: number,
+  startedAt: number,
   graceful: boolean,
 ): number[] {
   return victims.map((entity) => {
     const answers = times[entity] ?? [];
-    const before = answers.findLast(({ at }) => at < begun);
-    const first = answers.find(({ at, epoch }) => at >= begun && epoch > (before?.epoch ?? 0));
+    const before = answers.findLast(({ at }) => at < startedAt);
+    const first = answers.find(({ at, epoch }) => at >= startedAt && epoch > (before?.epoch ?? 0));
     if (first === undefined) return Number.POSITIVE_INFINITY;
     // A node that stops gracefully keeps replying until it hands the entity over.
-    const from = graceful ? (answers.findLast(({ at, epoch }) => at < first.at && epoch < first.epoch)?.at ?? begun) : begun;
-    return first.at - Math.max(from, begun);
+    const from = graceful ? (answers.findLast(({ at, epoch }) => at < first.at && epoch < first.epoch)?.at ?? startedAt) : startedAt;
+    return first.at - Math.max(from, startedAt);
   });
 }
 
@@ -126,7 +126,7 @@ async function staleWrites(sql: SqlClient): Promise<number> {
 }
 
 export const failover: Benchmark = {
-  about: 'how long nobody answers for 200 entities of a cluster when a node is stopped, killed or frozen; stale writes in the database',
+  about: 'the downtime of 200 cluster entities when a node is stopped, killed or frozen, and stale writes in the database',
   async run({ quick, note }) {
     const folder = await mkdtemp(path.join(os.tmpdir(), 'corpgrid-failover-'));
     const server = await openDatabase({ dataFolder: folder, url: undefined, log: quiet });
@@ -159,7 +159,7 @@ export const failover: Benchmark = {
       await sleep(3_000);
       const owned = new Set((await victim.hear('owned', { order: 'owned' })).partitions);
       const victims = ENTITIES.filter((entity) => owned.has(partitionOfEntity(entity, BENCH_PARTITIONS)));
-      const begun = performance.timeOrigin + performance.now();
+      const startedAt = performance.timeOrigin + performance.now();
       if (end === 'stop') void victim.end('SIGTERM');
       else victim.signal(end === 'kill' ? 'SIGKILL' : 'SIGSTOP');
       await sleep(watchMs);
@@ -169,7 +169,7 @@ export const failover: Benchmark = {
         await sleep(2_000);
       }
       const { times, counted } = await observer.hear('times', { order: 'times' });
-      const gone = outages(times, victims, begun, end === 'stop');
+      const gone = outages(times, victims, startedAt, end === 'stop');
       note(`${name}: ${victims.length} entities, p50 ${percentile(gone, 0.5).toFixed(0)} ms, max ${Math.max(...gone).toFixed(0)} ms`);
       await Promise.all(alive.map((node) => node.end('SIGKILL')));
       for (const node of alive) nodes.delete(node);

@@ -18,7 +18,7 @@ const LOADS: readonly FairnessColumn[] = ['cheap', 'costly', 'crowd', 'async', '
  * and in an actor loop that never yields, where they must starve.
  */
 export const fairness: Benchmark = {
-  about: 'how late timers and sockets are under a flood of messages',
+  about: 'the delay of timers and sockets under a flood of actor messages',
   async run({ quick, note }) {
     const figures: Record<string, number> = {};
     const targets: Record<string, Target> = {};

@@ -98,8 +98,8 @@ async function vote(db: Database, leases: readonly Lease[]): Promise<void> {
 
 function voteOn({ fence, job, partition, shardId, index, device }: Lease): Change {
   const signature = `${fence.seq}`.padStart(128, '0');
-  const told = { fence, job, shardId, index, device, output: OBJECT, bytes: new Uint8Array(3), signature, refusal: null, at: 2 };
-  return { type: 'vote', partition, epoch: fence.epoch, decision: 'accept', vote: told };
+  const fields = { fence, job, shardId, index, device, output: OBJECT, bytes: new Uint8Array(3), signature, refusal: null, at: 2 };
+  return { type: 'vote', partition, epoch: fence.epoch, decision: 'accept', vote: fields };
 }
 
 /** Wraps the connection so that fence queries never reach the server. They are answered locally, with all partitions held. */
@@ -119,9 +119,9 @@ function withoutFence(db: Database, fence: string, epochs: Epochs): Database {
 /** Measures in consecutive pairs, so that changes in the tables affect both sides, and takes the median of the ratios. */
 async function compare(db: Database, pairs: number, run: (isFenced: boolean) => Promise<number>): Promise<Compared> {
   const measure = async (isFenced: boolean): Promise<number> => {
-    const begun = await microseconds(db);
+    const startedAt = await microseconds(db);
     const writes = await run(isFenced);
-    return ((await microseconds(db)) - begun) / writes;
+    return ((await microseconds(db)) - startedAt) / writes;
   };
   const plain: number[] = [];
   const fenced: number[] = [];

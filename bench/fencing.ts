@@ -134,9 +134,9 @@ async function leaseStatements(partitions: number): Promise<number> {
     system,
     store: {
       ...store,
-      renew(life, ttlMs) {
+      renew(incarnation, ttlMs) {
         renewals += 1;
-        return store.renew(life, ttlMs);
+        return store.renew(incarnation, ttlMs);
       },
     },
     node: { id: 'a', address: 'a', host: 'bench', weight: 1 },
@@ -149,9 +149,9 @@ async function leaseStatements(partitions: number): Promise<number> {
       throw new Error('there is nobody to dial');
     },
   });
-  const begun = cluster.start();
+  const started = cluster.start();
   await host.advance(SECONDS * 1_000);
-  await begun;
+  await started;
   if (cluster.owned.size !== partitions) throw new Error('the node does not own what it should');
   const perSecond = renewals / SECONDS;
   const ended = cluster.stop().then(() => system.shutdown());
@@ -161,7 +161,7 @@ async function leaseStatements(partitions: number): Promise<number> {
 }
 
 export const fencing: Benchmark = {
-  about: 'what an epoch in a write costs the database server, and what a lease costs with few and with many partitions',
+  about: 'the database cost of an epoch check in a write, and of a lease with few and with many partitions',
   async run({ quick, note }) {
     const folder = await mkdtemp(path.join(os.tmpdir(), 'corpgrid-fencing-'));
     const server = await openDatabase({ dataFolder: folder, url: undefined, log: quiet });
@@ -177,7 +177,7 @@ export const fencing: Benchmark = {
       const statement = await compare(sql, kinds.statement, pairs);
       note(`${pairs / 2} pairs of moves and commits of jobs`);
       const [fence = ''] = await statementsOf((db) => holdEpochs(db, [[1, 5]]).catch(() => undefined));
-      const verbs = await compareWrites(orm.em.fork().getKysely<unknown>(), fence, pairs / 2);
+      const writes = await compareWrites(orm.em.fork().getKysely<unknown>(), fence, pairs / 2);
       const few = await leaseStatements(16);
       const many = await leaseStatements(256);
       return {
@@ -185,12 +185,12 @@ export const fencing: Benchmark = {
           plainWriteMicroseconds: rounded(entity.plain),
           fencedWriteMicroseconds: rounded(entity.fenced),
           plainStatementMicroseconds: rounded(statement.plain),
-          plainMoveMicroseconds: rounded(verbs.move.plain),
-          fencedMoveMicroseconds: rounded(verbs.move.fenced),
-          plainCommitMicroseconds: rounded(verbs.commit.plain),
-          fencedCommitMicroseconds: rounded(verbs.commit.fenced),
-          plainBatchCommitMicroseconds: rounded(verbs.batch.plain),
-          fencedBatchCommitMicroseconds: rounded(verbs.batch.fenced),
+          plainMoveMicroseconds: rounded(writes.move.plain),
+          fencedMoveMicroseconds: rounded(writes.move.fenced),
+          plainCommitMicroseconds: rounded(writes.commit.plain),
+          fencedCommitMicroseconds: rounded(writes.commit.fenced),
+          plainBatchCommitMicroseconds: rounded(writes.batch.plain),
+          fencedBatchCommitMicroseconds: rounded(writes.batch.fenced),
           leaseStatementsPerSecondOf16Partitions: rounded(few),
           leaseStatementsPerSecondOf256Partitions: rounded(many),
         },
@@ -199,9 +199,9 @@ export const fencing: Benchmark = {
           /** Compared with a bare update that is planned each time, as the store would send it without a fence. */
           fencedToPlainStatement: rounded(statement.ratio),
           /** With and without `holdEpochs`: a job's state change, a commit of one vote, and a commit of 50. */
-          fencedToPlainMove: rounded(verbs.move.ratio),
-          fencedToPlainCommit: rounded(verbs.commit.ratio),
-          fencedToPlainBatchCommit: rounded(verbs.batch.ratio),
+          fencedToPlainMove: rounded(writes.move.ratio),
+          fencedToPlainCommit: rounded(writes.commit.ratio),
+          fencedToPlainBatchCommit: rounded(writes.batch.ratio),
           leaseOf256To16: rounded(many / few),
         },
         targets: {

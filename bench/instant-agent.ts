@@ -21,7 +21,7 @@ import { wsSocket } from '#runtime/link/ws-socket.ts';
 
 import { enrolDevice } from './fleet/enrol-device.ts';
 
-const BEAT_MS = 1_000;
+const HEARTBEAT_MS = 1_000;
 const MEMORY = 2 ** 40;
 const VITALS: Vitals = { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] };
 const OUTPUT = new TextEncoder().encode('done');
@@ -69,7 +69,7 @@ export async function startInstantAgent({ url, token, name, slots }: InstantAgen
       if (message.type === 'voteSettled' && message.outcome === 'refused') refused.push(message.reason ?? '');
     },
   });
-  const beats = setInterval(() => link.send({ type: 'beat', load: 0, memoryFreeBytes: MEMORY, running: slots }), BEAT_MS);
+  const heartbeats = setInterval(() => link.send({ type: 'beat', load: 0, memoryFreeBytes: MEMORY, running: slots }), HEARTBEAT_MS);
 
   async function vote({ fence, job, shard, module, inputDigest }: RunCommand): Promise<void> {
     const signed = await signer.sign(voteBytes({ job, shard, fence, module: module.sha256, inputDigest, output: REF }));
@@ -80,7 +80,7 @@ export async function startInstantAgent({ url, token, name, slots }: InstantAgen
   }
 
   async function close(): Promise<void> {
-    clearInterval(beats);
+    clearInterval(heartbeats);
     await link.close();
   }
 

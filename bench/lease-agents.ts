@@ -35,7 +35,7 @@ export type LeaseEvent = { readonly agent: number; readonly at: number } & (
 
 export type Report = { readonly report: 'ready' } | { readonly report: 'events'; readonly events: readonly LeaseEvent[] };
 
-const BEAT_MS = 1_000;
+const HEARTBEAT_MS = 1_000;
 const REPORT_MS = 20;
 const ENROL_AT_ONCE = 16;
 const MEMORY = 2 ** 40;
@@ -100,14 +100,14 @@ class Agent {
         // A new session does not know the votes that were sent in the previous one.
         if (!resumed) for (const { vote } of this.#held.values()) if (vote !== null) this.#send(vote);
       },
-      onMessage: (message) => this.#hear(message),
+      onMessage: (message) => this.#receive(message),
     });
-    const offset = Math.random() * BEAT_MS;
-    setTimeout(() => setInterval(() => this.#beat(), BEAT_MS), offset);
+    const offset = Math.random() * HEARTBEAT_MS;
+    setTimeout(() => setInterval(() => this.#heartbeat(), HEARTBEAT_MS), offset);
     await opened.promise;
   }
 
-  #beat(): void {
+  #heartbeat(): void {
     this.#send({ type: 'beat', load: 0, memoryFreeBytes: MEMORY, running: this.#held.size });
   }
 
@@ -138,7 +138,7 @@ class Agent {
     };
   }
 
-  #hear(message: ToAgent): void {
+  #receive(message: ToAgent): void {
     if (message.type === 'run') {
       events.push({ event: 'run', agent: this.#number, shard: message.shard, at: now() });
       this.#held.set(fenceText(message.fence), { command: message, vote: null });

@@ -27,7 +27,7 @@ const POLL_MS = 50;
  * at once, and a mistaken second lease of running work would show.
  */
 export const leases: Benchmark = {
-  about: 'work of lost, silent and cut devices leased again; a coordinator killed under running shards',
+  about: 'the time until the shards of killed, frozen or disconnected devices, or of a killed coordinator, are leased again',
   async run({ quick, note }) {
     const count = quick ? 300 : 1_000;
     const grid = await startGrid();
@@ -145,13 +145,13 @@ class Fleet {
     child.once('exit', (code) => ready.reject(new Error(`the devices' process ended with ${code}`)));
     child.on('message', (report: Report) => {
       if (report.report === 'ready') ready.resolve();
-      else for (const event of report.events) fleet.#hear(event);
+      else for (const event of report.events) fleet.#receive(event);
     });
     await ready.promise;
     return fleet;
   }
 
-  #hear(event: LeaseEvent): void {
+  #receive(event: LeaseEvent): void {
     switch (event.event) {
       case 'open':
         return this.#open(event.agent, event.at, event.resumed);

@@ -133,7 +133,7 @@ async function bareDown(peer: Peer, ws: WebSocket, count: number): Promise<Cost>
 
 const perSecond = (us: number): number => 1e6 / us;
 
-function middle(costs: readonly Cost[]): Cost {
+function medianCost(costs: readonly Cost[]): Cost {
   return { tx: median(costs.map(({ tx }) => tx)), rx: median(costs.map(({ rx }) => rx)) };
 }
 
@@ -231,7 +231,7 @@ async function measure(quick: boolean): Promise<Findings> {
   // Measure memory before the large bodies, whose garbage may be freed at any time and would hide growth.
   const seconds = quick ? 6 : 60;
   note(`an owner that is ${SLOWER} times slower, for ${seconds} s`);
-  const [upCost, downCost, bareUpCost, bareDownCost] = [costs.up, costs.down, costs.bareUp, costs.bareDown].map(middle) as [
+  const [upCost, downCost, bareUpCost, bareDownCost] = [costs.up, costs.down, costs.bareUp, costs.bareDown].map(medianCost) as [
     Cost,
     Cost,
     Cost,

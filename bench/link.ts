@@ -6,7 +6,7 @@ import type { Benchmark, Findings } from './benchmark.ts';
 
 /** The two ends, `link-client.ts` and `link-peer.ts`, run in separate processes with the flags of an agent and a coordinator. */
 export const link: Benchmark = {
-  about: 'messages per second and core over a real WebSocket, what waits behind large bodies, and the weight of a slow consumer',
+  about: 'messages per second and core over a WebSocket, latency behind large bodies, and memory with a slow consumer',
 
   run: ({ quick }) =>
     new Promise((resolve, reject) => {

@@ -26,7 +26,7 @@ const MACHINES = [[8], [12], [16, 4], [6, 6, 4], [8, 4, 4, 2]];
 const STAMPEDE = 200;
 const SEQUENCES = 4;
 /** As in real agents: the heartbeat interval without attempts (with attempts it is one second), and the GPU polling interval. */
-const IDLE_BEAT_SECONDS = 15;
+const IDLE_HEARTBEAT_SECONDS = 15;
 const DRIVER_SECONDS = 5;
 
 /** A device: the grid's accounting of it, and its actual memory use. */
@@ -56,7 +56,7 @@ interface Machine {
  * programs' memory use. The simulated agents load slowly, and their actual memory is counted independently of the ledger.
  */
 export const memoryLedger: Benchmark = {
-  about: 'memory of models and jobs under random loads, unloads, leaves and foreign use: nothing oversold, nothing busy evicted',
+  about: 'the memory ledger under random loads, unloads and use by other programs: no overcommitment, no eviction of a busy model',
   async run({ quick, note }) {
     const world = new World(quick ? 5 : 1);
     const steps = 10_000;
@@ -65,14 +65,14 @@ export const memoryLedger: Benchmark = {
       if (step % 2_500 === 0) note(`${step} steps: ${JSON.stringify(world.counts)}`);
     }
     await world.end();
-    const { oversold, busyEvicted, mostLoadsInStampede, ...others } = world.counts;
+    const { oversold, busyEvicted, maxLoadsInStampede, ...others } = world.counts;
     return {
-      figures: { steps, oversold, busyEvicted, mostLoadsInStampede, ...others },
+      figures: { steps, oversold, busyEvicted, maxLoadsInStampede, ...others },
       ratios: {},
       targets: {
         oversold: { atMost: 0 },
         busyEvicted: { atMost: 0 },
-        mostLoadsInStampede: { atMost: 1 },
+        maxLoadsInStampede: { atMost: 1 },
         // Minimum counts, because a run in which nothing happens proves nothing.
         loads: { atLeast: 300 },
         evictions: { atLeast: 100 },
@@ -95,7 +95,7 @@ class World {
   readonly counts = {
     oversold: 0,
     busyEvicted: 0,
-    mostLoadsInStampede: 0,
+    maxLoadsInStampede: 0,
     loads: 0,
     evictions: 0,
     /** Loads over several GPUs. */
@@ -253,7 +253,7 @@ class World {
     this.counts.loads += 1;
     if (gpus.length > 1) this.counts.split += 1;
     this.#loadsOf.set(model, (this.#loadsOf.get(model) ?? 0) + 1);
-    if (model === this.#stormed) this.counts.mostLoadsInStampede = Math.max(this.counts.mostLoadsInStampede, this.#loadsOf.get(model) ?? 0);
+    if (model === this.#stormed) this.counts.maxLoadsInStampede = Math.max(this.counts.maxLoadsInStampede, this.#loadsOf.get(model) ?? 0);
     const on = machine.pools.flatMap(({ gpu }, at) => ((gpu === null ? gpus.length === 0 : gpus.includes(gpu)) ? [at] : []));
     const free = freeIn(machine);
     const parts = splitByLayers(
@@ -282,11 +282,11 @@ class World {
   /** One second of an agent. Loads and unloads trigger no heartbeat, and its GPU readings may be seconds old. */
   #tick(machine: Machine, second: number): void {
     if (second % DRIVER_SECONDS === 1 || second === 0) machine.sampled = freeIn(machine);
-    if (machine.jobs.size > 0 || second % IDLE_BEAT_SECONDS === 0) this.#beat(machine);
+    if (machine.jobs.size > 0 || second % IDLE_HEARTBEAT_SECONDS === 0) this.#heartbeat(machine);
     this.#after(machine, 1_000, () => this.#tick(machine, second + 1));
   }
 
-  #beat(machine: Machine): void {
+  #heartbeat(machine: Machine): void {
     if (machine.foreignMoves) this.#foreign(machine);
     const onGpus = machine.sampled.slice(0, -1);
     const memoryFreeBytes = freeIn(machine).at(-1) ?? 0;
@@ -367,8 +367,8 @@ class World {
    */
   #foreign(machine: Machine): void {
     machine.foreignBytes = machine.pools.map(({ totalBytes }, at) => {
-      const most = totalBytes - bytesIn(machine, at) + (machine.foreignBytes[at] ?? 0);
-      return Math.round(Math.max(0, most) * this.#random() * 0.5);
+      const max = totalBytes - bytesIn(machine, at) + (machine.foreignBytes[at] ?? 0);
+      return Math.round(Math.max(0, max) * this.#random() * 0.5);
     });
     machine.foreignMoves = false;
     machine.sampled = freeIn(machine);

@@ -1,6 +1,6 @@
 import { jainIndex } from '#actors/placement/fair-share.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
-import { PlacementBook } from '#actors/placement/placement.state.ts';
+import { PlacementState } from '#actors/placement/placement.state.ts';
 import type { Candidate, Draw, Lease } from '#store/claims.ts';
 
 import { fleetOf, jobOf } from './placement-replay.ts';
@@ -29,18 +29,18 @@ const TICK_MS = 100;
 
 /**
  * Simulates two tenants on a small fleet in virtual time. One has a thousand times the other's shards, in jobs of several priorities. All
- * placements go through the real `PlacementBook`, in rounds as in its actor.
+ * placements go through the real `PlacementState`, in rounds as in its actor.
  */
 export function simulateFairness({ seconds, random }: { seconds: number; random: () => number }): Fairness {
-  const book = new PlacementBook();
+  const state = new PlacementState();
   for (const node of fleetOf(Array.from({ length: 10 }, () => ({ cores: 4, memoryMiB: 65_536, gpus: 0 })))) {
-    book.addNode({ ...node, slots: 4 });
+    state.addNode({ ...node, slots: 4 });
   }
   const backlogs = new Map<string, Backlog>();
   const submit = (tenant: string, n: number, shards: number, priority: number): void => {
     const job = jobOf({ cores: 1, memoryMiB: 256, gpus: 0, milli: 0 }, n, { job: `${tenant}-${n}`, tenant, priority });
     backlogs.set(job.job, { job, left: shards });
-    book.openJob(job);
+    state.openJob(job);
   };
   for (let n = 0; n < 10; n++) submit('loud', n, 120_000, n % 4);
   submit('quiet', 100, 900, 0);
@@ -54,11 +54,11 @@ export function simulateFairness({ seconds, random }: { seconds: number; random:
   for (let now = 0; now < seconds * 1_000; now += TICK_MS) {
     // Late work of a higher priority must still go first.
     if (now === 10_000) submit('loud', 50, 500, 9);
-    for (const one of running) if (one.endsAt <= now) book.release(one.lease.fence);
+    for (const one of running) if (one.endsAt <= now) state.release(one.lease.fence);
     running = running.filter((one) => one.endsAt > now);
-    for (let draws = book.draws(500, now); draws.length > 0; draws = book.draws(500, now)) {
+    for (let draws = state.draws(500, now); draws.length > 0; draws = state.draws(500, now)) {
       const candidates = candidatesOf(draws, backlogs, () => (ids += 1));
-      const leases = book.place(candidates, { at: now, random }).map(({ shardId, device }): Lease => {
+      const leases = state.place(candidates, { at: now, random }).map(({ shardId, device }): Lease => {
         const job = candidates.find((c) => c.shardId === shardId)?.job ?? '';
         return { fence: { epoch: 1, seq: shardId }, job, partition: 0, shardId, index: 0, device };
       });
@@ -74,7 +74,7 @@ export function simulateFairness({ seconds, random }: { seconds: number; random:
         placed += 1;
         running.push({ lease, tenant: backlog.job.tenant, endsAt: now + 500 + Math.floor(random() * 2_000) });
       }
-      book.settle(leases, draws, candidates);
+      state.settle(leases, draws, candidates);
     }
     for (const { tenant } of running) slotSeconds[tenant] = (slotSeconds[tenant] ?? 0) + TICK_MS / 1_000;
   }

@@ -2,7 +2,7 @@ import { demandOf } from '#actors/placement/demand.ts';
 import { fleetNode, freeCores, freeMemoryMiB, freeVramMiB, charge, type FleetNode } from '#actors/placement/fleet-node.ts';
 import { roomBlock } from '#actors/placement/hard-filters.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
-import { PlacementBook } from '#actors/placement/placement.state.ts';
+import { PlacementState } from '#actors/placement/placement.state.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -78,18 +78,18 @@ export function jobOf(task: TraceTask, n: number, options: Partial<OpenJob> = {}
   return { job: `job-${n}`, tenant: 'trace', priority: 0, submittedAt: n, deadlineAt: null, demand: demandOf(spec), ...options };
 }
 
-/** Places each task as a job of one shard, with the real `PlacementBook`. */
+/** Places each task as a job of one shard, with the real `PlacementState`. */
 export function replay(nodes: readonly TraceNode[], tasks: readonly TraceTask[]): Replayed {
-  const book = new PlacementBook();
-  for (const node of fleetOf(nodes)) book.addNode(node);
+  const state = new PlacementState();
+  for (const node of fleetOf(nodes)) state.addNode(node);
   const decisions: number[] = [];
   let milli = 0;
   for (const [n, task] of tasks.entries()) {
     const job = jobOf(task, n);
-    book.openJob(job);
+    state.openJob(job);
     const candidate: Candidate = { shardId: n, job: job.job, partition: 0, index: 0, wanted: 1, priority: 0, barred: [] };
     const started = performance.now();
-    const placed = book.place([candidate], { at: 0, random: () => 0 });
+    const placed = state.place([candidate], { at: 0, random: () => 0 });
     decisions.push(performance.now() - started);
     const leases = placed.map(({ device }) => ({
       fence: { epoch: 1, seq: n + 1 },
@@ -99,9 +99,9 @@ export function replay(nodes: readonly TraceNode[], tasks: readonly TraceTask[])
       index: 0,
       device,
     }));
-    book.settle(leases);
+    state.settle(leases);
     if (placed.length > 0) milli += task.gpus * task.milli;
-    book.closeJob(job.job);
+    state.closeJob(job.job);
   }
   return { gpusAllocated: milli / 1_000, decisions };
 }
@@ -110,8 +110,8 @@ export function replay(nodes: readonly TraceNode[], tasks: readonly TraceTask[])
 export function replayBestFit(nodes: readonly TraceNode[], tasks: readonly TraceTask[]): Replayed {
   const fleet = fleetOf(nodes);
   for (const node of fleet) node.freeSlots = SLOTS;
-  const most = (value: (node: TraceNode) => number): number => Math.max(1, ...nodes.map(value));
-  const [cores, memory, gpus] = [most((n) => n.cores), most((n) => n.memoryMiB), most((n) => n.gpus)];
+  const max = (value: (node: TraceNode) => number): number => Math.max(1, ...nodes.map(value));
+  const [cores, memory, gpus] = [max((n) => n.cores), max((n) => n.memoryMiB), max((n) => n.gpus)];
   const decisions: number[] = [];
   let milli = 0;
   for (const [n, task] of tasks.entries()) {

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { PlacementBook } from '#actors/placement/placement.state.ts';
+import { PlacementState } from '#actors/placement/placement.state.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import type { Candidate } from '#store/claims.ts';
 
@@ -17,7 +17,7 @@ const PASSES = 5;
 
 /** Measures placement's time per decision, its GPU allocation compared with best-fit, and its fairness between tenants. */
 export const placement: Benchmark = {
-  about: 'decisions of the grid’s own placement: their time, GPUs allocated beside best-fit, fairness of two tenants 1000 : 1',
+  about: 'the time of placement decisions, GPU allocation beside best-fit, and fairness between two tenants with 1000 : 1 demand',
   async run({ quick, note }) {
     const absent: Record<string, string> = {};
     const folder = process.env['CORPGRID_TRACES'] ?? TRACES;
@@ -76,8 +76,8 @@ export const placement: Benchmark = {
  * capacity.
  */
 function decide({ nodes, tasks }: Trace, pending: number): number[] {
-  const book = new PlacementBook();
-  for (const node of fleetOf(nodes)) book.addNode(node);
+  const state = new PlacementState();
+  for (const node of fleetOf(nodes)) state.addNode(node);
   const random = seededRandom(3);
   const shards = new Map<string, number[]>();
   let ids = 0;
@@ -85,7 +85,7 @@ function decide({ nodes, tasks }: Trace, pending: number): number[] {
     const task = tasks[Math.floor(random() * tasks.length)];
     if (task === undefined) throw new Error('a trace without tasks');
     const job = jobOf(task, n, { tenant: `tenant-${n % 10}`, priority: n % 3 });
-    book.openJob(job);
+    state.openJob(job);
     shards.set(
       job.job,
       Array.from({ length: pending / 100 }, () => (ids += 1)),
@@ -94,12 +94,12 @@ function decide({ nodes, tasks }: Trace, pending: number): number[] {
   const times: number[] = [];
   for (let n = 0; n < pending; n++) {
     const started = performance.now();
-    const draws = book.draws(1, 0);
+    const draws = state.draws(1, 0);
     const candidates = candidatesOf(draws, shards);
-    const [placed] = book.place(candidates, { at: 0, random, limit: 1 });
+    const [placed] = state.place(candidates, { at: 0, random, limit: 1 });
     const of = candidates.find((c) => c.shardId === placed?.shardId);
     const leases = placed && of ? [{ ...of, fence: { epoch: 1, seq: n + 1 }, device: placed.device }] : [];
-    book.settle(leases, draws, candidates);
+    state.settle(leases, draws, candidates);
     times.push(performance.now() - started);
     if (draws.length === 0) break;
     const list = of && shards.get(of.job);
@@ -108,7 +108,7 @@ function decide({ nodes, tasks }: Trace, pending: number): number[] {
   return times;
 }
 
-function candidatesOf(draws: ReturnType<PlacementBook['draws']>, shards: ReadonlyMap<string, readonly number[]>): Candidate[] {
+function candidatesOf(draws: ReturnType<PlacementState['draws']>, shards: ReadonlyMap<string, readonly number[]>): Candidate[] {
   return draws.flatMap(({ jobs, limit }) =>
     jobs
       .flatMap((job) => (shards.get(job) ?? []).slice(0, limit).map((shardId) => ({ job, shardId })))

@@ -62,10 +62,10 @@ export const prefix: Benchmark = {
       writeTinyLlama(model, { contextLength: CONTEXT });
       const results: Record<string, number> = {};
       for (const [name, load] of Object.entries({ chat: chatLoad(quick), random: randomLoad(quick) })) {
-        for (const [way, choose] of Object.entries({ pool: byKnowledge, roundRobin: inTurn() })) {
+        for (const [policy, choose] of Object.entries({ pool: byKnowledge, roundRobin: inTurn() })) {
           const computed = await prefilled(model, load, choose);
-          note(`${name}, ${way}: ${computed} prompt tokens computed`);
-          results[`${name}${way === 'pool' ? 'Pool' : 'RoundRobin'}Tokens`] = computed;
+          note(`${name}, ${policy}: ${computed} prompt tokens computed`);
+          results[`${name}${policy === 'pool' ? 'Pool' : 'RoundRobin'}Tokens`] = computed;
         }
       }
       const of = (name: string): number => results[name] ?? Number.NaN;
@@ -99,7 +99,7 @@ function inTurn(): Choice {
   };
 }
 
-function say(random: () => number, words: number): string {
+function randomText(random: () => number, words: number): string {
   return Array.from({ length: words }, () => WORDS[Math.floor(random() * WORDS.length)]).join(' ');
 }
 
@@ -108,12 +108,12 @@ const sampling = { maxTokens: ANSWER_TOKENS, temperature: 0, topP: 1, seed: 1, s
 /** Chats with the same system message. Each turn includes all earlier ones. */
 function chatLoad(quick: boolean): Load {
   const random = randomFrom(7);
-  const instructions: ChatMessage = { role: 'system', content: say(random, 60) };
+  const instructions: ChatMessage = { role: 'system', content: randomText(random, 60) };
   return {
     chats: quick ? 8 : REPLICAS * SEQUENCES - 2,
     turns: 24,
     request: (_chat, messages) => ({
-      messages: [instructions, ...messages, { role: 'user', content: say(random, 12) }],
+      messages: [instructions, ...messages, { role: 'user', content: randomText(random, 12) }],
       sampling,
     }),
   };
@@ -122,7 +122,7 @@ function chatLoad(quick: boolean): Load {
 /** Random prompts that no replica has cached. */
 function randomLoad(quick: boolean): Load {
   const random = randomFrom(11);
-  return { chats: quick ? 60 : 200, turns: 1, request: () => ({ prompt: say(random, 20 + Math.floor(random() * 200)), sampling }) };
+  return { chats: quick ? 60 : 200, turns: 1, request: () => ({ prompt: randomText(random, 20 + Math.floor(random() * 200)), sampling }) };
 }
 
 async function prefilled(model: string, load: Load, choose: Choice): Promise<number> {

@@ -65,13 +65,13 @@ export const soak: Benchmark = {
     await Promise.all(loops);
 
     const [log] = await cluster.query<{ entries: number }>('select count(*)::int as entries from manifest_log');
-    const logEntriesAmiss = Math.abs((log?.entries ?? 0) - (jobs.counts.jobs - jobs.counts.jobsLost));
+    const logEntriesMiscounted = Math.abs((log?.entries ?? 0) - (jobs.counts.jobs - jobs.counts.jobsLost));
     const figures: Record<string, number> = {
       seed,
       seconds,
       faults: faultCount,
       ...jobs.counts,
-      logEntriesAmiss,
+      logEntriesAmiss: logEntriesMiscounted,
       ...(await completions.counts()),
     };
     const ratios: Record<string, number> = {};

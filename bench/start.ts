@@ -18,7 +18,7 @@ interface Round {
 
 /** Measures a warm start: the UI is built, the database exists and the local agent is enrolled. */
 export const start: Benchmark = {
-  about: 'from process start of `up --with-agent` on existing data to the UI, and to a first sealed one-shard job',
+  about: 'the time from starting `up --with-agent` on existing data to the UI, and to the receipt of a first job',
   async run({ quick, note }) {
     const rounds: Round[] = [];
     note('making the data folder with a first start');

@@ -2,7 +2,7 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { JobProtocol } from '#actors/job/job.protocol.ts';
 import { quorumActor } from '#actors/quorum/quorum.actor.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
-import { createTrustBook, type AppTrust, type TrustBook } from '#actors/quorum/trust-book.ts';
+import { createTrustRegistry, type AppTrust, type TrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { Services } from '#actors/services.ts';
 import { JobSpec, type Trust } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -91,7 +91,7 @@ const MODULE = { sha256: 'a'.repeat(64), size: 1 };
 /** The maximum number of reviews of one job, as in the JobActor. */
 const REVIEWS = 8;
 /** Longer than a shard waits before it is given up. */
-const PATIENCE_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 
 const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => silent };
 const nowhere = { voteSettled: () => 'accepted', votesAccepted: () => 'accepted', upload: () => 'accepted' } as unknown as DeviceRef;
@@ -126,7 +126,7 @@ function coin(shard: number, seed: number): number {
   return (t >>> 0) / 2 ** 32;
 }
 
-export async function playWorld(options: WorldOptions): Promise<WorldReport> {
+export async function runScenario(options: WorldOptions): Promise<WorldReport> {
   const world = await World.open(options);
   try {
     return await world.run();
@@ -135,13 +135,13 @@ export async function playWorld(options: WorldOptions): Promise<WorldReport> {
   }
 }
 
-interface Hearing {
+interface Observations {
   readonly accepted: Map<number, ObjectRef>;
   failure: string | null;
 }
 
 interface OwnerArgs {
-  readonly hearing: Hearing;
+  readonly observations: Observations;
   readonly quorum: (owner: Parameters<typeof quorumActor.start>[1]['owner']) => Parameters<typeof quorumActor.start>[1];
   readonly ready: (quorum: QuorumRef) => void;
 }
@@ -150,7 +150,7 @@ interface OwnerArgs {
 const ownerActor = defineActor({
   protocol: JobProtocol,
   mailbox: { capacity: 1_000_000 },
-  start(context, { hearing, quorum, ready }: OwnerArgs) {
+  start(context, { observations, quorum, ready }: OwnerArgs) {
     ready(
       context.spawn({
         id: 'quorum',
@@ -165,8 +165,8 @@ const ownerActor = defineActor({
       /** The benchmark sends `report` only to stop this actor. */
       report: () => context.stop(),
       ...IGNORED,
-      decided: ({ provisional }) => provisional.forEach(({ index, output }) => hearing.accepted.set(index, output)),
-      abort: ({ reason }) => void (hearing.failure ??= reason),
+      decided: ({ provisional }) => provisional.forEach(({ index, output }) => observations.accepted.set(index, output)),
+      abort: ({ reason }) => void (observations.failure ??= reason),
       control: unasked,
       summary: unasked,
       snapshot: unasked,
@@ -181,7 +181,7 @@ class World {
   readonly #store: Store;
   readonly #services: Services;
   readonly #system;
-  readonly #trust: { book: TrustBook; page: AppTrust };
+  readonly #trust: { registry: TrustRegistry; page: AppTrust };
   #live: Machine[] = [];
   readonly #byId = new Map<string, Machine>();
   #identities = 0;
@@ -196,9 +196,9 @@ class World {
 
   private constructor(
     options: WorldOptions,
-    parts: { host: VirtualHost; services: Omit<Services, 'ledger' | 'store'>; page: AppTrust; book: TrustBook; store: Store },
+    parts: { host: VirtualHost; services: Omit<Services, 'ledger' | 'store'>; page: AppTrust; registry: TrustRegistry; store: Store },
   ) {
-    const { host, store, services, page, book } = parts;
+    const { host, store, services, page, registry } = parts;
     this.#host = host;
     this.#o = {
       devices: 200,
@@ -225,13 +225,13 @@ class World {
       },
       onDeadLetter: () => {},
     });
-    this.#trust = { book, page };
+    this.#trust = { registry, page };
   }
 
   static async open(options: WorldOptions): Promise<World> {
     const host = virtualHost(1);
     const { store, cluster } = memoryStoreWithCluster();
-    const book = createTrustBook(store, host.clock);
+    const registry = createTrustRegistry(store, host.clock);
     const services = {
       objects: memoryObjects(),
       presence: createInProcessPresence(host),
@@ -241,7 +241,7 @@ class World {
       retrying: <T>(work: () => Promise<T>) => work(),
       epochs: await takePartitions(cluster, 'trust'),
     };
-    const world = new World(options, { host, services, page: await book.page(MODULE.sha256, 'wasm'), book, store });
+    const world = new World(options, { host, services, page: await registry.page(MODULE.sha256, 'wasm'), registry, store });
     await world.#people();
     return world;
   }
@@ -252,7 +252,7 @@ class World {
     const bad = Math.round(saboteurs * devices);
     // The last devices are the saboteurs, so no trusted device is one.
     for (let n = 0; n < devices; n++) await this.#enrol({ bad: n >= devices - bad, core: n < trusted });
-    await this.#trust.book.refresh();
+    await this.#trust.registry.refresh();
   }
 
   async #enrol({ bad, core }: { bad: boolean; core: boolean }): Promise<void> {
@@ -279,12 +279,12 @@ class World {
     let failure: string | null = null;
     for (let job = 0; job < jobs; job++) {
       const before = this.#executions;
-      const { hearing, id } = await this.#job(job);
-      failure ??= hearing.failure;
-      if (hearing.failure !== null) lost += shards;
+      const { observations, id } = await this.#job(job);
+      failure ??= observations.failure;
+      if (observations.failure !== null) lost += shards;
       else {
         let bad = 0;
-        for (const output of hearing.accepted.values()) if (output.sha256 !== RIGHT.output.sha256) bad += 1;
+        for (const output of observations.accepted.values()) if (output.sha256 !== RIGHT.output.sha256) bad += 1;
         wrong += bad;
         if (job >= jobs / 2) lateWrong += bad;
       }
@@ -309,7 +309,7 @@ class World {
     };
   }
 
-  async #job(number: number): Promise<{ hearing: Hearing; id: string }> {
+  async #job(number: number): Promise<{ observations: Observations; id: string }> {
     const { shards, trust, seed, auditShare } = this.#o;
     const services = this.#services;
     const id = `00000000-0000-4000-8000-${number.toString().padStart(12, '0')}`;
@@ -319,7 +319,7 @@ class World {
     await this.#store.moveJob(id, epoch, ['queued'], 'running', null, number);
     const active = await this.#store.activateJob(id, epoch);
     if (active === null) throw new Error('the job is gone');
-    const hearing: Hearing = { accepted: new Map(), failure: null };
+    const observations: Observations = { accepted: new Map(), failure: null };
     this.#lied = new Set();
     this.#voted = new Set();
     let quorum: QuorumRef | undefined;
@@ -328,7 +328,7 @@ class World {
       actor: ownerActor,
       restart: 'temporary',
       args: {
-        hearing,
+        observations,
         ready: (ref) => void (quorum = ref),
         quorum: (self) => ({
           services,
@@ -340,7 +340,7 @@ class World {
           votes: active.votes,
           owner: self,
           trust: this.#trust.page,
-          book: this.#trust.book,
+          registry: this.#trust.registry,
           auditSecret: Buffer.from(`secret ${seed}`),
           auditShare,
           claimRules: { moduleOf: () => MODULE.sha256, mapInputDigest: () => MODULE.sha256 },
@@ -351,34 +351,34 @@ class World {
     });
     await this.#host.settle();
     if (quorum === undefined) throw new Error('the quorum actor did not start');
-    await this.#untilSettled(id, quorum, hearing);
-    await this.#store.moveJob(id, epoch, ['running'], hearing.failure === null ? 'cancelled' : 'failed', null, number);
+    await this.#untilSettled(id, quorum, observations);
+    await this.#store.moveJob(id, epoch, ['running'], observations.failure === null ? 'cancelled' : 'failed', null, number);
     owner.report([]);
     await this.#host.settle();
-    return { hearing, id };
+    return { observations, id };
   }
 
-  async #untilSettled(id: string, quorum: QuorumRef, hearing: Hearing): Promise<void> {
+  async #untilSettled(id: string, quorum: QuorumRef, observations: Observations): Promise<void> {
     const firstShard = Number(id.slice(-12)) * this.#o.shards;
-    for (let reviews = 0; hearing.failure === null; reviews++) {
-      while (hearing.accepted.size < this.#o.shards && hearing.failure === null) {
-        if ((await this.#round(quorum, firstShard)) === 0) await this.#host.advance(PATIENCE_MS);
+    for (let reviews = 0; observations.failure === null; reviews++) {
+      while (observations.accepted.size < this.#o.shards && observations.failure === null) {
+        if ((await this.#round(quorum, firstShard)) === 0) await this.#host.advance(TIMEOUT_MS);
         await this.#newIdentities();
       }
-      if (hearing.failure !== null) return;
+      if (observations.failure !== null) return;
       const [shards, votes] = await Promise.all([this.#store.shardsOf(id), this.#store.votesOf(id, null)]);
       const asked = quorum.review({ shards, votes, lastWord: reviews >= REVIEWS }, { timeoutMs: 1e9 });
-      const { reopened, lost } = await this.#hear(asked);
+      const { reopened, lost } = await this.#observe(asked);
       this.#reviews += 1;
       this.#takenBack += reopened.length;
-      if (lost[0] !== undefined) hearing.failure = lost[0].reason;
+      if (lost[0] !== undefined) observations.failure = lost[0].reason;
       if (reopened.length === 0) return;
-      for (const index of reopened) hearing.accepted.delete(index);
+      for (const index of reopened) observations.accepted.delete(index);
     }
   }
 
   /** Advances time until the reply arrives, because a review commits in several batches. */
-  async #hear<T>(answer: Promise<T>): Promise<T> {
+  async #observe<T>(answer: Promise<T>): Promise<T> {
     const state = { open: true };
     const done = (): void => void (state.open = false);
     answer.then(done, done);

@@ -1,5 +1,5 @@
 import { type Benchmark, rounded, type Target } from './benchmark.ts';
-import { type Attack, playWorld, type WorldOptions, type WorldReport } from './trust-world.ts';
+import { type Attack, runScenario, type WorldOptions, type WorldReport } from './trust-world.ts';
 
 /** The error that the jobs allow. */
 const MAX_ERROR = 1e-3;
@@ -41,13 +41,13 @@ const QUICK: Scale = { seeds: [1], jobs: 12, attacks: ['collude10'], shares: [30
 /** The totals of one scenario over several seeds. */
 type Sum = { -readonly [Key in keyof Omit<WorldReport, 'failure'>]: number };
 
-async function play(
+async function runTrial(
   options: Omit<WorldOptions, 'seed' | 'trust'> & Partial<Pick<WorldOptions, 'trust'>>,
   seeds: readonly number[],
 ): Promise<Sum> {
   const sum: Partial<Sum> = {};
   for (const seed of seeds) {
-    const { failure, ...report } = await playWorld({ trust: { maxError: MAX_ERROR }, ...options, seed });
+    const { failure, ...report } = await runScenario({ trust: { maxError: MAX_ERROR }, ...options, seed });
     if (failure !== null && options.core !== 0) throw new Error(`a job failed: ${failure}`);
     for (const [name, value] of Object.entries(report) as [keyof Sum, number][]) sum[name] = (sum[name] ?? 0) + value;
   }
@@ -78,7 +78,7 @@ export const trust: Benchmark = {
       for (const share of scale.shares) {
         const sabotage = ATTACKS[name];
         if (sabotage === undefined) throw new Error(`no attack ${name}`);
-        const sum = await play({ ...sabotage, saboteurs: share / 100, jobs: scale.jobs }, scale.seeds);
+        const sum = await runTrial({ ...sabotage, saboteurs: share / 100, jobs: scale.jobs }, scale.seeds);
         const error = sum.wrong / sum.shards;
         const perShard = sum.executions / sum.shards;
         executions += sum.executions;
@@ -100,7 +100,7 @@ export const trust: Benchmark = {
       ['clean', 0.05],
       ['cleanWithoutCore', 0],
     ] as const) {
-      const sum = await play({ flaky: 0, core, jobs: scale.jobs }, scale.seeds);
+      const sum = await runTrial({ flaky: 0, core, jobs: scale.jobs }, scale.seeds);
       executions += sum.executions;
       figure(`${name}Error`, sum.wrong / sum.shards, MAX_ERROR);
       figure(`${name}SecondHalfExecutionsPerShard`, sum.lateExecutions / sum.lateShards, 1.1);
@@ -110,7 +110,7 @@ export const trust: Benchmark = {
     }
 
     for (const devices of [1, 3, 10]) {
-      const sum = await play({ devices, core: 1 / devices, flaky: 0, jobs: 2, shards: 200 }, scale.seeds);
+      const sum = await runTrial({ devices, core: 1 / devices, flaky: 0, jobs: 2, shards: 200 }, scale.seeds);
       figure(`fleetOf${devices}LostShards`, sum.lost, 0);
       figure(`fleetOf${devices}WrongShards`, sum.wrong);
       figure(`fleetOf${devices}ExecutionsPerShard`, sum.executions / sum.shards);
@@ -119,7 +119,7 @@ export const trust: Benchmark = {
     let captured = 0;
     for (let seed = 1; seed <= scale.captureSeeds; seed++) {
       const options = { saboteurs: 0.55, attack: { kind: 'collude', share: seed % 2 === 0 ? 1 : 0.1 }, jobs: 5, shards: 2_000 } as const;
-      const sum = await play(options, [seed]);
+      const sum = await runTrial(options, [seed]);
       executions += sum.executions;
       if (sum.saboteursLeft > 0.5 * Math.round(0.55 * DEVICES) && sum.lateWrong / sum.lateShards > 0.005) captured += 1;
       if (seed % 20 === 0) note(`capture: ${captured} of ${seed} seeds`);
@@ -127,7 +127,7 @@ export const trust: Benchmark = {
     figure('captureSeeds', scale.captureSeeds);
     figure('capturedByMajority', captured, 0);
 
-    const pairs = await play(
+    const pairs = await runTrial(
       { saboteurs: 0.3, attack: { kind: 'collude', share: 0.1 }, jobs: scale.jobs, trust: { quorum: 2 } },
       scale.seeds,
     );

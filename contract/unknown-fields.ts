@@ -19,18 +19,18 @@ export function unknownFields(keys: readonly string[], known: readonly string[])
 
 function nearest(name: string, known: readonly string[]): string | undefined {
   const given = name.toLowerCase();
-  const most = given.length > 4 ? MAX_WRONG : MAX_WRONG_IN_SHORT;
+  const max = given.length > 4 ? MAX_WRONG : MAX_WRONG_IN_SHORT;
   return known
-    .map((field) => ({ field, wrong: wrongLetters(given, field.toLowerCase(), most) }))
-    .filter(({ wrong }) => wrong <= most)
+    .map((field) => ({ field, wrong: wrongLetters(given, field.toLowerCase(), max) }))
+    .filter(({ wrong }) => wrong <= max)
     .sort((a, b) => a.wrong - b.wrong)[0]?.field;
 }
 
-/** The edit distance (Levenshtein), or infinity when it must be more than `most`; a name and the beginning of it are 1 apart. */
-function wrongLetters(a: string, b: string, most: number): number {
+/** The edit distance (Levenshtein), or infinity when it must be more than `max`; a name and the beginning of it are 1 apart. */
+function wrongLetters(a: string, b: string, max: number): number {
   if (a !== b && Math.min(a.length, b.length) >= MIN_COMMON && (a.startsWith(b) || b.startsWith(a))) return 1;
   // Names come from untrusted clients, and may be very long.
-  if (Math.abs(a.length - b.length) > most) return Number.POSITIVE_INFINITY;
+  if (Math.abs(a.length - b.length) > max) return Number.POSITIVE_INFINITY;
   let row = Array.from({ length: b.length + 1 }, (_, j) => j);
   for (const [i, letter] of Array.from(a).entries()) {
     const next = [i + 1];

@@ -51,7 +51,7 @@ import { openObjects } from './open-objects.ts';
 import { openNodePresence, openPresence } from './open-presence.ts';
 import { openSecrets } from './open-secrets.ts';
 import { createOperator, type Operator } from './operator.ts';
-import { DATABASE_TRIES, patience } from './retry.ts';
+import { DATABASE_TRIES, createRetrying } from './retry.ts';
 import { checkSharedObjects } from './shared-objects.ts';
 import { openTls, pinPeer, type OpenedTls, type TlsOption } from './tls.ts';
 import { createRecentCrashes } from './recent-crashes.ts';
@@ -181,7 +181,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     stops.push({ part: 'presence', end: () => presence.close() });
     const over = new AbortController();
     stops.push({ part: 'patience', end: () => over.abort() });
-    const retrying = patience({ host, log, over: over.signal });
+    const retrying = createRetrying({ host, log, over: over.signal });
 
     const tracing = tracingOfProcess();
     if (tracing !== undefined) stops.push({ part: 'tracing', end: () => tracing.close() });

@@ -23,7 +23,7 @@ import { placementRelayActor } from '#actors/placement/placement-relay.actor.ts'
 import { placementActor } from '#actors/placement/placement.actor.ts';
 import { PlacementProtocol, type PlacementRef } from '#actors/placement/placement.protocol.ts';
 import { quorumActor } from '#actors/quorum/quorum.actor.ts';
-import { createTrustBook } from '#actors/quorum/trust-book.ts';
+import { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { Services } from '#actors/services.ts';
 import { shardActor } from '#actors/shard/shard.actor.ts';
 import { KnownKeys } from '#actors/tenant/known-keys.ts';
@@ -113,7 +113,7 @@ export function spawnGrid(
       feed: wide?.feed ?? feed,
       devices: () => allDevices,
       created: (job) => void allJobs.created(job),
-      makeBook: createTrustBook,
+      createRegistry: createTrustRegistry,
       job: jobActor,
       quorum: quorumActor,
       shard: shardActor,

@@ -8,10 +8,10 @@ import type { Log } from '#runtime/observe/log.ts';
 /** Retries while the database is unavailable, for a few minutes in total. The caller then restarts from the stored state. */
 export const DATABASE_TRIES = 100;
 /** The minimum interval between warnings, because many callers may wait for the same store. */
-const TOLD_AGAIN_MS = 60_000;
+const LOG_AGAIN_MS = 60_000;
 const BACKOFF = { minMs: 250, maxMs: 5_000, jitter: 0.2 };
 
-export interface PatienceOptions {
+export interface RetryOptions {
   readonly host: Host;
   readonly log: Log;
   /** Aborted when the coordinator stops, which ends all retries. */
@@ -22,16 +22,16 @@ export interface PatienceOptions {
  * Retries idempotent work while a dependency is unavailable: the database for a few minutes, and the object store indefinitely, because
  * objects are immutable and no state goes stale meanwhile.
  */
-export function patience({ host, log, over }: PatienceOptions): Services['retrying'] {
-  let toldAt = Number.NEGATIVE_INFINITY;
+export function createRetrying({ host, log, over }: RetryOptions): Services['retrying'] {
+  let loggedAt = Number.NEGATIVE_INFINITY;
   return async (work) => {
     for (let failures = 1; ; failures++) {
       try {
         return await withDatabaseRetry(work, { host, attempts: DATABASE_TRIES });
       } catch (error) {
         if (!isStoreUnavailable(error) || over.aborted) throw error;
-        if (host.clock.now() - toldAt >= TOLD_AGAIN_MS) {
-          toldAt = host.clock.now();
+        if (host.clock.now() - loggedAt >= LOG_AGAIN_MS) {
+          loggedAt = host.clock.now();
           log.warn({ error }, 'work waits for the object store');
         }
         await pause(host, backoffMs(BACKOFF, failures, host.random()));

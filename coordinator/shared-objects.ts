@@ -37,9 +37,9 @@ export async function checkSharedObjects({ objects, onDisk, others, mark, ask = 
   const check = async (path: string, method: 'GET' | 'HEAD', isShared: (status: number) => boolean): Promise<string[]> => {
     const answers = await Promise.all(others.map(async ({ address }) => ({ address, status: await ask(new URL(path, address), method) })));
     const isSilent = ({ status }: { status: number | null }): boolean => status === null || status >= 500;
-    const stranger = answers.find((answer) => !isSilent(answer) && !isShared(answer.status ?? 0));
-    if (stranger === undefined) return answers.filter(isSilent).map(({ address }) => address);
-    const what = `this coordinator and the one at ${stranger.address} do not have the same objects`;
+    const unrelated = answers.find((answer) => !isSilent(answer) && !isShared(answer.status ?? 0));
+    if (unrelated === undefined) return answers.filter(isSilent).map(({ address }) => address);
+    const what = `this coordinator and the one at ${unrelated.address} do not have the same objects`;
     throw new GridError('BAD_CONFIGURATION', what, { path: 'S3_ENDPOINT', fix: FIX });
   };
   if (!onDisk) return check(UNSIGNED, 'GET', (status) => status !== 403);

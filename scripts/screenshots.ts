@@ -25,7 +25,7 @@ const { values, positionals: paths } = parseArgs({
     help: { type: 'boolean', default: false },
   },
 });
-const say = (text: string): void => void process.stderr.write(`${text}\n`);
+const report = (text: string): void => void process.stderr.write(`${text}\n`);
 const themes = values.themes.split(',').filter((theme) => theme === 'dark' || theme === 'light');
 const widths = values.widths.split(',').map(Number);
 const devices = values.devices === undefined ? null : Number(values.devices);
@@ -42,14 +42,14 @@ function wrongUsage(): string | null {
 async function main(): Promise<number> {
   const problem = wrongUsage();
   if (values.help || problem !== null) {
-    say(values.help ? USAGE : `${problem}\n\n${USAGE}`);
+    report(values.help ? USAGE : `${problem}\n\n${USAGE}`);
     return values.help ? EXIT.done : EXIT.usage;
   }
   await mkdir(values.out, { recursive: true });
-  const options: CaptureOptions = { out: values.out, paths, themes, widths, fullPage: values['full-page'], say };
+  const options: CaptureOptions = { out: values.out, paths, themes, widths, fullPage: values['full-page'], report };
   if (devices === null) return (await capture({ url, key }, options)) ? EXIT.done : EXIT.failed;
   const { stopped } = untilStopped();
-  const passed = await withSampleGrid({ devices, say, stopped }, (grid) => capture(grid, options));
+  const passed = await withSampleGrid({ devices, report, stopped }, (grid) => capture(grid, options));
   return passed === 'interrupted' ? EXIT.interrupted : passed ? EXIT.done : EXIT.failed;
 }
 

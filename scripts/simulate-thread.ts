@@ -30,7 +30,7 @@ useQuickIdentity();
 // Imported after the hooks are registered, so that the mutation applies.
 const { ALL_WORLDS } = await import('#tests/simulation/worlds/worlds.ts');
 
-async function play({ worlds, from, to, keep }: Task): Promise<Tally> {
+async function run({ worlds, from, to, keep }: Task): Promise<Tally> {
   const tally: Tally = { plays: 0, steps: 0, virtualMs: 0, tookMs: 0, told: [] };
   const began = performance.now();
   // A run creates thousands of expected refusals, so stack traces are captured only when tracing.
@@ -54,7 +54,7 @@ async function play({ worlds, from, to, keep }: Task): Promise<Tally> {
 }
 
 parentPort?.on('message', (task: Task) => {
-  void play(task).then(
+  void run(task).then(
     (tally) => parentPort?.postMessage(tally),
     (error: unknown) => {
       // Throw outside of the promise, so that the error ends the thread and reaches the parent.

@@ -22,7 +22,7 @@ const HOUR_SECONDS = 2;
 const USAGE = `npm run simulate -- --seeds A..B [--world ${Object.keys(WORLDS).join('|')}] [--threads N] [--trace N] [--json]
 npm run simulate -- --hour [--seeds A..B] [--json]`;
 
-interface Wish {
+interface Options {
   readonly from: number;
   readonly to: number;
   readonly worlds: readonly string[];
@@ -32,7 +32,7 @@ interface Wish {
 }
 
 /** Returns null for `--help`. */
-function readWish(args: readonly string[]): Wish | null {
+function readOptions(args: readonly string[]): Options | null {
   const { values } = parseArgs({
     args: [...args],
     options: {
@@ -82,26 +82,26 @@ function tell(played: Played): void {
 }
 
 /** Returns the exit code. */
-async function play({ from, to, worlds, threads, keep, json }: Wish): Promise<number> {
+async function run({ from, to, worlds, threads, keep, json }: Options): Promise<number> {
   const started = performance.now();
-  const plays = (to - from + 1) * worlds.length;
-  let toldAt = started;
-  const onPlays = (tally: Tally): void => {
+  const runs = (to - from + 1) * worlds.length;
+  let reportedAt = started;
+  const onRuns = (tally: Tally): void => {
     const now = performance.now();
-    if (json || now - toldAt < PROGRESS_MS) return;
-    toldAt = now;
-    process.stdout.write(`${tally.plays} of ${plays} plays, ${((now - started) / 1_000).toFixed(0)} s\n`);
+    if (json || now - reportedAt < PROGRESS_MS) return;
+    reportedAt = now;
+    process.stdout.write(`${tally.plays} of ${runs} plays, ${((now - started) / 1_000).toFixed(0)} s\n`);
   };
-  const tally = await runSeeds({ worlds, from, to, threads, keep, onPlays, ...(json ? {} : { onTold: tell }) });
+  const tally = await runSeeds({ worlds, from, to, threads, keep, onPlays: onRuns, ...(json ? {} : { onTold: tell }) });
   // With a single thread, its startup time is excluded.
   const seconds = (threads === 1 ? tally.tookMs : performance.now() - started) / 1_000;
   const broken = tally.told.filter(({ violations }) => violations.length > 0);
   const virtualHours = tally.virtualMs / 3_600_000;
-  const missed = worlds.includes('hour') && seconds / plays >= HOUR_SECONDS ? [`an hour in under ${HOUR_SECONDS} s`] : [];
+  const missed = worlds.includes('hour') && seconds / runs >= HOUR_SECONDS ? [`an hour in under ${HOUR_SECONDS} s`] : [];
   if (!json) {
     process.stdout.write(
-      `${plays} plays (seeds ${from}..${to} in ${worlds.join(', ')}): ${broken.length} broken; ` +
-        `${virtualHours.toFixed(1)} simulated hours in ${seconds.toFixed(1)} s, ${(plays / seconds).toFixed(0)} plays/s\n`,
+      `${runs} plays (seeds ${from}..${to} in ${worlds.join(', ')}): ${broken.length} broken; ` +
+        `${virtualHours.toFixed(1)} simulated hours in ${seconds.toFixed(1)} s, ${(runs / seconds).toFixed(0)} plays/s\n`,
     );
   }
   const violations = broken.flatMap((played) =>
@@ -113,14 +113,14 @@ async function play({ from, to, worlds, threads, keep, json }: Wish): Promise<nu
 }
 
 async function main(args: readonly string[]): Promise<number> {
-  let wish: Wish | null;
+  let options: Options | null;
   try {
-    wish = readWish(args);
+    options = readOptions(args);
   } catch (error) {
     process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n${USAGE}\n`);
     return 2;
   }
-  if (wish !== null) return play(wish);
+  if (options !== null) return run(options);
   process.stdout.write(`${USAGE}\n`);
   return 0;
 }

@@ -38,7 +38,7 @@ export interface SeenAnswer {
 /** The difference between a device's signed statement and what it sent, or null. The signature is checked separately. */
 export function falsehoodOf({ statement }: SignedAnswer, seen: SeenAnswer): string | null {
   const { sampling } = seen.request;
-  const said: Readonly<Record<string, readonly [signed: string | number, seen: string | number]>> = {
+  const compared: Readonly<Record<string, readonly [signed: string | number, seen: string | number]>> = {
     generation: [statement.generation, seen.attempt],
     device: [statement.device, seen.device],
     model: [modelIdentityOf(statement.model, statement.adapter, sha256), seen.model],
@@ -57,7 +57,7 @@ export function falsehoodOf({ statement }: SignedAnswer, seen: SeenAnswer): stri
     outcome: [statement.outcome, seen.outcome],
   };
   if (!namesItsStages(statement.stages, seen.routes)) return 'it signed other stages than those of its routes';
-  const wrong = Object.entries(said).find(([, [signed, was]]) => signed !== was);
+  const wrong = Object.entries(compared).find(([, [signed, was]]) => signed !== was);
   return wrong === undefined ? null : `it signed another ${wrong[0]} than it sent`;
 }
 

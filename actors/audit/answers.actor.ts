@@ -63,7 +63,7 @@ interface Agreement {
 interface Due {
   readonly answer: FinishedAnswer;
   /** How many times no device could recompute it. */
-  readonly inVain: number;
+  readonly failedTries: number;
 }
 
 /** The account for audits that no client requested. */
@@ -82,11 +82,11 @@ export const answersActor = defineActor({
     let rows: { readonly row: AnswerRow; readonly answer: FinishedAnswer }[] = [];
     const waiting: Due[] = [];
     let resting = 0;
-    let underWay = 0;
+    let inFlight = 0;
 
-    async function deviceOf(id: string, anew = false): Promise<DeviceRow | null> {
+    async function deviceOf(id: string, refresh = false): Promise<DeviceRow | null> {
       const known = devices.get(id);
-      if (known !== undefined && !anew) return known;
+      if (known !== undefined && !refresh) return known;
       const row = await services.store.findDevice(id);
       if (row !== null) devices.set(id, row);
       return row;
@@ -101,8 +101,8 @@ export const answersActor = defineActor({
         services.log.error({ error, answer: id, device: seen.device }, 'completion receipt skipped: it cannot be checked');
         return null;
       }
-      for (const anew of [false, true]) {
-        const device = await deviceOf(seen.device, anew);
+      for (const refresh of [false, true]) {
+        const device = await deviceOf(seen.device, refresh);
         if (device !== null && isSignedBy(receipt, device.publicKey)) return { publicKey: device.publicKey };
       }
       return { problem: 'the signature on its completion is not its own' };
@@ -125,7 +125,7 @@ export const answersActor = defineActor({
         for (const { answer } of batch) {
           if (answer.receipt.statement.images !== undefined) tell(answer, 1, 'no engine can recompute a completion with images');
           else if (answer.quorum !== undefined) context.pipe(audit(answer), (result) => judged(answer, result));
-          else if (isAudited(answer.id, 0)) enqueue({ answer, inVain: 0 });
+          else if (isAudited(answer.id, 0)) enqueue({ answer, failedTries: 0 });
         }
       }
     }
@@ -138,11 +138,16 @@ export const answersActor = defineActor({
       const { id, seen, pool } = answer;
       tell(answer, 0, problem);
       services.log.warn({ answer: id, device: seen.device, problem }, 'completion receipt refused');
-      await teach(id, null, seen.model, [{ device: seen.device, kind: 'quarantine', why: problem }]);
+      await updateReputation(id, null, seen.model, [{ device: seen.device, kind: 'quarantine', why: problem }]);
       pool.judged();
     }
 
-    async function teach(answer: string, finding: AuditFinding | null, app: string, updates: readonly ReputationUpdate[]): Promise<void> {
+    async function updateReputation(
+      answer: string,
+      finding: AuditFinding | null,
+      app: string,
+      updates: readonly ReputationUpdate[],
+    ): Promise<void> {
       const text = finding === null ? null : JSON.stringify(finding);
       await services.store.recordFinding({ answer, finding: text, reputationUpdates: { app, updates }, at: context.clock.wall() });
     }
@@ -161,12 +166,12 @@ export const answersActor = defineActor({
     }
 
     function next(): void {
-      while (underWay < AT_ONCE) {
+      while (inFlight < AT_ONCE) {
         const due = waiting.shift();
         if (due === undefined) return;
-        underWay += 1;
+        inFlight += 1;
         context.pipe(audit(due.answer), (result) => {
-          underWay -= 1;
+          inFlight -= 1;
           if (!result.ok) notMade(due.answer, result.error);
           if (!result.ok || result.value === null) rest(due);
           next();
@@ -174,13 +179,13 @@ export const answersActor = defineActor({
       }
     }
 
-    function rest({ answer, inVain }: Due): void {
-      const ms = RESTS_MS[inVain];
+    function rest({ answer, failedTries }: Due): void {
+      const ms = RESTS_MS[failedTries];
       if (ms === undefined || resting >= MAX_WAITING) return;
       resting += 1;
       context.after(ms, () => {
         resting -= 1;
-        enqueue({ answer, inVain: inVain + 1 });
+        enqueue({ answer, failedTries: failedTries + 1 });
       });
     }
 
@@ -225,8 +230,8 @@ export const answersActor = defineActor({
       const auditors = opinions.map((opinion) => opinion.auditor);
       if (verdict !== 'right') services.log.warn({ answer: id, device: seen.device, auditors, why }, 'audit of an answer');
       const finding: AuditFinding = { verdict, why: why.slice(0, 2000), auditors, at: context.clock.wall() };
-      await services.retrying(() => teach(id, finding, seen.model, reputationUpdates));
-      if (reputationUpdates.some((lesson) => lesson.kind === 'strike')) answer.pool.judged();
+      await services.retrying(() => updateReputation(id, finding, seen.model, reputationUpdates));
+      if (reputationUpdates.some((update) => update.kind === 'strike')) answer.pool.judged();
       if (verdict !== 'right') return { agree: 1, why };
       const agree = 1 + confirmations();
       return { agree, why: agree > wanted ? why : whyNotMore(opinions) };
@@ -240,12 +245,12 @@ export const answersActor = defineActor({
     /**
      * The devices to exclude: those that have given an opinion, and for a quorum the other devices of their owners, except trusted ones.
      */
-    async function withOwners({ quorum }: FinishedAnswer, spoken: readonly string[]): Promise<readonly string[]> {
-      if (quorum === undefined) return spoken;
+    async function withOwners({ quorum }: FinishedAnswer, signedBy: readonly string[]): Promise<readonly string[]> {
+      if (quorum === undefined) return signedBy;
       const all = await services.store.listDevices();
-      const owners = new Set(all.flatMap(({ id, principal }) => (spoken.includes(id) && isOwner(principal) ? principal : [])));
-      const silent = all.filter(({ id, principal, trusted }) => owners.has(principal) && !trusted && !spoken.includes(id));
-      return [...spoken, ...silent.map(({ id }) => id)];
+      const owners = new Set(all.flatMap(({ id, principal }) => (signedBy.includes(id) && isOwner(principal) ? principal : [])));
+      const silent = all.filter(({ id, principal, trusted }) => owners.has(principal) && !trusted && !signedBy.includes(id));
+      return [...signedBy, ...silent.map(({ id }) => id)];
     }
 
     /** Asks another device, preferably one with the same engine, which allows a tighter tolerance. Null if no other device can. */

@@ -102,7 +102,7 @@ export function opinionOn(
 /** The problem with the positions from `from` up to `to`, or null. */
 function problemOf(gaps: readonly number[], places: number, [from, to]: readonly [number, number], tolerance: Tolerance): string | null {
   const judged = gaps.slice(from, to);
-  const worst = judged.reduce((most, gap) => Math.max(most, gap), 0);
+  const worst = judged.reduce((max, gap) => Math.max(max, gap), 0);
   const at = from + judged.indexOf(worst);
   if (worst > tolerance.farthest)
     return `${at === places - 1 ? 'its end' : `token ${at}`} is ${worst.toPrecision(3)} logits from what the model says`;

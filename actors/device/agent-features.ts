@@ -1,12 +1,12 @@
-import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { type FromAgent, GPU_GRANTS, type RunCommand } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
 import { type GenerationRequest, type ModelTask, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
+import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 
-import { isTooLarge } from './parcels.ts';
+import { isTooLarge } from './split-by-size.ts';
 
 /** The feature of an agent that understands all of contract/inference/generation.ts. */
 export const GENERATION_2 = 'generation-2';
@@ -41,7 +41,7 @@ const INCLUDED_STOPS = 'included-stops';
 const CONTROL_TOKENS = 'control-tokens';
 
 /** The feature reported by agents that separate a model's reasoning from its content. */
-const THOUGHTS = 'thoughts';
+const REASONING = 'thoughts';
 
 /** The feature of agents that add every bias and penalty to its logit unchanged, for any token. */
 const ADDED_BIASES = 'added-biases';
@@ -84,7 +84,7 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
   if (request.sampling.repetition !== undefined && !features.has(REPETITION_PENALTY)) return null;
   if (request.suffix !== undefined && !features.has(INFILL)) return null;
   if (!features.has(LONG_TOOL_NAMES) && hasLongToolName(request)) return null;
-  if (request.thinking !== undefined && !features.has(THOUGHTS)) return null;
+  if (request.thinking !== undefined && !features.has(REASONING)) return null;
   if (!features.has(IMAGES) && hasImages(request)) return null;
   if (request.nativeTemplate === true && !features.has(NATIVE_TEMPLATES)) return null;
   if (features.has(GENERATION_2)) return request;
@@ -118,7 +118,7 @@ export function refusalOf(command: RunCommand, features: ReadonlySet<string>): s
 }
 
 /** The feature reported by agents that stop their work when the user reclaims the machine. */
-const GIVES_WAY = 'gives-way';
+const PREEMPTION = 'gives-way';
 
 /** Adapts a command to the agent: one without checkpoint support gets no checkpoint order and starts every shard from the beginning. */
 export function commandFor(command: RunCommand, features: ReadonlySet<string>): RunCommand {
@@ -130,7 +130,7 @@ export function commandFor(command: RunCommand, features: ReadonlySet<string>): 
     ...(gpus !== undefined && features.has(GPU_GRANTS) ? { gpus } : {}),
     ...(features.has(ATTEMPT_REPORTS) ? { reports: true } : {}),
     ...(checkpoint !== undefined && features.has(CHECKPOINTS) ? { checkpoint } : {}),
-    ...(through !== undefined && features.has(GIVES_WAY) ? { through } : {}),
+    ...(through !== undefined && features.has(PREEMPTION) ? { through } : {}),
   };
 }
 

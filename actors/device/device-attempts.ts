@@ -87,7 +87,7 @@ export class DeviceAttempts {
 
   /** Asks the agent for the votes of leases that this session does not know: a database failover may have lost them. */
   recall(leased: readonly Fence[]): void {
-    const unknown = leased.filter((fence) => !this.#knows(fence));
+    const unknown = leased.filter((fence) => !this.#holds(fence));
     if (unknown.length === 0 || !this.#options.features.has(RECALL)) return;
     this.#held.recalled(unknown);
     // An acknowledgement that arrived after the recall would make the agent archive the vote again.
@@ -98,7 +98,7 @@ export class DeviceAttempts {
 
   /** Returns the stored leases that this session neither holds nor awaits, and recalls their votes. */
   strays(leased: readonly LeasedAttempt[]): LeasedAttempt[] {
-    const strays = leased.filter(({ fence }) => !this.#knows(fence));
+    const strays = leased.filter(({ fence }) => !this.#holds(fence));
     this.recall(strays.map(({ fence }) => fence));
     return strays;
   }
@@ -194,7 +194,7 @@ export class DeviceAttempts {
     for (const { job, index, fence } of this.#held.all()) this.#options.jobs().attempt({ job, index, fence, event, reason });
   }
 
-  #knows(fence: Fence): boolean {
+  #holds(fence: Fence): boolean {
     return this.#held.has(fence) || this.#awaited.has(fence);
   }
 

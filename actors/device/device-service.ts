@@ -42,8 +42,8 @@ export function createDeviceService({ store, devices, placement, clock }: Device
 
   async function trust(id: string): Promise<DeviceTrust> {
     const { principal, trusted, capabilities } = await rowOf(id);
-    const [standings, pauses] = await Promise.all([store.reputations({ device: id }), placement.pauses(id, ASK)]);
-    const apps = standings.map(({ app, a, b, results, strikes, quarantine, updatedAt }) => {
+    const [reputations, pauses] = await Promise.all([store.reputations({ device: id }), placement.pauses(id, ASK)]);
+    const apps = reputations.map(({ app, a, b, results, strikes, quarantine, updatedAt }) => {
       return { app, belief: a / (a + b), results, strikes, quarantine, updatedAt };
     });
     return { device: id, principal, trusted, classes: capabilities && machineClasses(capabilities), apps, pauses: [...pauses] };

@@ -17,7 +17,7 @@ import { DrainOrders } from './draining.ts';
 import { StrayLeases, takeBack } from './stray-leases.ts';
 
 /** The heartbeats of all sessions are written in one statement at this interval. */
-const BEAT_FLUSH_MS = 5_000;
+const HEARTBEAT_FLUSH_MS = 5_000;
 /** The interval for comparing the stored leases with those that sessions hold. */
 const LEASES_MS = 5_000;
 /** Limits the leases of absent devices per scan: after a long outage they may exceed the ledger's capacity. Later scans take the rest. */
@@ -40,14 +40,14 @@ export const devicesActor = defineActor({
     const { services, feed } = args;
     /** The newest session of each device, by its epoch. */
     const live = new Map<string, { ref: DeviceRef; sessionEpoch: number }>();
-    const beats = new Map<string, number>();
+    const heartbeats = new Map<string, number>();
     const strays = new StrayLeases();
     const drains = new DrainOrders();
 
-    context.every(BEAT_FLUSH_MS, () => {
-      if (beats.size === 0) return;
-      const batch = [...beats].map(([device, sessionEpoch]) => ({ device, sessionEpoch }));
-      beats.clear();
+    context.every(HEARTBEAT_FLUSH_MS, () => {
+      if (heartbeats.size === 0) return;
+      const batch = [...heartbeats].map(([device, sessionEpoch]) => ({ device, sessionEpoch }));
+      heartbeats.clear();
       context.pipe(services.store.renewSessions(batch, context.clock.wall()), (result) => {
         // While PostgreSQL is unavailable, sessions continue in memory. The next flush writes them again.
         if (!result.ok) return services.log.warn({ error: result.error }, 'heartbeats not written');
@@ -137,7 +137,7 @@ export const devicesActor = defineActor({
         for (const { ref } of live.values()) ref.jobEnded(job);
       },
       beat({ device, sessionEpoch }) {
-        beats.set(device, sessionEpoch);
+        heartbeats.set(device, sessionEpoch);
       },
       drainOrdered(order) {
         drains.given(order, context.clock.now());

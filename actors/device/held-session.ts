@@ -22,7 +22,7 @@ export function holdSession(link: LinkSession<FromAgent, ToAgent>): HeldSession 
   let waiting: ((listener: SessionListener) => void)[] = [];
   let attached: SessionListener | null = null;
 
-  function hear(event: (listener: SessionListener) => void): void {
+  function notify(event: (listener: SessionListener) => void): void {
     if (attached === null) waiting.push(event);
     else event(attached);
   }
@@ -32,9 +32,9 @@ export function holdSession(link: LinkSession<FromAgent, ToAgent>): HeldSession 
     waiting.push((l) => void l.message(message).then(resolve));
     return promise;
   });
-  link.onSuspended(() => hear((l) => l.suspended()));
-  link.onResumed(() => hear((l) => l.resumed()));
-  link.onClosed((reason) => hear((l) => l.closed(reason)));
+  link.onSuspended(() => notify((l) => l.suspended()));
+  link.onResumed(() => notify((l) => l.resumed()));
+  link.onClosed((reason) => notify((l) => l.closed(reason)));
 
   return {
     link,

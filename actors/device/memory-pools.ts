@@ -48,8 +48,8 @@ export function groupsOf(pools: readonly MemoryPool[]): number[][] {
 
 /** The memory of the largest group of GPUs that can hold one model; 0 without a GPU. */
 export function gpuBytesOf(pools: readonly MemoryPool[]): number {
-  const [most = []] = groupsOf(pools);
-  const gpus = most.flatMap((at) => pools[at] ?? []).filter(({ gpu }) => gpu !== null);
+  const [max = []] = groupsOf(pools);
+  const gpus = max.flatMap((at) => pools[at] ?? []).filter(({ gpu }) => gpu !== null);
   return gpus.reduce((sum, { totalBytes, overheadBytes }) => sum + Math.max(0, totalBytes - overheadBytes), 0);
 }
 

@@ -54,7 +54,7 @@ export class ModelMemory {
   readonly #foreign: readonly ForeignUse[];
   readonly #now: () => number;
   #jobs: Debit = [];
-  #told: Debit = [];
+  #reported: Debit = [];
   #uses = 0;
 
   /** @param now monotonic, ms */
@@ -212,8 +212,8 @@ export class ModelMemory {
     this.#foreign.forEach((foreign, at) => foreign.ours(this.#debited(at, 'loaded') + (this.#jobs[at] ?? 0), this.#now()));
     // Without a model in it, main memory is left to placement's reading: it changes with every heartbeat of every machine.
     const taken = this.#pools.map(({ gpu }, at) => (gpu === null && this.#debited(at) === 0 ? 0 : this.#besideJobs(at)));
-    if (taken.every((bytes, at) => bytes === (this.#told[at] ?? 0))) return;
-    this.#told = taken;
+    if (taken.every((bytes, at) => bytes === (this.#reported[at] ?? 0))) return;
+    this.#reported = taken;
     this.#events.taken(taken);
   }
 
@@ -234,10 +234,10 @@ export class ModelMemory {
   }
 
   /** Distributes the model's measured bytes over the GPUs that the device reported, or else in the proportions of the estimate. */
-  #corrected(debit: Debit | undefined, bytes: number, told: readonly number[] | undefined, cpuBytes?: number): Debit {
+  #corrected(debit: Debit | undefined, bytes: number, reported: readonly number[] | undefined, cpuBytes?: number): Debit {
     // A GPU without dedicated memory uses main memory.
-    const gpus = (told ?? []).filter((gpu) => this.#pools.some((pool) => pool.gpu === gpu));
-    const known = debit !== undefined && (told === undefined || gpus.join() === this.#gpusOf(debit).join());
+    const gpus = (reported ?? []).filter((gpu) => this.#pools.some((pool) => pool.gpu === gpu));
+    const known = debit !== undefined && (reported === undefined || gpus.join() === this.#gpusOf(debit).join());
     const lies = (pool: MemoryPool): boolean => (pool.gpu === null ? gpus.length === 0 : gpus.includes(pool.gpu));
     const parts = known && sum(debit) > 0 ? debit : this.#pools.map((pool) => (lies(pool) ? pool.totalBytes : 0));
     // `bytes` does not include what a model on GPUs has in main memory.

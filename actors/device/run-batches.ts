@@ -1,11 +1,11 @@
 import type { RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
 
-import { inParcels } from './parcels.ts';
+import { splitBySize } from './split-by-size.ts';
 
 /** Commands of one turn as they are sent: one message for each job, or one by one to an agent that does not know batches. */
 export function inRunBatches(waiting: readonly RunCommand[], takesBatches: boolean): ToAgent[] {
   const batches = Map.groupBy(waiting, ({ job, module, framed }) => `${job} ${module.sha256} ${framed}`);
-  return [...batches.values()].flatMap(inParcels).flatMap((batch): readonly ToAgent[] => {
+  return [...batches.values()].flatMap(splitBySize).flatMap((batch): readonly ToAgent[] => {
     const [first] = batch;
     if (first === undefined || !takesBatches || batch.length === 1) return batch;
     const { partition, job, kind, module, framed, limits, kernel, through, reports } = first;

@@ -6,8 +6,8 @@ import type { AgentHello } from '#contract/agent/agent-link.ts';
 export class SeenEpochs {
   readonly #highest: Map<number, number>;
 
-  constructor(said: AgentHello['epochs']) {
-    this.#highest = new Map(Object.entries(said).map(([partition, epoch]) => [Number(partition), epoch]));
+  constructor(reported: AgentHello['epochs']) {
+    this.#highest = new Map(Object.entries(reported).map(([partition, epoch]) => [Number(partition), epoch]));
   }
 
   /** Notes the epoch of a command. False: a higher one was seen. */

@@ -72,7 +72,7 @@ function withGenericTemplate({ nativeTemplate: _nativeTemplate, toolUse, ...requ
  * For a completion that has started without reasoning. With a required output format, some engines reason first and others never do; one
  * that does would treat the tokens so far as reasoning.
  */
-export function withoutThoughts(work: Work): Work {
+export function withoutReasoning(work: Work): Work {
   if (!('request' in work) || work.request.grammar === undefined || work.request.thinking === undefined) return work;
   // With its own template, every engine has the same prompt and grammar.
   return work.request.nativeTemplate === true ? work : { request: { ...work.request, thinking: 'none' } };
@@ -155,8 +155,8 @@ export function chargeable(
   work: Work,
   { tokens, output }: { readonly tokens: number; readonly output: { readonly text: string } },
 ): Used {
-  const most = reported.promptTokens > MAX_TEMPLATE_TOKENS ? MAX_TEMPLATE_TOKENS + bytesRead(work) : MAX_TEMPLATE_TOKENS;
-  const promptTokens = Math.min(reported.promptTokens, most);
+  const max = reported.promptTokens > MAX_TEMPLATE_TOKENS ? MAX_TEMPLATE_TOKENS + bytesRead(work) : MAX_TEMPLATE_TOKENS;
+  const promptTokens = Math.min(reported.promptTokens, max);
   const answered = tokens > 0 ? tokens : Math.min(maxTokensOf(work), Buffer.byteLength(output.text) + 1);
   return {
     promptTokens,

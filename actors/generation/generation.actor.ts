@@ -21,7 +21,7 @@ import {
   maxValuesOf,
   pauseBefore,
   requestAt,
-  withoutThoughts,
+  withoutReasoning,
 } from './generation-work.ts';
 import { GenerationProtocol } from './generation.protocol.ts';
 import { AttemptHistory, isEngineLoss, type Phase, stepAfterFailure } from './generation.state.ts';
@@ -129,7 +129,7 @@ export const generationActor = defineActor({
     }
 
     function begin(replica: Replica): void {
-      if (log.tokens.length > 0 && !log.startsWithReasoning) work = withoutThoughts(work);
+      if (log.tokens.length > 0 && !log.startsWithReasoning) work = withoutReasoning(work);
       const id = history.started === 0 ? generation : args.attemptId();
       enter(id, context.clock.wall(), replica);
       // An audit is one device's opinion, so the results of an earlier device do not count.

@@ -1,5 +1,5 @@
 import type { TokenLogprob } from '#contract/inference/generation.ts';
-import { THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
+import { REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
 
 import type { GenerationNote } from './generation-note.ts';
 import { exceedsLimits, maxTokensOf, type Work } from './generation-work.ts';
@@ -31,7 +31,7 @@ export class TokenLog {
   }
 
   get startsWithReasoning(): boolean {
-    return this.#start === THOUGHT_OPEN;
+    return this.#start === REASONING_OPEN;
   }
 
   /** The number of tokens. Servers that report none send about one per piece. */
@@ -59,7 +59,7 @@ export class TokenLog {
   add(tokens: readonly number[], text: string, logprobs: readonly TokenLogprob[]): void {
     this.tokens.push(...tokens);
     this.textLength += text.length;
-    this.#start += text.slice(0, THOUGHT_OPEN.length - this.#start.length);
+    this.#start += text.slice(0, REASONING_OPEN.length - this.#start.length);
     if (this.tokens.length === 0) this.#piecesWithoutTokens += 1;
     if (this.#isResumable) this.pieces.push({ tokens: [...tokens], text, ...(logprobs.length > 0 && { logprobs: [...logprobs] }) });
   }

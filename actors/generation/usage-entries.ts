@@ -36,11 +36,11 @@ export class UsageEntries {
     this.#open.delete(alike);
   }
 
-  /** The oldest entries, up to `most`. They no longer change, so a caller that is unsure whether they were written can write them again. */
-  first(most: number): readonly UsageRow[] {
+  /** The oldest entries, up to `max`. They no longer change, so a caller that is unsure whether they were written can write them again. */
+  first(max: number): readonly UsageRow[] {
     this.#closed.push(...this.#open.values());
     this.#open.clear();
-    return this.#closed.slice(0, most);
+    return this.#closed.slice(0, max);
   }
 
   /** Takes entries of an earlier run that may not have been written. */

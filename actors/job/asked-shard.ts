@@ -27,12 +27,12 @@ export async function barsOf(
 ): Promise<{ readonly barred: ReadonlyMap<string, DeviceReason>; readonly machineClass: string | null }> {
   if (shard === undefined) return { barred: new Map(), machineClass: null };
   const attempts = await store.attemptsOf(id, shard.index);
-  const standings = reputationApp === null ? null : await store.reputations({ app: reputationApp });
+  const reputations = reputationApp === null ? null : await store.reputations({ app: reputationApp });
   const principals = new Map(devices.map((device) => [device.id, device.principal]));
-  const known = standings && {
+  const known = reputations && {
     asking: devices,
     principalOf: (device: string) => principals.get(device),
-    quarantined: standings.flatMap(({ device, quarantine }) => (quarantine === null ? [] : device)),
+    quarantined: reputations.flatMap(({ device, quarantine }) => (quarantine === null ? [] : device)),
   };
   const held = barredFrom(attempts, false, known);
   const barred = new Map<string, DeviceReason>();

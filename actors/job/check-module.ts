@@ -48,9 +48,9 @@ interface Wanted {
 /** Reads as much of the object's start as is needed. */
 async function readStart(
   objects: Stored,
-  { path, ref, mostBytes, enoughBytes }: Wanted & Pick<(typeof MODULE_RULES)['wasm'], 'mostBytes' | 'enoughBytes'>,
+  { path, ref, maxBytes, enoughBytes }: Wanted & Pick<(typeof MODULE_RULES)['wasm'], 'maxBytes' | 'enoughBytes'>,
 ): Promise<Uint8Array> {
-  if (ref.size > mostBytes) throw new GridError('BAD_BUNDLE', `the ${path} has ${ref.size} bytes; ${mostBytes} are allowed`, { path });
+  if (ref.size > maxBytes) throw new GridError('BAD_BUNDLE', `the ${path} has ${ref.size} bytes; ${maxBytes} are allowed`, { path });
   const opened = await objects.open(ref.sha256);
   if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is missing from the store`, { path });
   const chunks: Uint8Array[] = [];

@@ -70,6 +70,6 @@ function holdOf({
 function sentence(eligible: number, devices: number, reasons: WhyPending['reasons']): string {
   if (devices === 0) return 'no device is enrolled: create an enrolment token with `corpgrid tokens create`';
   if (eligible > 0) return `${eligible} of ${devices} devices could take it now: it waits for its turn`;
-  const told = reasons.slice(0, 3).map(({ devices: n, text }) => `${n} ${text}`);
-  return `no device can take it now: of ${devices}, ${told.join('; ')}`;
+  const mainReasons = reasons.slice(0, 3).map(({ devices: n, text }) => `${n} ${text}`);
+  return `no device can take it now: of ${devices}, ${mainReasons.join('; ')}`;
 }

@@ -15,7 +15,7 @@ type NeedsStore = Pick<Store, 'findJob' | 'historyOf' | 'shardsOf' | 'votesOf' |
  */
 export type Needs = { readonly type: 'met' } | { readonly type: 'waiting' | 'broken'; readonly reason: string };
 
-export async function lookAtNeeds(store: NeedsStore, { spec, tenant }: Pick<JobRow, 'spec' | 'tenant'>): Promise<Needs> {
+export async function checkNeeds(store: NeedsStore, { spec, tenant }: Pick<JobRow, 'spec' | 'tenant'>): Promise<Needs> {
   const waiting: JobRow[] = [];
   for (const id of needsOf(spec)) {
     const job = await store.findJob(id);

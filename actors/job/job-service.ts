@@ -86,8 +86,8 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       if (!('outputsOf' in spec.shards) || spec.shards.outputsOf !== id) continue;
       const count = outputCount(job.spec);
       if (count > MAX_INLINE_SHARDS || (spec.shards.count ?? count) !== count) {
-        const most = count > MAX_INLINE_SHARDS ? `; ${MAX_INLINE_SHARDS} are the most` : '';
-        throw new GridError('BAD_SPEC', `shards.outputsOf: job ${id} has ${count} outputs${most}`, {
+        const limitText = count > MAX_INLINE_SHARDS ? `; ${MAX_INLINE_SHARDS} are the most` : '';
+        throw new GridError('BAD_SPEC', `shards.outputsOf: job ${id} has ${count} outputs${limitText}`, {
           path: 'shards.outputsOf',
           fix: count > MAX_INLINE_SHARDS ? 'give that job a merge step, or fewer shards' : 'omit shards.count',
         });

@@ -1,7 +1,7 @@
 import { lacksEnvironment, resolveEnvironment } from '#actors/environments/resolve-environment.ts';
 import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
 
-import { lookAtNeeds, withInputs } from './job-needs.ts';
+import { checkNeeds, withInputs } from './job-needs.ts';
 import type { JobContext, JobRecord } from './job-record.ts';
 import type { JobServices } from './job.store.ts';
 import { findReusable } from './reuse.ts';
@@ -47,7 +47,7 @@ export function createJobStart({ context, services, job, epoch, onBuildCreated, 
   }
 
   async function startIfReady(): Promise<void> {
-    const needs = await lookAtNeeds(services.store, job.row);
+    const needs = await checkNeeds(services.store, job.row);
     if (needs.type === 'broken') return void (await job.move(['queued'], 'failed', needs.reason));
     const resolver = { services, at: context.clock.wall(), random: () => context.random(), created: onBuildCreated };
     const environment = await resolveEnvironment(resolver, job.row);

@@ -1,4 +1,4 @@
-import type { AppTrust, TrustBook } from '#actors/quorum/trust-book.ts';
+import type { AppTrust, TrustRegistry } from '#actors/quorum/trust-registry.ts';
 import { accessNeedsOf } from '#contract/agent/access-order.ts';
 import { type JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
@@ -13,9 +13,9 @@ export interface JobTrust {
 }
 
 /** The built environment is part of the program, so a job that still waits for one gets a page that forwards to the current program's. */
-export async function openJobTrust(book: TrustBook, spec: JobSpec, tenant: string): Promise<JobTrust> {
+export async function openJobTrust(registry: TrustRegistry, spec: JobSpec, tenant: string): Promise<JobTrust> {
   const pageOf = (of: JobSpec): Promise<AppTrust> =>
-    book.page(
+    registry.page(
       programOf(of).sha256,
       of.kind,
       needsProcessTree(of),

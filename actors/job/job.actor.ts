@@ -4,7 +4,7 @@ import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { QuorumArgs } from '#actors/quorum/quorum.actor.ts';
 import type { QuorumProtocol } from '#actors/quorum/quorum.protocol.ts';
-import type { TrustBook } from '#actors/quorum/trust-book.ts';
+import type { TrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';
 import type { ShardProtocol } from '#actors/shard/shard.protocol.ts';
 import { continuesOnFailure, needsOf } from '#contract/jobs/job-spec.ts';
@@ -51,7 +51,7 @@ export interface JobArgs {
   readonly quorum: ActorDefinition<typeof QuorumProtocol, QuorumArgs>;
   readonly shard: ActorDefinition<typeof ShardProtocol, ShardArgs>;
   /** The devices' reputation, shared by all jobs of this coordinator. */
-  readonly book: TrustBook;
+  readonly registry: TrustRegistry;
   readonly auditSecret: Uint8Array;
   readonly reports: Pick<ReportWriter, 'flush'>;
 }
@@ -84,7 +84,7 @@ export const jobActor = defineActor({
     const inherited = new InheritedLeases(active.attempts);
     /** What the QuorumActor knows of the job's inputs. */
     let inputs = { spec: job.row.spec, mergeDigest: mergeInput.digest };
-    const jobTrust = await services.retrying(() => openJobTrust(args.book, job.row.spec, job.row.tenant));
+    const jobTrust = await services.retrying(() => openJobTrust(args.registry, job.row.spec, job.row.tenant));
     const trust = jobTrust.page;
     const isTrusted = (device: string): boolean => trust.memberOf(device)?.trusted === true;
     const commands = createShardCommands({ services, clock: context.clock, job: () => job.row, mergeInput, isTrusted });
@@ -109,7 +109,7 @@ export const jobActor = defineActor({
         votes: active.votes,
         owner: context.self,
         trust,
-        book: args.book,
+        registry: args.registry,
         auditSecret: args.auditSecret,
         claimRules: CLAIM_RULES,
         mergeDigest: inputs.mergeDigest,

@@ -1,5 +1,5 @@
 import { RefusalQuota } from '#actors/quorum/refusal-quota.ts';
-import type { createTrustBook } from '#actors/quorum/trust-book.ts';
+import type { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { Services } from '#actors/services.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { isRetryable } from '#runtime/database/connection-errors.ts';
@@ -16,16 +16,16 @@ import type { JobStoreMethods } from './job.store.ts';
 import { JobsProtocol, type IncomingVote, type IncomingVotes } from './jobs.protocol.ts';
 import { createReportWriter } from './report-writer.ts';
 
-export interface JobsArgs extends Omit<JobArgs, 'services' | 'job' | 'epoch' | 'book' | 'auditSecret' | 'reports'> {
+export interface JobsArgs extends Omit<JobArgs, 'services' | 'job' | 'epoch' | 'registry' | 'auditSecret' | 'reports'> {
   readonly services: Services<JobStoreMethods | 'openJobs' | 'reputations' | 'clusterSecret' | 'recordAttemptReports'>;
-  readonly makeBook: typeof createTrustBook;
+  readonly createRegistry: typeof createTrustRegistry;
   readonly job: ActorDefinition<typeof JobProtocol, JobArgs>;
   /** The epochs of this coordinator's own partitions. Default: all in `services.epochs`. */
   readonly owned?: ReadonlyMap<number, number> | undefined;
 }
 
 /** The interval for polling the store for open jobs: a notification may be lost, and a failover may reopen a job. */
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 
 /**
  * Supervises one JobActor per open job in this coordinator's partitions. The store decides which jobs are open (store/open-work.ts). It is
@@ -40,7 +40,7 @@ export const jobsActor = defineActor({
     const { services } = args;
     const live = new Map<string, JobRef>();
     const refusals = new RefusalQuota();
-    let book = args.makeBook(services.store, context.clock);
+    let registry = args.createRegistry(services.store, context.clock);
     const auditSecret = await services.retrying(() => services.store.clusterSecret());
     const reports = createReportWriter({
       services,
@@ -53,7 +53,7 @@ export const jobsActor = defineActor({
     /** Their jobs continue elsewhere, so they must not be reported as ended. */
     const moving = new Set<string>();
     await wakeAll([...owned.keys()]);
-    context.every(LOOK_MS, () => {
+    context.every(POLL_MS, () => {
       if (owned.size > 0) wakeForgotten(services.store.openJobs([...owned.keys()]));
     });
 
@@ -89,7 +89,7 @@ export const jobsActor = defineActor({
         actor: args.job,
         restart: 'transient',
         mailbox: { capacity: 65_536 },
-        args: { ...args, job: id, epoch: epochOf(partitionOf(id)), book, auditSecret, reports },
+        args: { ...args, job: id, epoch: epochOf(partitionOf(id)), registry, auditSecret, reports },
       });
       live.set(id, ref);
       context.watch(ref, () => {
@@ -208,7 +208,7 @@ export const jobsActor = defineActor({
       },
       async reload() {
         // The failover may have rolled back reputation too, including a quarantine.
-        book = args.makeBook(services.store, context.clock);
+        registry = args.createRegistry(services.store, context.clock);
         for (const id of Array.from(live.keys())) {
           await context.stopChild(id);
           live.delete(id);

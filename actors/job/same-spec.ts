@@ -7,8 +7,8 @@ import { needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
  * compared by the caller. In a started job that works on another job's outputs, those outputs have replaced the reference.
  */
 export function isMadeFrom(recorded: JobSpec, sent: JobSpec): boolean {
-  const hasBegun = 'outputsOf' in sent.shards && 'inputs' in recorded.shards;
-  const spec = hasBegun ? { ...sent, needs: needsOf(sent), shards: recorded.shards } : sent;
+  const hasStarted = 'outputsOf' in sent.shards && 'inputs' in recorded.shards;
+  const spec = hasStarted ? { ...sent, needs: needsOf(sent), shards: recorded.shards } : sent;
   const asSent = sent.builtEnvironment === undefined ? { ...recorded, builtEnvironment: undefined } : recorded;
   return isDeepStrictEqual(asKept(asSent), asKept(spec));
 }

@@ -105,7 +105,7 @@ export const modelsRouterActor = defineActor({
     }
 
     /** While a coordinator was unreachable, its notifications about stored models, or those sent to it, may have been lost. */
-    function lookWhoIsThere(): void {
+    function refreshPeers(): void {
       const now = [...cluster.others('models', ModelsProtocol).keys()].sort().join(' ');
       if (now !== peers) local.reload();
       peers = now;
@@ -127,7 +127,7 @@ export const modelsRouterActor = defineActor({
         if (result.ok) review(joinedByName(result.value));
       });
     });
-    context.every(PEERS_MS, lookWhoIsThere);
+    context.every(PEERS_MS, refreshPeers);
 
     return {
       offered: (offer) => void local.offered(offer),

@@ -1,23 +1,23 @@
 import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
 import { roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
-import { score, type Taste } from './score.ts';
+import { score, type Preferences } from './score.ts';
 
 /** The machine with the best score among those that have capacity and are not barred; undefined if there is none. */
 export function bestMachine(
   nodes: readonly FleetNode[],
   demand: Demand,
   bars: ShardBars,
-  tasteOf: (node: FleetNode) => Taste,
+  preferencesOf: (node: FleetNode) => Preferences,
 ): FleetNode | undefined {
   let best: FleetNode | undefined;
-  let most = Number.NEGATIVE_INFINITY;
+  let max = Number.NEGATIVE_INFINITY;
   for (const node of nodes) {
     if (roomBlock(node, demand) !== null || shardBlock(node, bars) !== null) continue;
-    const value = score(node, demand, tasteOf(node));
-    if (value > most || (value === most && best !== undefined && isSurer(node, best))) {
+    const value = score(node, demand, preferencesOf(node));
+    if (value > max || (value === max && best !== undefined && isMoreReliable(node, best))) {
       best = node;
-      most = value;
+      max = value;
     }
   }
   return best;
@@ -33,6 +33,6 @@ export function anyMachine(nodes: readonly FleetNode[], demand: Demand, bars: Sh
  * Among equal machines, prefers the latest heartbeat: a dead connection is detected only seconds later, and work leased to it meanwhile is
  * lost again.
  */
-function isSurer(a: FleetNode, b: FleetNode): boolean {
-  return a.heardAt === b.heardAt ? a.device < b.device : a.heardAt > b.heardAt;
+function isMoreReliable(a: FleetNode, b: FleetNode): boolean {
+  return a.lastSeenAt === b.lastSeenAt ? a.device < b.device : a.lastSeenAt > b.lastSeenAt;
 }

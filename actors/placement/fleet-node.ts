@@ -88,7 +88,7 @@ export interface FleetNode {
   /** The socket is disconnected, but the session may resume. */
   suspended: boolean;
   /** The time of its last heartbeat, on a monotonic clock. */
-  heardAt: number;
+  lastSeenAt: number;
   vitals: Vitals;
   /** Its agent suspends all work until the machine has cooled down. */
   tooHot: boolean;
@@ -158,7 +158,7 @@ export function fleetNode({
     })),
     draining,
     suspended: false,
-    heardAt: 0,
+    lastSeenAt: 0,
     vitals,
     // Assume that the machine was too hot, so that a warm one gets work only once it has cooled down.
     tooHot: true,
@@ -198,9 +198,9 @@ export function readTaken(node: FleetNode, { memoryMiB, vramMiB, models }: Taken
   for (const [i, gpu] of node.gpus.entries()) gpu.takenMiB = vramMiB[i] ?? 0;
 }
 
-/** The memory reserved for jobs; null if it equals `told`, the figure last sent to the device. */
-export function promisedSince({ claimedMemoryMiB, gpus }: FleetNode, told?: MemoryShare): MemoryShare | null {
-  if (claimedMemoryMiB === told?.memoryMiB && gpus.every(({ claimedMiB }, i) => claimedMiB === told.vramMiB[i])) return null;
+/** The memory reserved for jobs; null if it equals `reported`, the figure last sent to the device. */
+export function promisedSince({ claimedMemoryMiB, gpus }: FleetNode, reported?: MemoryShare): MemoryShare | null {
+  if (claimedMemoryMiB === reported?.memoryMiB && gpus.every(({ claimedMiB }, i) => claimedMiB === reported.vramMiB[i])) return null;
   return { memoryMiB: claimedMemoryMiB, vramMiB: gpus.map(({ claimedMiB }) => claimedMiB) };
 }
 

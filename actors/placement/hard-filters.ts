@@ -10,7 +10,7 @@ import { fitsGpu, freeCores, freeMemoryMiB, suitsGpu, type FleetNode } from './f
 import { crowdsOutModel } from './model-room.ts';
 
 /** The standing of a device with one app. */
-export interface Standing {
+export interface Reputation {
   readonly quarantined: boolean;
   /** The device gets no work of this app before this wall-clock time, in milliseconds. */
   readonly backoffUntil: number;
@@ -20,7 +20,7 @@ export interface Standing {
  * Why this machine may not run this job, permanently or for now; null if it may. The result does not depend on other attempts. Mains power
  * is required unless the job allows battery, and an unknown power source does not count as mains.
  */
-export function standingBlock(node: FleetNode, demand: Demand, standing: Standing | undefined, at: number): DeviceReason | null {
+export function reputationBlock(node: FleetNode, demand: Demand, reputation: Reputation | undefined, at: number): DeviceReason | null {
   const { constraints: c } = demand;
   const { vitals } = node;
   if (node.draining) return 'draining';
@@ -57,8 +57,8 @@ export function standingBlock(node: FleetNode, demand: Demand, standing: Standin
   if (c.owner === 'away' && (vitals.owner === 'present' || vitals.owner === 'unknown')) return 'owner';
   if (node.tooHot || (vitals.celsius !== null && vitals.celsius > c.maxCelsius)) return 'temperature';
   if (isDiskFull(vitals)) return 'diskFull';
-  if (standing?.quarantined === true) return 'quarantine';
-  if (standing !== undefined && standing.backoffUntil > at) return 'backoff';
+  if (reputation?.quarantined === true) return 'quarantine';
+  if (reputation !== undefined && reputation.backoffUntil > at) return 'backoff';
   return null;
 }
 

@@ -15,7 +15,7 @@ import type { OpenJob } from './job-order.ts';
 import { assignModelHosts } from './model-room.ts';
 import { nodeLedger } from './node-ledger.ts';
 import { PlacementProtocol, type SessionOf } from './placement.protocol.ts';
-import { PlacementBook } from './placement.state.ts';
+import { PlacementState } from './placement.state.ts';
 
 /** The most shards that one transaction claims. */
 const BATCH = 1_000;
@@ -31,7 +31,7 @@ const GATHER_CROWDED_MS = 50;
 const SWEEP_MS = 1_000;
 /** How often the running jobs are read from the store, in case an `open` or `closed` message was lost. */
 const JOBS_MS = 5_000;
-const STANDINGS_MS = 10_000;
+const REPUTATION_REFRESH_MS = 10_000;
 
 function classesOf(nodes: Iterable<FleetNode>): ReadonlyMap<string, MachineClasses> {
   return new Map(Array.from(nodes, ({ device, classes }) => [device, classes]));
@@ -56,7 +56,7 @@ export const placementActor = defineActor({
   protocol: PlacementProtocol,
   mailbox: { capacity: 65_536 },
   start(context, { services, jobs, isAlone }: PlacementArgs) {
-    const book = new PlacementBook();
+    const placement = new PlacementState();
     const sessions = new Map<string, { readonly sessionEpoch: number; readonly ref: DeviceRef; told?: MemoryShare }>();
     /** Sessions that ended during the claim in flight. */
     const departed = new Map<string, DeviceRef>();
@@ -68,7 +68,7 @@ export const placementActor = defineActor({
     /** A machine connected during the claim in flight. */
     let roomier = false;
     /** Lost attempts need replacing, so the next claim does not wait to be batched. */
-    let hurries = false;
+    let isUrgent = false;
 
     /** In MiB by name; read while a job that calls models is open. */
     let storedModels: ReadonlyMap<string, number> | null = null;
@@ -76,7 +76,7 @@ export const placementActor = defineActor({
     /** Sends the memory reserved for jobs to machines that serve models, so that their ledgers do not grant it to a model. */
     function tellPromised(devices: Iterable<string>): void {
       for (const device of devices) {
-        const node = book.nodes.get(device);
+        const node = placement.nodes.get(device);
         const session = sessions.get(device);
         if (session === undefined || node?.kinds.includes('inference') !== true) continue;
         const share = promisedSince(node, session.told);
@@ -86,22 +86,22 @@ export const placementActor = defineActor({
 
     function deliver(leases: readonly Lease[]): void {
       const placed: PlacedLease[] = [];
-      const told = new Map<string, { ref: DeviceRef; job: string; fences: Fence[] }>();
+      const notified = new Map<string, { ref: DeviceRef; job: string; fences: Fence[] }>();
       for (const lease of leases) {
         const session = sessions.get(lease.device);
         // The session ended while the claim was under way: the stopped ref makes its ShardActor release the attempt.
         const ref = session?.ref ?? departed.get(lease.device);
         const name = `${lease.device} ${lease.job}`;
-        const group = told.get(name);
+        const group = notified.get(name);
         if (group !== undefined) group.fences.push(lease.fence);
-        else if (session !== undefined) told.set(name, { ref: session.ref, job: lease.job, fences: [lease.fence] });
+        else if (session !== undefined) notified.set(name, { ref: session.ref, job: lease.job, fences: [lease.fence] });
         if (ref !== undefined) placed.push({ lease, device: ref });
       }
-      for (const { ref, job, fences } of told.values()) ref.leased({ job, fences, grants: book.grantsOf(job, fences) });
+      for (const { ref, job, fences } of notified.values()) ref.leased({ job, fences, grants: placement.grantsOf(job, fences) });
       if (placed.length > 0) jobs().leased(placed);
     }
 
-    const isOneClass = (job: string): boolean => (book.jobs.get(job)?.demand.classBy ?? null) !== null;
+    const isOneClass = (job: string): boolean => (placement.jobs.get(job)?.demand.classBy ?? null) !== null;
 
     function claim(): void {
       if (claiming) {
@@ -110,7 +110,7 @@ export const placementActor = defineActor({
       }
       // Slots become free one by one; waiting briefly fills them in one transaction.
       const wait = gatherUntil - context.clock.now();
-      if (wait > 0 && !hurries && book.freeSlots(WORTH_A_CLAIM) < WORTH_A_CLAIM) {
+      if (wait > 0 && !isUrgent && placement.freeSlots(WORTH_A_CLAIM) < WORTH_A_CLAIM) {
         if (gathering) return;
         gathering = true;
         context.after(wait, () => {
@@ -119,12 +119,12 @@ export const placementActor = defineActor({
         });
         return;
       }
-      hurries = false;
-      if (storedModels !== null) assignModelHosts([...book.nodes.values()], storedModels);
+      isUrgent = false;
+      if (storedModels !== null) assignModelHosts([...placement.nodes.values()], storedModels);
       const at = context.clock.wall();
-      const draws = book.draws(BATCH, at);
+      const draws = placement.draws(BATCH, at);
       if (draws.length === 0) {
-        if (book.hasMoreToSee()) context.self.turnEnded();
+        if (placement.hasMoreToSee()) context.self.turnEnded();
         return;
       }
       const startedAt = context.clock.now();
@@ -135,14 +135,14 @@ export const placementActor = defineActor({
       const charged = new Set<string>();
       const request = {
         epochs: services.epochs,
-        devices: book.openDevices(),
-        classes: draws.some(({ jobs: drawn }) => drawn.some(isOneClass)) ? classesOf(book.nodes.values()) : undefined,
+        devices: placement.openDevices(),
+        classes: draws.some(({ jobs: drawn }) => drawn.some(isOneClass)) ? classesOf(placement.nodes.values()) : undefined,
         draws,
         limit: draws.reduce((sum, draw) => sum + draw.limit, 0),
         at,
         place(candidates: readonly Candidate[], rooms: ReadonlyMap<string, RemainingQuota>) {
           seen = candidates;
-          const assignments = book.place(candidates, { at, random: () => context.random(), limit: BATCH, rooms });
+          const assignments = placement.place(candidates, { at, random: () => context.random(), limit: BATCH, rooms });
           for (const { device } of assignments) charged.add(device);
           // Sent before the commit, because a model may ask for the memory meanwhile.
           tellPromised(charged);
@@ -152,36 +152,36 @@ export const placementActor = defineActor({
       context.pipe(services.store.claim(request), (result) => {
         claiming = false;
         const now = context.clock.now();
-        gatherUntil = now + (book.isCrowded() ? Math.max(GATHER_MS, Math.min(now - startedAt, GATHER_CROWDED_MS)) : GATHER_MS);
+        gatherUntil = now + (placement.isCrowded() ? Math.max(GATHER_MS, Math.min(now - startedAt, GATHER_CROWDED_MS)) : GATHER_MS);
         if (!result.ok) {
           // PostgreSQL may be restarting. The sweep tries again.
           services.log.warn({ error: result.error }, 'claim failed');
-          book.settle([]);
+          placement.settle([]);
           tellPromised(charged);
           departed.clear();
           return;
         }
-        if (!isAlone()) book.doubt();
-        book.settle(result.value, draws, seen);
+        if (!isAlone()) placement.doubt();
+        placement.settle(result.value, draws, seen);
         tellPromised(charged);
         deliver(result.value);
         departed.clear();
         // Capacity or shards that arrived meanwhile may be what the jobs just set aside were waiting for.
-        if (again) book.sweep();
-        else if (roomier) book.unstick();
+        if (again) placement.sweep();
+        else if (roomier) placement.unstick();
         // Jobs that yielded nothing are set aside, so this ends.
         claim();
       });
     }
 
     /** Reads the devices' reputations for the apps of open jobs. Until then they count as new; the claim itself enforces bars. */
-    function readStandings(): void {
-      const apps = new Set(Array.from(book.jobs.values(), ({ demand }) => demand.app));
+    function readReputations(): void {
+      const apps = new Set(Array.from(placement.jobs.values(), ({ demand }) => demand.app));
       for (const app of apps) {
         context.pipe(services.store.reputations({ app }), (result) => {
           if (!result.ok) return services.log.warn({ error: result.error }, 'standings not read');
           for (const { device, a, b, quarantine } of result.value) {
-            book.standings.set(device, app, { credibility: a / (a + b), quarantined: quarantine !== null });
+            placement.reputations.set(device, app, { credibility: a / (a + b), quarantined: quarantine !== null });
           }
         });
       }
@@ -192,15 +192,15 @@ export const placementActor = defineActor({
       demand.isBuild || demand.classBy !== null || demand.needsDistinctOwners || demand.constraints.spread === 'site';
 
     function readRecord(): void {
-      if ([...book.jobs.values()].some(asksRecord)) readDevices(claim);
+      if ([...placement.jobs.values()].some(asksRecord)) readDevices(claim);
     }
 
     function readDevices(then: () => void): void {
       context.pipe(services.store.listDevices(), (result) => {
         if (!result.ok) return services.log.warn({ error: result.error }, 'devices not read');
-        book.record.read(result.value);
+        placement.record.read(result.value);
         for (const { id, builder = false } of result.value) {
-          const node = book.nodes.get(id);
+          const node = placement.nodes.get(id);
           if (node !== undefined) node.isBuilder = builder;
         }
         then();
@@ -216,7 +216,7 @@ export const placementActor = defineActor({
     }
 
     function refreshModels(): void {
-      if ([...book.jobs.values()].some(({ demand }) => demand.callsModels)) readModels(claim);
+      if ([...placement.jobs.values()].some(({ demand }) => demand.callsModels)) readModels(claim);
       else storedModels = null;
     }
 
@@ -224,23 +224,23 @@ export const placementActor = defineActor({
       context.pipe(services.store.tenantPolicies(), (result) => {
         if (!result.ok) return services.log.warn({ error: result.error }, 'tenant policies could not be read');
         for (const [tenant, { weight, maxRunning, maxGpus }] of result.value) {
-          book.tenants.setWeight(tenant, weight);
-          if (maxRunning === null && maxGpus === null) book.tenants.setRoom(tenant, undefined);
+          placement.tenants.setWeight(tenant, weight);
+          if (maxRunning === null && maxGpus === null) placement.tenants.setRoom(tenant, undefined);
         }
-        book.sweep();
+        placement.sweep();
         claim();
       });
     }
 
     function readJobs(): void {
       // Jobs that open during the query may be missing from its result, and must not be closed.
-      const before = [...book.jobs.keys()];
+      const before = [...placement.jobs.keys()];
       context.pipe(services.store.openJobs([...services.epochs.keys()]), (result) => {
         if (!result.ok) return services.log.warn({ error: result.error }, 'open jobs not read');
         const running = new Set(result.value.filter(({ state }) => state === 'running').map(({ id }) => id));
-        for (const id of before) if (!running.has(id)) book.closeJob(id);
-        const unheard = [...running].filter((id) => !book.jobs.has(id));
-        if (unheard.length > 0) context.pipe(openEach(unheard), noteUnread);
+        for (const id of before) if (!running.has(id)) placement.closeJob(id);
+        const unknown = [...running].filter((id) => !placement.jobs.has(id));
+        if (unknown.length > 0) context.pipe(openEach(unknown), noteUnread);
       });
     }
 
@@ -258,9 +258,9 @@ export const placementActor = defineActor({
     readPolicies();
     readJobs();
     context.every(JOBS_MS, readJobs);
-    context.every(STANDINGS_MS, readPolicies);
-    context.every(STANDINGS_MS, readStandings);
-    context.every(STANDINGS_MS, () => {
+    context.every(REPUTATION_REFRESH_MS, readPolicies);
+    context.every(REPUTATION_REFRESH_MS, readReputations);
+    context.every(REPUTATION_REFRESH_MS, () => {
       readRecord();
       refreshModels();
     });
@@ -271,22 +271,22 @@ export const placementActor = defineActor({
       sweeping = true;
       context.after(SWEEP_MS, () => {
         sweeping = false;
-        book.sweep();
-        if (book.jobs.size === 0) return;
+        placement.sweep();
+        if (placement.jobs.size === 0) return;
         sweepSoon();
         claim();
       });
     }
 
     function nodeOf({ device, sessionEpoch }: SessionOf): FleetNode | undefined {
-      return sessions.get(device)?.sessionEpoch === sessionEpoch ? book.nodes.get(device) : undefined;
+      return sessions.get(device)?.sessionEpoch === sessionEpoch ? placement.nodes.get(device) : undefined;
     }
 
     return {
       session({ device, sessionEpoch, ref, capabilities, vitals, draining, isBuilder, trusted, held }) {
         if ((sessions.get(device)?.sessionEpoch ?? -1) > sessionEpoch) return;
         sessions.set(device, { sessionEpoch, ref });
-        book.addNode(fleetNode({ device, capabilities, vitals, draining, isBuilder, trusted }), held);
+        placement.addNode(fleetNode({ device, capabilities, vitals, draining, isBuilder, trusted }), held);
         tellPromised([device]);
         // It adds capacity but no shards: a reconnecting fleet would otherwise repeat the same empty query a hundred times.
         if (claiming) roomier = true;
@@ -297,11 +297,11 @@ export const placementActor = defineActor({
         const ref = sessions.get(session.device)?.ref;
         if (claiming && ref !== undefined) departed.set(session.device, ref);
         sessions.delete(session.device);
-        book.removeNode(session.device);
+        placement.removeNode(session.device);
       },
       vacated({ fences, ...session }) {
         if (nodeOf(session) === undefined) return;
-        book.vacate(fences);
+        placement.vacate(fences);
         tellPromised([session.device]);
         claim();
       },
@@ -309,8 +309,8 @@ export const placementActor = defineActor({
         if (nodeOf(session) === undefined) return;
         const at = context.clock.wall();
         for (const fence of fences) {
-          const open = book.release(fence, { outcome, at });
-          if (open !== null) book.standings.ended(session.device, open, { outcome, at });
+          const open = placement.release(fence, { outcome, at });
+          if (open !== null) placement.reputations.ended(session.device, open, { outcome, at });
         }
         tellPromised([session.device]);
         claim();
@@ -318,7 +318,7 @@ export const placementActor = defineActor({
       condition({ device, sessionEpoch, vitals, load, memoryFreeBytes }) {
         const node = nodeOf({ device, sessionEpoch });
         if (node === undefined) return;
-        node.heardAt = context.clock.now();
+        node.lastSeenAt = context.clock.now();
         readLoad(node, { load, memoryFreeBytes });
         if (vitals !== null) readVitals(node, vitals);
       },
@@ -331,7 +331,7 @@ export const placementActor = defineActor({
         if (node === undefined) return;
         node[why] = on;
         if (on) return;
-        book.sweep();
+        placement.sweep();
         claim();
       },
       open({ id, tenant, spec, submittedAt }) {
@@ -339,7 +339,7 @@ export const placementActor = defineActor({
         const deadlineAt = deadlineSeconds === undefined ? null : submittedAt + deadlineSeconds * 1_000;
         const job = { job: id, tenant, priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
         const begin = (): void => {
-          tellPromised(book.openJob(job));
+          tellPromised(placement.openJob(job));
           sweepSoon();
           claim();
         };
@@ -349,18 +349,18 @@ export const placementActor = defineActor({
         else prepare();
       },
       closed(job) {
-        book.closeJob(job);
+        placement.closeJob(job);
       },
       wake(job) {
-        book.wanting(job);
+        placement.wanting(job);
         claim();
       },
       lost(job) {
-        book.wanting(job);
+        placement.wanting(job);
         // The claim in flight may have read the job before this loss, and would set it aside.
         if (claiming) again = true;
-        if (!hurries) context.self.turnEnded();
-        hurries = true;
+        if (!isUrgent) context.self.turnEnded();
+        isUrgent = true;
       },
       turnEnded: claim,
       policiesChanged() {
@@ -368,46 +368,48 @@ export const placementActor = defineActor({
         readRecord();
       },
       pauses(device) {
-        return book.standings.backoff.pauses(device, context.clock.wall()).filter(({ job }) => job === null || book.jobs.has(job));
+        return placement.reputations.backoff
+          .pauses(device, context.clock.wall())
+          .filter(({ job }) => job === null || placement.jobs.has(job));
       },
       pardoned({ device, app }) {
-        book.standings.backoff.pardon(device, app);
-        book.sweep();
+        placement.reputations.backoff.pardon(device, app);
+        placement.sweep();
         claim();
       },
       ledgers(device) {
-        return [...book.nodes.values()].filter((node) => device === undefined || node.device === device).map(nodeLedger);
+        return [...placement.nodes.values()].filter((node) => device === undefined || node.device === device).map(nodeLedger);
       },
-      completeLedgers: () => [...book.nodes.values()].map(nodeLedger),
+      completeLedgers: () => [...placement.nodes.values()].map(nodeLedger),
       attemptCounts() {
-        const held = book.attemptsByJob();
-        return new Map(Array.from(book.jobs.keys(), (job) => [job, held.get(job) ?? 0]));
+        const held = placement.attemptsByJob();
+        return new Map(Array.from(placement.jobs.keys(), (job) => [job, held.get(job) ?? 0]));
       },
       blocks({ job: id, shard, barred: known, machineClass }) {
-        const job = book.jobs.get(id);
+        const job = placement.jobs.get(id);
         if (job === undefined) return null;
         const { classBy: by } = job.demand;
         const alike = by === null || machineClass === null ? {} : { alike: { by, classes: new Set([machineClass]) } };
         const barred = new Map(known);
         const spreads = job.demand.constraints.spread === 'site';
-        const sites = new Set(spreads ? Array.from(barred.keys()).flatMap((device) => book.siteOf(device) ?? []) : []);
-        const bars = { devices: new Set(barred.keys()), sites, owners: book.record.ownerBar(job.demand, barred.keys()), ...alike };
+        const sites = new Set(spreads ? Array.from(barred.keys()).flatMap((device) => placement.siteOf(device) ?? []) : []);
+        const bars = { devices: new Set(barred.keys()), sites, owners: placement.record.ownerBar(job.demand, barred.keys()), ...alike };
         const at = context.clock.wall();
-        for (const device of shard === null ? [] : book.failed.barred(id, shard, at)) {
+        for (const device of shard === null ? [] : placement.failed.barred(id, shard, at)) {
           bars.devices.add(device);
           if (!barred.has(device)) barred.set(device, 'failed');
         }
-        const connected = [...book.nodes.keys()];
+        const connected = [...placement.nodes.keys()];
         const reasons = new Map<DeviceReason, number>();
         const busy = new Set<string>();
         let eligible = 0;
-        for (const [n, block] of book.blocks(job, at, bars).entries()) {
+        for (const [n, block] of placement.blocks(job, at, bars).entries()) {
           const reason = block === 'barred' ? (barred.get(connected[n] ?? '') ?? block) : block;
           if (reason !== null && BUSY_REASONS.has(reason)) busy.add(connected[n] ?? '');
           if (reason === null) eligible += 1;
           else reasons.set(reason, (reasons.get(reason) ?? 0) + 1);
         }
-        return { reasons, eligible, connected, overQuota: book.tenants.isOverQuota(job), holders: book.attemptsByJob(busy) };
+        return { reasons, eligible, connected, overQuota: placement.tenants.isOverQuota(job), holders: placement.attemptsByJob(busy) };
       },
     };
   },

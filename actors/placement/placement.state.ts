@@ -1,10 +1,10 @@
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
-import type { RemainingQuota } from '#store/quota.ts';
 import type { Assignment, Candidate, Draw, Lease } from '#store/claims.ts';
+import type { RemainingQuota } from '#store/quota.ts';
 
-import { AppStandings } from './app-standings.ts';
+import { AppReputations } from './app-reputations.ts';
 import { anyMachine, bestMachine } from './choose-machine.ts';
 import { DeviceRecord } from './device-record.ts';
 import { FailedShards } from './failed-shards.ts';
@@ -15,9 +15,9 @@ import { HeldRoom, type Attempt, type Provisional } from './held-room.ts';
 import { byUrgency, type OpenJob } from './job-order.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
 import { couldServe, Reservation } from './reservation.ts';
-import type { Taste } from './score.ts';
+import type { Preferences } from './score.ts';
 import { SetAside } from './set-aside.ts';
-import { barsOf, fillingOf, type Wish } from './shard-wish.ts';
+import { barsOf, fillingOf, type ShardRequest } from './shard-request.ts';
 import { TenantShares } from './tenant-shares.ts';
 
 /**
@@ -31,10 +31,10 @@ import { TenantShares } from './tenant-shares.ts';
  *
  * A job with nothing to place is left out of the rounds for a while (set-aside.ts).
  */
-export class PlacementBook {
+export class PlacementState {
   readonly nodes = new Map<string, FleetNode>();
   readonly jobs = new Map<string, OpenJob>();
-  readonly standings = new AppStandings();
+  readonly reputations = new AppReputations();
   readonly record = new DeviceRecord();
   readonly tenants = new TenantShares();
   readonly failed = new FailedShards();
@@ -175,7 +175,7 @@ export class PlacementBook {
   /** Per tenant, the jobs to examine in order, and their total number of shards. Empty if nothing can be placed. */
   draws(limit: number, at: number): Draw[] {
     const isOf = (job: OpenJob, node: FleetNode): boolean =>
-      this.nodes.get(node.device) === node && this.tenants.isWorthAsking(job) && this.standings.block(node, job, at) === null;
+      this.nodes.get(node.device) === node && this.tenants.isWorthAsking(job) && this.reputations.block(node, job, at) === null;
     this.#reservation.review(at, isOf);
     const room = this.freeSlots(limit);
     this.#drawnFor = room;
@@ -267,18 +267,18 @@ export class PlacementBook {
       if (nodes.length === 0) {
         this.#unplaced.add(job.job);
         if (job !== large || assignments.length > 0 || this.tenants.isOverQuota(job)) continue;
-        const { bars } = this.#wishOf(candidate, job, at, beginnings.get(job.job));
+        const { bars } = this.#requestOf(candidate, job, at, beginnings.get(job.job));
         const able = this.#able(job, at).filter((node) => shardBlock(node, bars) === null);
         this.#reservation.begin(job, able, at, random);
         mayRun.clear();
         continue;
       }
-      const wish = this.#wishOf(candidate, job, at, beginnings.get(job.job));
-      if (this.#wouldCut(wish, limit - assignments.length)) break;
-      const placed = this.#placeShard(wish, nodes, assignments, random);
+      const request = this.#requestOf(candidate, job, at, beginnings.get(job.job));
+      if (this.#wouldCut(request, limit - assignments.length)) break;
+      const placed = this.#placeShard(request, nodes, assignments, random);
       if (!placed) this.#unplaced.add(job.job);
       // Capacity only shrinks from here on: if a shard without barred devices found none, the other shards of its job find none either.
-      if (!placed && wish.bars.devices.size === 0 && job.demand.classBy === null) mayRun.set(job.job, []);
+      if (!placed && request.bars.devices.size === 0 && job.demand.classBy === null) mayRun.set(job.job, []);
     }
     return assignments;
   }
@@ -316,11 +316,14 @@ export class PlacementBook {
     const bars = alike === undefined ? asked : { ...asked, alike };
     return [...this.nodes.values()].map(
       (node) =>
-        this.standings.block(node, job, at) ?? shardBlock(node, bars) ?? this.#reservation.block(node, job) ?? roomBlock(node, job.demand),
+        this.reputations.block(node, job, at) ??
+        shardBlock(node, bars) ??
+        this.#reservation.block(node, job) ??
+        roomBlock(node, job.demand),
     );
   }
 
-  #wishOf(candidate: Candidate, job: OpenJob, at: number, beginning: ShardBars['alike']): Wish {
+  #requestOf(candidate: Candidate, job: OpenJob, at: number, beginning: ShardBars['alike']): ShardRequest {
     const owners = this.record.ownerBar(job.demand, candidate.barred);
     const bars = { owners, ...barsOf(candidate, job, (device) => this.siteOf(device), beginning) };
     const failed = this.failed.bar(job.job, candidate.index, at, (than) => this.#othersMayRun(job, bars, than, at));
@@ -331,7 +334,7 @@ export class PlacementBook {
   #othersMayRun(job: OpenJob, bars: ShardBars, than: ReadonlySet<string>, at: number): boolean {
     for (const node of this.nodes.values()) {
       if (than.has(node.device) || shardBlock(node, bars) !== null || !hasRoomAlone(node, job.demand)) continue;
-      if (this.standings.block(node, job, at) === null) return true;
+      if (this.reputations.block(node, job, at) === null) return true;
     }
     return false;
   }
@@ -347,7 +350,7 @@ export class PlacementBook {
 
   /** Machines that may run the job, busy or not. */
   #able(job: OpenJob, at: number): FleetNode[] {
-    return [...this.nodes.values()].filter((node) => this.standings.block(node, job, at) === null);
+    return [...this.nodes.values()].filter((node) => this.reputations.block(node, job, at) === null);
   }
 
   /** Machines that may run the job and have capacity now: no other machine gains any within one placement. */
@@ -366,11 +369,11 @@ export class PlacementBook {
   }
 
   /** Returns false if no machine was found for the shard's first attempt. */
-  #placeShard({ candidate, job, bars }: Wish, nodes: readonly FleetNode[], out: Assignment[], random: () => number): boolean {
+  #placeShard({ candidate, job, bars }: ShardRequest, nodes: readonly FleetNode[], out: Assignment[], random: () => number): boolean {
     const { demand } = job;
     const environment = demand.environment && cacheKeyOf(job.tenant, demand.environment.id);
-    const tasteOf = (node: FleetNode): Taste => ({
-      credibility: this.standings.credibility(node, demand),
+    const preferencesOf = (node: FleetNode): Preferences => ({
+      credibility: this.reputations.credibility(node, demand),
       coresPerGpu: this.#coresPerGpu,
       environment,
     });
@@ -379,7 +382,7 @@ export class PlacementBook {
       if (this.tenants.isOverQuota(job)) return n > 0;
       const place = this.#filling === null ? null : fillingOf(candidate, n);
       const chosen = (): FleetNode | undefined =>
-        isNew && n === 0 ? bestMachine(nodes, demand, bars, tasteOf) : anyMachine(nodes, demand, bars, random);
+        isNew && n === 0 ? bestMachine(nodes, demand, bars, preferencesOf) : anyMachine(nodes, demand, bars, random);
       const node = this.#next(job, place, bars) ?? chosen();
       if (node === undefined) return n > 0;
       if (place !== null) this.#filling?.set(place, node);
@@ -409,7 +412,7 @@ export class PlacementBook {
   }
 
   /** Whether the previous machine is full and the rest of this round would not fill another. The next round starts at once, and does. */
-  #wouldCut({ candidate, job, bars }: Wish, left: number): boolean {
+  #wouldCut({ candidate, job, bars }: ShardRequest, left: number): boolean {
     const place = this.#filling === null ? null : fillingOf(candidate, 0);
     const last = place === null ? undefined : this.#filling?.get(place);
     return last !== undefined && left < candidate.wanted * last.slots && this.#next(job, place, bars) === undefined;
@@ -437,7 +440,7 @@ export class PlacementBook {
   }
 
   #hasRoom(node: FleetNode, job: OpenJob, at: number): boolean {
-    return roomBlock(node, job.demand) === null && this.standings.block(node, job, at) === null && !this.#reservation.keeps(node, job);
+    return roomBlock(node, job.demand) === null && this.reputations.block(node, job, at) === null && !this.#reservation.keeps(node, job);
   }
 
   #giveBack(node: FleetNode, job: OpenJob, claim: Claim): void {

@@ -50,12 +50,12 @@ export class Reservation {
     if (able.every(({ device }) => tried.has(device))) tried.clear();
     const from = Math.floor(random() * able.length);
     let nearest: FleetNode | undefined;
-    let most = Number.NEGATIVE_INFINITY;
+    let max = Number.NEGATIVE_INFINITY;
     for (const node of [...able.slice(from), ...able.slice(0, from)]) {
       const part = partOf(node, job.demand);
-      if (part <= most || tried.has(node.device)) continue;
+      if (part <= max || tried.has(node.device)) continue;
       nearest = node;
-      most = part;
+      max = part;
     }
     if (nearest !== undefined) this.#held = { job, node: nearest, until: at + holdMs };
   }

@@ -2,7 +2,7 @@ import type { Demand } from './demand.ts';
 import { fitsGpu, freeCores, freeVramMiB, type FleetNode } from './fleet-node.ts';
 
 /** Further inputs to a machine's score. */
-export interface Taste {
+export interface Preferences {
   /** How far this machine's results for this app are trusted, from 0 to 1. */
   readonly credibility: number;
   /** A moving average of the cores that GPU attempts request per GPU. */
@@ -29,18 +29,18 @@ export const NEW_DEVICE_CREDIBILITY = 0.8;
  * | no user present, for work that may run beside one | 1/2 | |
  * | GPUs that the choice wastes | -1/4 each | see `gpuCost` |
  */
-export function score(node: FleetNode, demand: Demand, taste: Taste): number {
+export function score(node: FleetNode, demand: Demand, preferences: Preferences): number {
   const { constraints, gpus } = demand;
   const { vitals } = node;
   const near = constraints.nearSites !== undefined && node.site !== null && constraints.nearSites.includes(node.site) ? 1 : 0;
   const idle = 1 - Math.min(1, node.load);
   const cool = vitals.celsius === null ? 0.5 : Math.min(1, Math.max(0, (constraints.maxCelsius - vitals.celsius) / 50));
-  let value = 4 * taste.credibility + 2 * near + idle + 0.5 * cool;
-  if (taste.environment !== undefined && vitals.environments?.includes(taste.environment) === true) value += 2;
+  let value = 4 * preferences.credibility + 2 * near + idle + 0.5 * cool;
+  if (preferences.environment !== undefined && vitals.environments?.includes(preferences.environment) === true) value += 2;
   if (vitals.power === 'mains') value += 0.5;
   if (vitals.owner === 'away' || vitals.owner === 'unwatched') value += 0.5;
   if (gpus === 0) value += node.slots === 0 ? 0 : node.freeSlots / node.slots;
-  if (node.gpus.length > 0) value -= gpuCost(node, demand, taste.coresPerGpu) / 4;
+  if (node.gpus.length > 0) value -= gpuCost(node, demand, preferences.coresPerGpu) / 4;
   return value;
 }
 

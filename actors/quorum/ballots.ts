@@ -4,7 +4,7 @@ import type { AttemptRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 import { OpenShards, type OpenShard } from './open-shards.ts';
 import { classOf, type BallotVote, type ShardBallot } from './quorum.state.ts';
-import type { AppTrust } from './trust-book.ts';
+import type { AppTrust } from './trust-registry.ts';
 import type { KnownLease } from './vote-checks.ts';
 
 /** The stored rows from which a job's ballots are built at its activation. */

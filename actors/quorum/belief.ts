@@ -50,17 +50,17 @@ export function mostBelieved(opinions: readonly Opinion[]): Belief | null {
   }
   let sum = everybodyWrong;
   let best: Group | null = null;
-  let most = -1;
+  let max = -1;
   for (const group of groups) {
     let likelihood = group.right;
     for (const other of groups) if (other !== group) likelihood *= other.wrong;
     sum += likelihood;
-    if (likelihood > most || (likelihood === most && best !== null && group.name < best.name)) {
+    if (likelihood > max || (likelihood === max && best !== null && group.name < best.name)) {
       best = group;
-      most = likelihood;
+      max = likelihood;
     }
   }
-  return best === null ? null : { group: best.name, belief: most / sum };
+  return best === null ? null : { group: best.name, belief: max / sum };
 }
 
 function grouped(opinions: readonly Opinion[]): Group[] {

@@ -2,12 +2,12 @@ import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 
 import type { BallotVote, Rule, ShardBallot } from './quorum.state.ts';
-import type { AppTrust } from './trust-book.ts';
+import type { AppTrust } from './trust-registry.ts';
 
 /** This many different results suggest a non-deterministic program rather than faulty devices. */
 const SUSPICIOUS_RESULTS = 3;
 /** A `run` job fails at this many different results, instead of trying every device of the grid. */
-const HOPELESS_RESULTS = 5;
+const MAX_DIFFERING_RESULTS = 5;
 
 /** The size of the largest set of comparable votes in which no two agree; 0 if some do. */
 export function differingResults({ votes }: Pick<ShardBallot, 'votes'>): number {
@@ -55,8 +55,8 @@ export function watchDisagreement({
     if (results < 2) return;
     const voters = new Set(ballot.votes.map(({ device }) => device));
     const reason = explanation(count > 0 ? count : voters.size, results);
-    const isHopeless = count >= HOPELESS_RESULTS || (count > 0 && !fleet.hasDeviceBesides(voters));
-    if (spec.run !== undefined && !isAccepted && isHopeless) return void owner.abort({ index, reason });
+    const cannotAgree = count >= MAX_DIFFERING_RESULTS || (count > 0 && !fleet.hasDeviceBesides(voters));
+    if (spec.run !== undefined && !isAccepted && cannotAgree) return void owner.abort({ index, reason });
     // Under `maxError`, two different results are an audit that found a wrong one.
     const isStuck = rule.type === 'quorum' && !fleet.hasPresentDeviceBesides(voters);
     if (hasWarned || (count < SUSPICIOUS_RESULTS && !isStuck)) return;

@@ -50,12 +50,12 @@ export function createOutputs(
   }
 
   /** Pending lookups. Agents repeat votes while the object store is unavailable, and the repeats share one lookup. */
-  const looks = new Map<string, Promise<ObjectRef | null>>();
-  function look(name: string): Promise<ObjectRef | null> {
-    const known = looks.get(name);
+  const lookups = new Map<string, Promise<ObjectRef | null>>();
+  function lookUp(name: string): Promise<ObjectRef | null> {
+    const known = lookups.get(name);
     if (known !== undefined) return known;
-    const found = retrying(() => objects.head(name)).finally(() => looks.delete(name));
-    looks.set(name, found);
+    const found = retrying(() => objects.head(name)).finally(() => lookups.delete(name));
+    lookups.set(name, found);
     return found;
   }
 
@@ -69,7 +69,7 @@ export function createOutputs(
       const uploaded = votes.filter(({ bytes }) => bytes === undefined);
       const names = new Set(uploaded.map(({ output }) => output.sha256));
       if (uploaded.length > 0) await retrying(() => recordWanted(uploaded.map(({ output }) => output)));
-      const stored = new Map(await Promise.all(Array.from(names, async (name) => [name, await look(name)] as const)));
+      const stored = new Map(await Promise.all(Array.from(names, async (name) => [name, await lookUp(name)] as const)));
       const values = await valuesOf(uploaded.map(({ output }) => ({ output: stored.get(output.sha256) ?? output, bytes: null })));
       if (!areFileSets) return { stored, values };
       const problems = new Map<string, string | null>();
@@ -83,7 +83,7 @@ export function createOutputs(
     },
     async leaveToUpload(output) {
       await retrying(() => recordWanted([output]));
-      const isThere = (await look(output.sha256)) !== null;
+      const isThere = (await lookUp(output.sha256)) !== null;
       return isThere ? {} : { put: await objects.presignPut(output, UPLOAD_TTL_SECONDS) };
     },
   };

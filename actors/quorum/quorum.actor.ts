@@ -15,8 +15,7 @@ import { createReviewer } from './reviewer.ts';
 import { SettledLeaves } from './settled-leaves.ts';
 import { type ClaimRules, ShardClaims } from './shard-claims.ts';
 import { type Remedy, StalledShards } from './stalled-shards.ts';
-import type { AppTrust, TrustBook } from './trust-book.ts';
-import { Turns } from './turns.ts';
+import type { AppTrust, TrustRegistry } from './trust-registry.ts';
 import { reasonOf } from './unreachable.ts';
 import {
   type KnownLease,
@@ -28,6 +27,7 @@ import {
   rememberingVerify,
 } from './vote-checks.ts';
 import { type Arrival, createVoteCounter, type PendingVote, type PreparedVote } from './vote-counter.ts';
+import { Turns } from './vote-order.ts';
 
 /** The interval for checking shards that wait for a device, which may have left or joined. */
 const RECHECK_MS = 5_000;
@@ -39,7 +39,7 @@ export interface QuorumArgs extends Rows {
   readonly owner: JobRef;
   /** The devices' reputation for the job's module. */
   readonly trust: AppTrust;
-  readonly book: Pick<TrustBook, 'refresh'>;
+  readonly registry: Pick<TrustRegistry, 'refresh'>;
   /** Seeds the draws that select results for an audit. */
   readonly auditSecret: Uint8Array;
   /** The share of results accepted by reputation that a trusted device checks. Default 0.02. */
@@ -184,7 +184,7 @@ export const quorumActor = defineActor({
 
     function recheck(): void {
       if (!stalled.mayNeedHelp()) return;
-      context.pipe(Promise.all([args.book.refresh(), rule.type === 'belief' ? trust.refresh() : null]), (result) => {
+      context.pipe(Promise.all([args.registry.refresh(), rule.type === 'belief' ? trust.refresh() : null]), (result) => {
         // PostgreSQL may be unavailable. The next check retries.
         if (!result.ok) return services.log.warn({ error: result.error }, 'the devices and their reputation could not be read');
         for (const remedy of stalled.remedies(context.clock.now(), (index) => turns.isHeld(index))) applyRemedy(remedy);
@@ -238,11 +238,11 @@ export const quorumActor = defineActor({
         ballots,
         leaves,
         outputs,
-        book: args.book,
+        registry: args.registry,
         now: () => context.clock.wall(),
       }),
       async leaves() {
-        await args.book.refresh();
+        await args.registry.refresh();
         return Array.from(leaves.voters).some((device) => trust.isRevoked(device)) ? null : leaves;
       },
     };

@@ -9,7 +9,7 @@ import type { ReviewAnswer, ReviewRequest } from './quorum.protocol.ts';
 import type { Rule, ShardBallot } from './quorum.state.ts';
 import { countedVotes, isContested, review, votesByShard } from './review.ts';
 import type { SettledLeaves } from './settled-leaves.ts';
-import type { AppTrust, TrustBook } from './trust-book.ts';
+import type { AppTrust, TrustRegistry } from './trust-registry.ts';
 import { reasonOf } from './unreachable.ts';
 
 /** The number of changes that a review submits at once, below the ledger's capacity. */
@@ -21,7 +21,7 @@ export interface ReviewerArgs {
   readonly epoch: number;
   readonly rule: Rule;
   readonly trust: AppTrust;
-  readonly book: Pick<TrustBook, 'refresh'>;
+  readonly registry: Pick<TrustRegistry, 'refresh'>;
   readonly ballots: Ballots;
   readonly leaves: SettledLeaves;
   readonly outputs: Outputs;
@@ -31,7 +31,7 @@ export interface ReviewerArgs {
 
 /** Judges accepted results again with their voters' current reputation, and withdraws those that are no longer confirmed. */
 export function createReviewer(args: ReviewerArgs): (request: ReviewRequest) => Promise<ReviewAnswer> {
-  const { services, job, epoch, rule, trust, book, ballots, leaves, outputs } = args;
+  const { services, job, epoch, rule, trust, registry, ballots, leaves, outputs } = args;
   const comparator = comparatorOf(job.spec);
 
   async function takeBack(shard: OpenShard, ballot: ShardBallot, core: 'dispute' | null): Promise<number | null> {
@@ -47,10 +47,10 @@ export function createReviewer(args: ReviewerArgs): (request: ReviewRequest) => 
 
   return async ({ shards, votes, lastWord, again = false }) => {
     const byShard = votesByShard(votes);
-    const said = await outputs.valuesOf(votes.filter((vote) => isContested(byShard.get(vote.index) ?? [])));
-    if (!again) await Promise.all([rule.type === 'belief' ? trust.reload() : null, book.refresh()]);
+    const values = await outputs.valuesOf(votes.filter((vote) => isContested(byShard.get(vote.index) ?? [])));
+    if (!again) await Promise.all([rule.type === 'belief' ? trust.reload() : null, registry.refresh()]);
     const isGood = ({ device }: VoteRow): boolean => !trust.isRevoked(device);
-    const ballotOf = (index: number): ShardBallot => ballots.ballotOf((byShard.get(index) ?? []).filter(isGood), said);
+    const ballotOf = (index: number): ShardBallot => ballots.ballotOf((byShard.get(index) ?? []).filter(isGood), values);
     const groupsOf = (index: number): readonly string[] =>
       comparator === null
         ? (byShard.get(index) ?? []).filter(isGood).map((vote) => vote.output.sha256)

@@ -29,7 +29,7 @@ export class SettledLeaves implements KnownLeaves {
   /** Leaf hashes by window and shard. */
   readonly #open = new Map<number, Map<number, Uint8Array>>();
   readonly #complete = new Map<number, Uint8Array>();
-  readonly #spoiled = new Set<number>();
+  readonly #stale = new Set<number>();
   readonly #voters = new Set<string>();
   #isPlain: boolean;
 
@@ -59,12 +59,12 @@ export class SettledLeaves implements KnownLeaves {
     if (!this.#isPlain || leading === null) return;
     if (by !== 'quorum') return this.#giveUp();
     const window = Math.floor(index / LEAF_WINDOW);
-    if (cast.length !== votes) this.#spoil(window);
-    if (!this.#spoiled.has(window)) this.#keep(window, index, this.#hashOf(index, leading.output, cast));
+    if (cast.length !== votes) this.#invalidate(window);
+    if (!this.#stale.has(window)) this.#keep(window, index, this.#hashOf(index, leading.output, cast));
   }
 
   takenBack(index: number): void {
-    this.#spoil(Math.floor(index / LEAF_WINDOW));
+    this.#invalidate(Math.floor(index / LEAF_WINDOW));
   }
 
   has(from: number, shards: number): boolean {
@@ -99,8 +99,8 @@ export class SettledLeaves implements KnownLeaves {
     this.#open.delete(window);
   }
 
-  #spoil(window: number): void {
-    this.#spoiled.add(window);
+  #invalidate(window: number): void {
+    this.#stale.add(window);
     this.#open.delete(window);
     this.#complete.delete(window);
   }

@@ -2,7 +2,7 @@ import type { Ballots } from './ballots.ts';
 import { differingResults } from './disagreement.ts';
 import type { OpenShard } from './open-shards.ts';
 import { judge, type Rule, type ShardBallot, type Verdict } from './quorum.state.ts';
-import type { AppTrust } from './trust-book.ts';
+import type { AppTrust } from './trust-registry.ts';
 
 /** When no trusted device has been connected for this long, shards stop waiting for one. */
 const CORE_GONE_MS = 60_000;

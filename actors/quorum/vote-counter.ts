@@ -11,18 +11,18 @@ import { isHandedOver } from '#store/stale-epoch.ts';
 
 import type { Ballots } from './ballots.ts';
 import { watchDisagreement } from './disagreement.ts';
-import { lessonsOf } from './lessons.ts';
 import type { OpenShard } from './open-shards.ts';
 import type { Outputs } from './outputs.ts';
 import type { QuorumProtocol } from './quorum.protocol.ts';
 import { classOf, judge, type Rule, type ShardBallot, type Verdict } from './quorum.state.ts';
 import { RefusalQuota } from './refusal-quota.ts';
+import { reputationUpdatesOf } from './reputation-updates.ts';
 import { watchSameOwner } from './same-owner.ts';
 import type { SettledLeaves } from './settled-leaves.ts';
 import type { ShardClaims } from './shard-claims.ts';
-import type { AppTrust } from './trust-book.ts';
-import type { Turns } from './turns.ts';
+import type { AppTrust } from './trust-registry.ts';
 import type { KnownLease } from './vote-checks.ts';
+import type { Turns } from './vote-order.ts';
 
 /** A vote with what was learned about it before it is checked. */
 export interface PreparedVote extends IncomingVote {
@@ -159,7 +159,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   }
 
   function reputationUpdates(vote: PreparedVote, ballot: ShardBallot, verdict: Verdict): readonly ReputationUpdate[] {
-    const updates = lessonsOf(ballot, verdict, trust);
+    const updates = reputationUpdatesOf(ballot, verdict, trust);
     return vote.trusted ? updates : [{ device: vote.device, kind: 'voted' }, ...updates];
   }
 

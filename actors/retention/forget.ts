@@ -50,7 +50,7 @@ async function forgetJobs(
 }
 
 /** What `forget` would delete now. */
-export async function foreseeForgotten({ store, at, keepMs }: Omit<Forgetting, 'goOn' | 'deleted'>): Promise<Forgotten> {
+export async function previewForgotten({ store, at, keepMs }: Omit<Forgetting, 'goOn' | 'deleted'>): Promise<Forgotten> {
   if (keepMs === undefined) return NOTHING;
   const [jobs, environments] = [await store.finishedJobs(at - keepMs), await store.pruneEnvironments(at - keepMs, true)];
   return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), true)) };

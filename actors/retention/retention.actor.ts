@@ -6,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { RetentionProtocol } from './retention.protocol.ts';
-import { foresee, sweep, type Sweeping } from './sweep.ts';
+import { previewSweep, sweep, type Sweeping } from './sweep.ts';
 
 type StoreMethods = keyof Sweeping['store'] | 'clockSkew' | 'takeSweep' | 'endSweep' | 'pruneAuditEvents' | 'pruneSignIns';
 
@@ -23,7 +23,7 @@ export interface RetentionArgs {
 }
 
 /** The interval for checking whether a sweep is due. The time is in the database. */
-export const LOOK_MS = 60_000;
+export const CHECK_INTERVAL_MS = 60_000;
 export const EVERY_MS = 6 * 3_600_000;
 /** No sweep runs if this machine's clock differs more from the database's, because a wrong clock could make everything look expired. */
 const MAX_SKEW_MS = 3_600_000;
@@ -93,7 +93,7 @@ export const retentionActor = defineActor({
       }
     }
 
-    context.every(LOOK_MS, () => {
+    context.every(CHECK_INTERVAL_MS, () => {
       context.pipe(run(false), (result) => {
         // The database or the object store is unavailable. The sweep stays due.
         if (!result.ok) log.warn({ error: result.error }, 'a sweep was not finished');
@@ -103,7 +103,7 @@ export const retentionActor = defineActor({
     return {
       sweep({ dryRun }) {
         return context.answerLater<SweepReport>((reply) => {
-          const work = dryRun ? foresee({ store, at: context.clock.wall(), keepMs }) : run(true);
+          const work = dryRun ? previewSweep({ store, at: context.clock.wall(), keepMs }) : run(true);
           context.pipe<SweepReport | null>(work, (result) => {
             if (!result.ok) reply.reject(result.error);
             else if (result.value !== null) reply.resolve(result.value);

@@ -2,7 +2,7 @@ import type { SweepReport } from '#contract/api/sweep-report.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import type { Store } from '#store/store.ts';
 
-import { forget, foreseeForgotten, type Forgetting } from './forget.ts';
+import { forget, previewForgotten, type Forgetting } from './forget.ts';
 
 /**
  * How long an object must be unused: upload URLs are valid for an hour, and votes that refer to an uploaded output wait at most a day on an
@@ -53,8 +53,8 @@ async function sweepUnwanted(
 }
 
 /** What a sweep would delete now, without the objects that only expired jobs refer to. */
-export async function foresee({ store, at, keepMs }: Omit<Sweeping, 'objects' | 'goOn' | 'deleted'>): Promise<SweepReport> {
-  const forgotten = await foreseeForgotten({ store, at, keepMs });
+export async function previewSweep({ store, at, keepMs }: Omit<Sweeping, 'objects' | 'goOn' | 'deleted'>): Promise<SweepReport> {
+  const forgotten = await previewForgotten({ store, at, keepMs });
   const [unwanted, checkpoints] = [await store.unwantedObjects(at - UNWANTED_MS), await store.pruneCheckpoints(true)];
   return { dryRun: true, ...forgotten, ...unwanted, checkpoints, uploads: 0, adopted: 0 };
 }

@@ -1,6 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import { resultPatienceMs } from '#contract/agent/agent-link.ts';
+import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import { type Fence, fenceText } from '#contract/primitives.ts';
@@ -11,7 +11,7 @@ import type { JobRow } from '#store/rows.ts';
 import { OPEN_SHARD_STATES } from '#store/shard-rules.ts';
 import { isHandedOver, isStaleEpoch } from '#store/stale-epoch.ts';
 
-import { createCheckpointBook, MAX_REFUSALS, type CheckpointBook, type CheckpointServices } from './checkpoint-book.ts';
+import { createCheckpointRegistry, MAX_REFUSALS, type CheckpointRegistry, type CheckpointServices } from './checkpoint-registry.ts';
 import { LiveAttempts } from './live-attempts.ts';
 import { ShardProtocol } from './shard.protocol.ts';
 import { moves, type EndState, type LiveAttempt } from './shard.state.ts';
@@ -36,12 +36,12 @@ export const shardActor = defineActor({
      * The checkpoint state of each attempt, by shard and fence. An expired attempt keeps it until its shard is accepted, because its agent
      * may reconnect.
      */
-    const books = new Map<number, Map<string, CheckpointBook>>();
+    const registries = new Map<number, Map<string, CheckpointRegistry>>();
     const attempts = new LiveAttempts(
       {
         watch: (device, ended) => context.watch(device, ended),
         // The agent enforces the time limit. This deadline covers an agent that sends heartbeats but never reports a result.
-        deadline: (passed) => context.after(resultPatienceMs(job.spec.limits), passed),
+        deadline: (passed) => context.after(resultTimeoutMs(job.spec.limits), passed),
       },
       // A session's leases end with it, whatever the cause.
       (attempt, why) => {
@@ -51,7 +51,7 @@ export const shardActor = defineActor({
     );
     context.showState(() => ({
       attempts: attempts.all().map(({ index, fence, state }) => ({ index, fence, state })),
-      checkpointBooks: Array.from(books.values(), (ofShard) => ofShard.size).reduce((sum, size) => sum + size, 0),
+      checkpointBooks: Array.from(registries.values(), (ofShard) => ofShard.size).reduce((sum, size) => sum + size, 0),
     }));
 
     function end({ index, fence }: { readonly index: number; readonly fence: Fence }, state: EndState, reason: string): void {
@@ -96,9 +96,9 @@ export const shardActor = defineActor({
       });
     }
 
-    function bookOf(fence: Fence): CheckpointBook | undefined {
+    function registryOf(fence: Fence): CheckpointRegistry | undefined {
       const attempt = attempts.get(fence);
-      return attempt && books.get(attempt.index)?.get(fenceText(fence));
+      return attempt && registries.get(attempt.index)?.get(fenceText(fence));
     }
 
     function keep(device: DeviceRef, leases: readonly { readonly index: number; readonly fence: Fence }[]): void {
@@ -106,15 +106,15 @@ export const shardActor = defineActor({
       if (job.spec.checkpoint === undefined) return;
       for (const { index, fence } of leases) {
         const key = fenceText(fence);
-        const ofShard = books.get(index) ?? new Map<string, CheckpointBook>();
-        if (!ofShard.has(key)) ofShard.set(key, createCheckpointBook({ services, job, epoch, at: context.clock.wall() }));
-        books.set(index, ofShard);
+        const ofShard = registries.get(index) ?? new Map<string, CheckpointRegistry>();
+        if (!ofShard.has(key)) ofShard.set(key, createCheckpointRegistry({ services, job, epoch, at: context.clock.wall() }));
+        registries.set(index, ofShard);
       }
     }
 
     function forget(fence: Fence): void {
       const attempt = attempts.get(fence);
-      if (attempt !== undefined) books.get(attempt.index)?.delete(fenceText(fence));
+      if (attempt !== undefined) registries.get(attempt.index)?.delete(fenceText(fence));
       attempts.forget(fence);
     }
 
@@ -134,7 +134,7 @@ export const shardActor = defineActor({
 
     function closeShard(index: number): void {
       for (const attempt of attempts.of(index)) stop(attempt, 'superseded');
-      books.delete(index);
+      registries.delete(index);
     }
 
     return {
@@ -149,7 +149,7 @@ export const shardActor = defineActor({
         if (commands === null) return release(leases, 'its command could not be made');
         // Some attempts may have ended while the URLs of their objects were signed.
         const live = commands.filter(({ fence }) => attempts.get(fence) !== undefined);
-        for (const { fence, checkpoint } of live) bookOf(fence)?.given(checkpoint?.from?.sha256 ?? null);
+        for (const { fence, checkpoint } of live) registryOf(fence)?.given(checkpoint?.from?.sha256 ?? null);
         if (live.length > 0 && device.run(live) !== 'accepted') release(leases, 'the device could not take the command');
       },
       adopted({ index, fence, device }) {
@@ -159,16 +159,16 @@ export const shardActor = defineActor({
         // The attempt is probably still running, so no second one starts before its session has ended.
         if (event === 'suspect' && hasEffects(job.spec)) return;
         // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
-        const kept = event === 'released' ? bookOf(fence)?.idle() : undefined;
+        const kept = event === 'released' ? registryOf(fence)?.idle() : undefined;
         if (kept === undefined) end({ index, fence }, event, reason);
         else context.pipe(kept, () => end({ index, fence }, event, reason));
       },
       checkpoint(event) {
         const { index, message } = event;
         const { fence } = message;
-        const book = bookOf(fence);
-        if (book === undefined) return;
-        context.pipe(book.take(event, context.clock.wall()), (result) => {
+        const registry = registryOf(fence);
+        if (registry === undefined) return;
+        context.pipe(registry.take(event, context.clock.wall()), (result) => {
           if (!result.ok) {
             if (isStaleEpoch(result.error)) return context.stop();
             // The attempt continues, and will send another checkpoint.
@@ -176,9 +176,9 @@ export const shardActor = defineActor({
           }
           if (result.value === null || attempts.get(fence) === undefined) return;
           services.log.warn({ job: job.id, shard: index, device: event.device, reason: result.value }, 'a checkpoint was refused');
-          if (book.refusals < MAX_REFUSALS) return;
+          if (registry.refusals < MAX_REFUSALS) return;
           event.from.stopAttempt({ partition: job.partition, epoch, fence, reason: 'superseded', failed: true });
-          const reason = `its agent sent ${book.refusals} checkpoints that were refused, the last one because ${result.value}`;
+          const reason = `its agent sent ${registry.refusals} checkpoints that were refused, the last one because ${result.value}`;
           end({ index, fence }, 'failed', reason);
         });
       },

@@ -40,16 +40,16 @@ export const tenantActor = defineActor({
     const { store, log } = services;
     /** The keys that wait for the next database query, and their callers. */
     const waiting = new Map<string, Reply<Principal | null>[]>();
-    let isLooking = false;
+    let isPolling = false;
     /** Counts revocations, so that a result read before one is not cached after it. */
     let revocations = 0;
     /** The recovered keys whose use was logged. */
-    const told = new Set<string>();
+    const notified = new Set<string>();
 
     /** A recovered key was made without authentication, so its first use is logged for the operators. */
     function tellOfRecovered({ keyId, name }: Principal): void {
-      if (!name.startsWith(RECOVERED) || told.has(keyId)) return;
-      told.add(keyId);
+      if (!name.startsWith(RECOVERED) || notified.has(keyId)) return;
+      notified.add(keyId);
       log.warn({ id: keyId, name }, 'an admin key created by `corpgrid keys recover` is in use');
     }
 
@@ -59,19 +59,19 @@ export const tenantActor = defineActor({
       if (waiting.size >= MAX_WAITING)
         return reply.reject(new GridError('BUSY', 'too many keys are being looked up', { fix: 'try again' }));
       waiting.set(hash, [reply]);
-      if (!isLooking) look();
+      if (!isPolling) poll();
     }
 
     /** Looks up all pending keys in one query, so that guessed keys do not delay valid ones. */
-    function look(): void {
+    function poll(): void {
       const asked = [...waiting].slice(0, KEYS_AT_ONCE);
       for (const [hash] of asked) waiting.delete(hash);
       const before = revocations;
-      isLooking = true;
+      isPolling = true;
       context.pipe(
         refuseWhileUnavailable(() => store.findApiKeys(asked.map(([hash]) => hash))),
         (result) => {
-          isLooking = false;
+          isPolling = false;
           for (const [hash, replies] of asked) {
             const row = result.ok ? result.value.get(hash) : undefined;
             const validMs = (row?.expiresAt ?? Infinity) - context.clock.wall();
@@ -86,7 +86,7 @@ export const tenantActor = defineActor({
           }
           // A refusal means that the database is unavailable. Any other error is a defect, and goes to the supervisor.
           if (!result.ok && !Refusal.is(result.error)) throw result.error;
-          if (waiting.size > 0) look();
+          if (waiting.size > 0) poll();
         },
       );
     }

@@ -22,7 +22,7 @@ import { diskOf } from '#runtime/os/disk-space.ts';
 import { DriverFailure, failureOf } from './attempt-failure.ts';
 import { createAttemptReporter } from './attempt-reporter.ts';
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt } from './attempt.protocol.ts';
-import { createCheckpointKeeper } from './checkpoint-keeper.ts';
+import { createCheckpointUploader } from './checkpoint-uploader.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
 import { withProcessRequest } from './process-request.ts';
 import type { VoteSigner } from './vote-signer.ts';
@@ -71,7 +71,7 @@ export const attemptActor = defineActor({
       after: (ms, run) => context.after(ms, run),
       random: () => context.random(),
     };
-    const keeper = createCheckpointKeeper({
+    const uploader = createCheckpointUploader({
       fence,
       transfer,
       tell: (message) => owner.checkpoint(message),
@@ -87,7 +87,7 @@ export const attemptActor = defineActor({
     let makeCheckpoint = (): void => undefined;
     let running: RunningProcess | null = null;
     /** Set while the attempt is suspended, or about to be. */
-    let standing: Timer | null = null;
+    let suspensionTimer: Timer | null = null;
     let finished = false;
 
     context.onStop(async () => {
@@ -132,7 +132,7 @@ export const attemptActor = defineActor({
         signal: abort.signal,
         started(handle) {
           running = handle;
-          if (standing !== null) handle.pause();
+          if (suspensionTimer !== null) handle.pause();
         },
       };
       if (checkpoint === undefined) return args.runner.run(request);
@@ -231,26 +231,26 @@ export const attemptActor = defineActor({
 
     return {
       checkpointMade(checkpoint) {
-        if (!finished) keeper.made(checkpoint);
-        if (standing !== null) running?.pause();
+        if (!finished) uploader.made(checkpoint);
+        if (suspensionTimer !== null) running?.pause();
       },
       stand() {
         makeCheckpoint();
-        standing = context.after(command.checkpoint === undefined ? 0 : LAST_STEPS_MS, () => running?.pause());
+        suspensionTimer = context.after(command.checkpoint === undefined ? 0 : LAST_STEPS_MS, () => running?.pause());
       },
       goOn() {
-        standing?.cancel();
-        standing = null;
+        suspensionTimer?.cancel();
+        suspensionTimer = null;
         running?.resume();
       },
       checkpointNow() {
         makeCheckpoint();
       },
       uploadCheckpoint({ sha256, put }) {
-        keeper.upload(sha256, put);
+        uploader.upload(sha256, put);
       },
       offerAgain() {
-        keeper.offerAgain();
+        uploader.offerAgain();
         reporter.resume();
       },
     };

@@ -5,7 +5,7 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 /** Votes that finish this close to each other share a signature. */
 const GATHER_MS = 5;
 /** A batch of this many votes is signed at once. */
-const MOST = 256;
+const MAX_VOTES = 256;
 
 export interface SignedVote {
   readonly signature: string;
@@ -53,7 +53,7 @@ export function createVoteSigner({ key, slots, after }: VoteSignerOptions): Vote
     sign(vote) {
       const signed = Promise.withResolvers<SignedVote>();
       waiting.push({ vote, signed });
-      if (slots <= 1 || waiting.length >= MOST) signAll();
+      if (slots <= 1 || waiting.length >= MAX_VOTES) signAll();
       else if (waiting.length === 1) after(GATHER_MS, signAll);
       return signed.promise;
     },

@@ -89,9 +89,9 @@ export function explainFailure({ tool, goal, output, refused }: ToolFailure): st
   const text = kept.map((line) => line.replace(/^(npm error|corpgrid:|Error:|error:?|(error|critical) +libmamba)\s+/, '')).join(' ');
   // The cause is at the start of a solver's explanation, and at the end of a compiler's output.
   const half = MAX_WORDS_LENGTH / 2;
-  const said = oneLine(text.length <= MAX_WORDS_LENGTH ? text : `${text.slice(0, half)} … ${text.slice(-half)}`, MAX_WORDS_LENGTH + 3);
+  const excerpt = oneLine(text.length <= MAX_WORDS_LENGTH ? text : `${text.slice(0, half)} … ${text.slice(-half)}`, MAX_WORDS_LENGTH + 3);
   const variable = tool === 'crane' ? 'CORPGRID_BUILD_REGISTRIES' : 'CORPGRID_BUILD_HOSTS';
   const known = FIXES.find(([of, pattern]) => (of ?? tool) === tool && pattern.test(text))?.[2];
   const fix = refused === undefined ? known : `an admin can allow ${refused} with ${variable} on the builder`;
-  return `${tool} could not ${goal}: ${said.replace(/\.$/, '') || 'it gave no reason'}. Fix: ${fix ?? 'see the log of the build'}`;
+  return `${tool} could not ${goal}: ${excerpt.replace(/\.$/, '') || 'it gave no reason'}. Fix: ${fix ?? 'see the log of the build'}`;
 }

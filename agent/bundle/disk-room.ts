@@ -6,13 +6,13 @@ const GIB = 1024 ** 3;
 /** The disk space that stays free for the machine's user; on a small disk, a fiftieth of it. */
 const RESERVE_BYTES = 2 * GIB;
 /** Smaller amounts are not checked, so a nearly full machine can still work. The disk is checked again after this many bytes. */
-const LOOK_BYTES = 64 * 1024 ** 2;
+const CHECK_BYTES = 64 * 1024 ** 2;
 
 /**
  * Returns a check to call before each input of an attempt is fetched, in order. It rejects if this input and the known later ones would
  * leave too little disk space for the machine's user.
  */
-export function inputRoom({ input }: Pick<RunCommand, 'input'>, look: () => Promise<Disk>): (part: Body) => Promise<void> {
+export function inputRoom({ input }: Pick<RunCommand, 'input'>, readDisk: () => Promise<Disk>): (part: Body) => Promise<void> {
   let following = input.reduce((sum, { size }) => sum + size, 0);
   let unseen = following;
   return async ({ size }) => {
@@ -20,30 +20,30 @@ export function inputRoom({ input }: Pick<RunCommand, 'input'>, look: () => Prom
     const needed = Math.max(following, size);
     following -= size;
     unseen += size;
-    if (unseen < LOOK_BYTES) return;
+    if (unseen < CHECK_BYTES) return;
     unseen = 0;
-    await checkRoom(needed, look);
+    await checkRoom(needed, readDisk);
   };
 }
 
 /** Rejects if so many more bytes would leave too little of the disk to the machine's user. Small amounts always pass. */
-export async function requireRoom(bytes: number, look: () => Promise<Disk>): Promise<void> {
-  if (bytes >= LOOK_BYTES) await checkRoom(bytes, look);
+export async function requireRoom(bytes: number, readDisk: () => Promise<Disk>): Promise<void> {
+  if (bytes >= CHECK_BYTES) await checkRoom(bytes, readDisk);
 }
 
 export class NoRoomError extends Error {}
 
 /** Whether so many more bytes leave enough of the disk to the machine's user. Small amounts always do. */
 export function hasRoom(bytes: number, disk: Disk): boolean {
-  return bytes < LOOK_BYTES || leavesReserve(bytes, disk);
+  return bytes < CHECK_BYTES || leavesReserve(bytes, disk);
 }
 
 function leavesReserve(bytes: number, { free, total }: Disk): boolean {
   return free - bytes >= Math.min(RESERVE_BYTES, total / 50);
 }
 
-async function checkRoom(needed: number, look: () => Promise<Disk>): Promise<void> {
-  const disk = await look();
+async function checkRoom(needed: number, readDisk: () => Promise<Disk>): Promise<void> {
+  const disk = await readDisk();
   if (leavesReserve(needed, disk)) return;
   throw new NoRoomError(
     `its machine has too little disk space for the input: ${gib(needed)} GiB are needed, and ${gib(disk.free)} GiB are free`,

@@ -12,7 +12,7 @@ export interface ObjectCache {
   /** Wall clock, ms. */
   readonly now: () => number;
   /** The total size limit of the cached files. */
-  readonly mostBytes?: number;
+  readonly maxBytes?: number;
 }
 
 const MAX_BYTES = 1024 ** 3;
@@ -53,7 +53,7 @@ export async function cachedObject(body: Body, cache: ObjectCache, transfer: Tra
 }
 
 /** Evicts old files, including partial ones from a crashed process. */
-async function makeRoom(bytes: number, { folder, now, mostBytes = MAX_BYTES }: ObjectCache): Promise<void> {
+async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: ObjectCache): Promise<void> {
   const files: { readonly file: string; readonly size: number; readonly usedAt: number }[] = [];
   for (const name of await readdir(folder)) {
     const file = path.join(folder, name);
@@ -63,7 +63,7 @@ async function makeRoom(bytes: number, { folder, now, mostBytes = MAX_BYTES }: O
   }
   let taken = files.reduce((sum, { size }) => sum + size, bytes);
   for (const { file, size, usedAt } of files.sort((a, b) => a.usedAt - b.usedAt)) {
-    if (taken <= mostBytes) return;
+    if (taken <= maxBytes) return;
     // The clock may have been set back since.
     if (Math.abs(now() - usedAt) < HELD_MS) continue;
     // Another attempt may have started to use it since.

@@ -7,14 +7,14 @@ const TELL_EVERY_MS = 60_000;
 
 /** Whoever lends a machine can read that it works, once a minute: attempts may be many in a second. */
 export function logActivity(runner: JobRunner, { clock, log }: { clock: Pick<Clock, 'now'>; log: Log }): JobRunner {
-  let toldAt = Number.NEGATIVE_INFINITY;
+  let loggedAt = Number.NEGATIVE_INFINITY;
   let finished = 0;
   return {
     async run(request) {
       const now = clock.now();
-      if (now - toldAt >= TELL_EVERY_MS) {
+      if (now - loggedAt >= TELL_EVERY_MS) {
         log.info({ finished }, 'computing for the grid');
-        toldAt = now;
+        loggedAt = now;
         finished = 0;
       }
       try {

@@ -6,7 +6,7 @@ import { type ComputeDevice, PROCESSOR } from './compute-device.ts';
 import { matchVulkanDevices, type VulkanDevice } from './gpu-matching.ts';
 
 /** The GPUs that the operator allows for models: all but integrated ones, none, or those with these indices. */
-export type GpuWish = 'auto' | 'off' | readonly number[];
+export type GpuSelection = 'auto' | 'off' | readonly number[];
 
 /** Why a GPU runs no models, and how to fix that. */
 export interface Unused {
@@ -37,7 +37,7 @@ export interface GpuPlan {
 type Variables = Readonly<Record<string, string>>;
 
 export interface PlanOptions {
-  readonly wish: GpuWish;
+  readonly selection: GpuSelection;
   /** The agent's environment. GPUs that it hides stay hidden. */
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** @param visible variables that select GPUs */
@@ -65,7 +65,7 @@ interface Planned {
 
 /** Chooses the engine of each GPU by trying the engines. */
 export async function planGpus(found: readonly FoundGpu[], options: PlanOptions): Promise<GpuPlan> {
-  const { wish, environment, tryEngine } = options;
+  const { selection, environment, tryEngine } = options;
   const trials = new Map<ModelEngine, Promise<EngineTrial>>();
   let vulkan: Promise<VulkanDevice[]> | undefined;
 
@@ -92,24 +92,25 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
   }
 
   async function plan(gpu: FoundGpu, at: number): Promise<Planned> {
-    const refusal = refusalOf(gpu, at, wish) ?? hiddenBy(environment, gpu, found);
+    const refusal = refusalOf(gpu, at, selection) ?? hiddenBy(environment, gpu, found);
     if (refusal !== null) return { gpu, use: refusal };
     let planned: Planned = { gpu, use: { reason: 'no engine supports it' } };
     // If no engine works, the reason comes from the last one, which has the fewest requirements.
     for (const engine of ENGINES_FOR[gpu.backend]) if (typeof planned.use !== 'string') planned = await planWith(engine, gpu, at);
     if (typeof planned.use !== 'string') return planned;
     if (planned.gpu.isSizeUnknown === true) return { gpu, use: { reason: 'neither its driver nor the engine reports its memory size' } };
-    return { ...planned, use: refusalOf(planned.gpu, at, wish) ?? planned.use };
+    return { ...planned, use: refusalOf(planned.gpu, at, selection) ?? planned.use };
   }
 
   const planned = await Promise.all(found.map(plan));
   const isLent = planned.map(
-    ({ gpu }, at) => (wish === 'auto' || (wish !== 'off' && wish.includes(at))) && hiddenBy(environment, gpu, found) === null,
+    ({ gpu }, at) =>
+      (selection === 'auto' || (selection !== 'off' && selection.includes(at))) && hiddenBy(environment, gpu, found) === null,
   );
   const hasCard = planned.some(({ gpu }, at) => isLent[at] === true && !gpu.integrated);
   return {
     gpus: planned.map(({ gpu }) => gpu),
-    withheld: planned.map(({ gpu }, at) => isLent[at] !== true || (wish === 'auto' && gpu.integrated && hasCard)),
+    withheld: planned.map(({ gpu }, at) => isLent[at] !== true || (selection === 'auto' && gpu.integrated && hasCard)),
     uses: planned.map(({ use }) => use),
     deviceFor(given) {
       const inMachineMemory = planned.findIndex(({ gpu, use }) => gpu.memoryBytes === 0 && typeof use === 'string');
@@ -156,10 +157,10 @@ export function gpuCapabilities({ gpus, uses, withheld }: GpuPlan, machineBytes:
   });
 }
 
-function refusalOf(gpu: FoundGpu, at: number, wish: GpuWish): Unused | null {
-  if (wish === 'off') return { reason: 'disabled by its owner (--gpu off)' };
-  if (wish !== 'auto' && !wish.includes(at)) return { reason: 'disabled by its owner (--gpu selects others)' };
-  if (wish !== 'auto' || !gpu.integrated) return null;
+function refusalOf(gpu: FoundGpu, at: number, selection: GpuSelection): Unused | null {
+  if (selection === 'off') return { reason: 'disabled by its owner (--gpu off)' };
+  if (selection !== 'auto' && !selection.includes(at)) return { reason: 'disabled by its owner (--gpu selects others)' };
+  if (selection !== 'auto' || !gpu.integrated) return null;
   return { reason: 'it is a display GPU and no faster than the CPU', fix: `use it anyway with --gpu ${at}` };
 }
 

@@ -4,6 +4,6 @@
 const SLACK = process.platform === 'linux' ? 1.25 : 2.25;
 
 /** The limit in bytes, as `ownBytes` counts them. It also applies to a model on GPUs, whose weights pass through main memory. */
-export function mostBytes(memoryBytes: number, overheadBytes: number): number {
+export function maxBytes(memoryBytes: number, overheadBytes: number): number {
   return Math.ceil(memoryBytes * SLACK) + overheadBytes;
 }

@@ -1,7 +1,7 @@
-import { type ThoughtPart, ThoughtSplitter } from '#contract/inference/thought-text.ts';
+import { type ReasoningPart, ReasoningSplitter } from '#contract/inference/reasoning-text.ts';
 
+import type { Place, Translator } from './reasoning.ts';
 import { createStopStrings } from './stop-strings.ts';
-import type { Place, Translator } from './thoughts.ts';
 
 /** Filters a completion's text for the client, and detects stop strings. */
 export interface ShownText {
@@ -29,23 +29,23 @@ export function plainText({ stop, includeStop, turnEnds }: ShownTextOptions): Sh
 }
 
 /**
- * Emits the reasoning first, in the common form (contract/inference/thought-text.ts). Stop strings apply only to the answer after it,
+ * Emits the reasoning first, in the common form (contract/inference/reasoning-text.ts). Stop strings apply only to the answer after it,
  * because reasoning often contains one, such as an empty line.
  *
  * @param translator undefined if the model has no reasoning marks of its own
  * @param place whether the prompt ends inside the reasoning
  */
-export function thoughtfulText(
+export function textWithReasoning(
   { stop, includeStop, turnEnds }: ShownTextOptions,
   translator: Translator | undefined,
   place: Place,
 ): ShownText {
   const ends = createStopStrings(turnEnds);
-  const splitter = new ThoughtSplitter();
+  const splitter = new ReasoningSplitter();
   const stops = createStopStrings(stop, includeStop ? stop : []);
-  let begun = false;
+  let hasStarted = false;
 
-  function shown(parts: readonly ThoughtPart[]): { text: string; stopped: boolean } {
+  function shown(parts: readonly ReasoningPart[]): { text: string; stopped: boolean } {
     let all = '';
     for (const { type, text } of parts) {
       const piece = type === 'answer' ? stops.push(text) : { text, stopped: false };
@@ -63,15 +63,15 @@ export function thoughtfulText(
 
   return {
     get thinking() {
-      return begun ? splitter.thinking : place === 'open';
+      return hasStarted ? splitter.thinking : place === 'open';
     },
     push(piece) {
-      begun = true;
+      hasStarted = true;
       const { text, stopped } = ends.push(translator?.push(piece) ?? piece);
       return stopped ? { text: last(text), stopped } : shown(splitter.push(text));
     },
     end() {
-      if (!begun) return '';
+      if (!hasStarted) return '';
       const { text, stopped } = ends.push(translator?.end() ?? '');
       return last(stopped ? text : text + ends.end());
     },

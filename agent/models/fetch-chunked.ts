@@ -68,7 +68,7 @@ interface Target extends Growing {
 async function fetchChunks(order: FileDelivery, target: Target, transfer: Transfer, onProgress: (received: number) => void): Promise<void> {
   const file = await open(target.part, 'a', 0o600);
   try {
-    let spoilt = 0;
+    let damaged = 0;
     const before = await sizeOf(target.part);
     let received = before === order.size ? before : before - (before % CHUNK_BYTES);
     // By path: Windows refuses to truncate through a handle that was opened for appending.
@@ -89,9 +89,9 @@ async function fetchChunks(order: FileDelivery, target: Target, transfer: Transf
       try {
         for await (const chunk of wholeChunks(response.body ?? [], moved)) {
           if (received >= order.size || !isWanted(chunk, target.hashes, received)) {
-            spoilt += 1;
+            damaged += 1;
             const message = `${target.what}: the chunk at byte ${received} is not what was promised`;
-            throw spoilt < MAX_DAMAGED_TRIES ? new Error(message) : new TransferError(message);
+            throw damaged < MAX_DAMAGED_TRIES ? new Error(message) : new TransferError(message);
           }
           await writeChunk(file, chunk);
           received += chunk.length;

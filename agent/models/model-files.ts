@@ -128,7 +128,7 @@ export class ModelFiles {
     const wanted = { what: `model ${name}`, keep: deliveredHashes(sha256, order), transfer };
     const file =
       [...own, ...here.map((model) => model.file)].find((known) => known.sha256 === base) ??
-      (await shared(this.#models, base, () => this.#bring(base, order, { ...wanted, inspect: inspectModelFile, onProgress })));
+      (await shared(this.#models, base, () => this.#download(base, order, { ...wanted, inspect: inspectModelFile, onProgress })));
     const model: OfferedModel = {
       name,
       contextSize,
@@ -173,11 +173,11 @@ export class ModelFiles {
     const { sha256 } = order;
     return (
       here.flatMap(filesOf).find((known) => known.sha256 === sha256) ??
-      shared(this.#companions, sha256, () => this.#bring(sha256, order, { ...wanted, inspect: inspectFile, onProgress() {} }))
+      shared(this.#companions, sha256, () => this.#download(sha256, order, { ...wanted, inspect: inspectFile, onProgress() {} }))
     );
   }
 
-  async #bring<T extends CheckedFile>(sha256: string, order: FileDelivery, wanted: Wanted<T>): Promise<T> {
+  async #download<T extends CheckedFile>(sha256: string, order: FileDelivery, wanted: Wanted<T>): Promise<T> {
     const { what, keep, transfer, inspect, onProgress } = wanted;
     const target = this.#placeOf(sha256);
     const part = `${target}.part`;
@@ -277,11 +277,11 @@ interface Wanted<T> {
 }
 
 /** Shares one download between concurrent callers. */
-function shared<T>(underWay: Map<string, Promise<T>>, key: string, make: () => Promise<T>): Promise<T> {
-  const known = underWay.get(key);
+function shared<T>(inFlight: Map<string, Promise<T>>, key: string, make: () => Promise<T>): Promise<T> {
+  const known = inFlight.get(key);
   if (known !== undefined) return known;
-  const made = make().finally(() => underWay.delete(key));
-  underWay.set(key, made);
+  const made = make().finally(() => inFlight.delete(key));
+  inFlight.set(key, made);
   return made;
 }
 

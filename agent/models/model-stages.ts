@@ -13,7 +13,7 @@ import type { ModelFiles } from './model-files.ts';
 import type { ModelsProtocol } from './models.protocol.ts';
 import { sliceKeyOf } from './slice-files.ts';
 import { StageSpeed } from './stage-speed.ts';
-import type { StageStock } from './stage-stock.ts';
+import type { StageStore } from './stage-store.ts';
 
 type LoadCommand = Extract<StageCommand, { type: 'loadStage' }>;
 type State = Omit<Extract<StageMessage, { type: 'stageState' }>, 'type' | 'stage'>;
@@ -28,7 +28,7 @@ export interface ModelStagesArgs extends Pick<StageOptions, 'isDedicated'> {
   readonly log: Log;
   readonly gpus: GpuPlan;
   readonly files: ModelFiles;
-  readonly stock: StageStock;
+  readonly stock: StageStore;
   readonly start: StartStage;
   readonly transfer: (signal: AbortSignal) => Transfer;
   readonly send: (message: StageMessage) => void;

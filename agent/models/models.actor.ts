@@ -2,16 +2,16 @@ import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import { type Offload, planOffload } from '#agent/inference/offload.ts';
-import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
 import { defaultThreads } from '#agent/inference/host-options.ts';
 import { createInferenceHost, type GenerationHandle, type InferenceHost } from '#agent/inference/inference-host.ts';
 import type { ModelFile } from '#agent/inference/model-file.ts';
+import { type Offload, planOffload } from '#agent/inference/offload.ts';
 import type { GenerationOutcome, GenerationSink } from '#agent/inference/running-generations.ts';
 import type { FromAgent, ModelDelivery } from '#contract/agent/agent-link.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
+import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -24,7 +24,7 @@ import { deliveredHashes, type ModelFiles } from './model-files.ts';
 import { ModelStages, type StartStage } from './model-stages.ts';
 import { type LoadOrder, ModelsProtocol } from './models.protocol.ts';
 import { filesOf, identityOf, partsOf, type OfferedModel, type OfferedUpstream, takesImages } from './offered-model.ts';
-import type { StageStock } from './stage-stock.ts';
+import type { StageStore } from './stage-store.ts';
 import { threadShare } from './thread-share.ts';
 import { TokenOutlet } from './token-outlet.ts';
 
@@ -53,7 +53,7 @@ export interface ModelsArgs {
   /** The logs of generations that a coordinator may reattach to. */
   readonly logs: GenerationLogs;
   /** Absent if this machine runs no stages of split models. */
-  readonly stages?: { readonly stock: StageStock; readonly start: StartStage } | undefined;
+  readonly stages?: { readonly stock: StageStore; readonly start: StartStage } | undefined;
 }
 
 /** The model that one name refers to on this machine. */
@@ -192,8 +192,8 @@ export const modelsActor = defineActor({
       const { model, sha256, file } = order;
       if (order.plan === undefined) planned.delete(model);
       else planned.add(model);
-      const underWay = coming.get(model);
-      if (underWay !== undefined) return void (underWay.wanted = order);
+      const pending = coming.get(model);
+      if (pending !== undefined) return void (pending.wanted = order);
       const known = hosts.get(model);
       const hasProjector = ({ projector }: Served['offer']): boolean => file === undefined || projector?.sha256 === file.projector?.sha256;
       if (known !== undefined && !(isAsOrdered(known, order) && hasProjector(known.offer))) {
@@ -254,13 +254,13 @@ export const modelsActor = defineActor({
     function fetchFiles(order: LoadOrder, file: ModelDelivery): void {
       const { model, sha256 } = order;
       const download = new AbortController();
-      const underWay: Coming = { download, hashes: deliveredHashes(sha256, file), wanted: order };
-      coming.set(model, underWay);
+      const pending: Coming = { download, hashes: deliveredHashes(sha256, file), wanted: order };
+      coming.set(model, pending);
       const report = (receivedBytes: number): void => {
-        if (underWay.wanted?.sha256 === sha256) send({ type: 'modelState', model, state: 'downloading', memoryBytes: 0, receivedBytes });
+        if (pending.wanted?.sha256 === sha256) send({ type: 'modelState', model, state: 'downloading', memoryBytes: 0, receivedBytes });
       };
       context.pipe(files.fetch(model, sha256, file, transfer(download.signal), report), (result) => {
-        const { wanted } = underWay;
+        const { wanted } = pending;
         coming.delete(model);
         if (result.ok) {
           log.info({ model, bytes: file.size }, 'model fetched');
@@ -282,7 +282,7 @@ export const modelsActor = defineActor({
       send({ type: 'modelState', model, state, memoryBytes, ...more });
     }
 
-    function begun(generation: string, inference: InferenceHost, handle: GenerationHandle): void {
+    function onStarted(generation: string, inference: InferenceHost, handle: GenerationHandle): void {
       generations.set(generation, { inference, handle });
       shareThreads();
     }
@@ -319,9 +319,9 @@ export const modelsActor = defineActor({
     }
 
     function unload(model: string): void {
-      const underWay = coming.get(model);
-      if (underWay !== undefined) {
-        underWay.wanted = null;
+      const pending = coming.get(model);
+      if (pending !== undefined) {
+        pending.wanted = null;
         return tellState(model, 'unloaded', 0);
       }
       const inference = hosts.get(model)?.inference;
@@ -369,7 +369,7 @@ export const modelsActor = defineActor({
             },
           },
         );
-        begun(generation, served.inference, handle);
+        onStarted(generation, served.inference, handle);
       },
       compute({ generation, model, task, tenant }) {
         const inference = engineOf(model)?.inference;
@@ -380,7 +380,7 @@ export const modelsActor = defineActor({
           alive: () => send({ type: 'values', generation, from: 0 }),
           ended: (end) => tellEnd(generation, end),
         };
-        begun(generation, inference, inference.compute({ generation, task, tenant }, sink));
+        onStarted(generation, inference, inference.compute({ generation, task, tenant }, sink));
       },
       cancel(generation) {
         generations.get(generation)?.handle.cancel();

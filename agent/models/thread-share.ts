@@ -1,4 +1,4 @@
-export interface ThreadWishes {
+export interface ThreadOptions {
   /** Cores of the processor. */
   readonly cores: number;
   /** The threads of a model that runs alone. */
@@ -14,7 +14,7 @@ export interface ThreadWishes {
  * models down many times over, and disturb the machine's user. Together the models leave one core free, or half of the cores while the
  * machine is in use.
  */
-export function threadShare({ cores, alone, models, isInUse }: ThreadWishes): number {
+export function threadShare({ cores, alone, models, isInUse }: ThreadOptions): number {
   // A setting that gives a model all cores is honoured, unless the user is present.
   const together = isInUse ? Math.floor(cores / 2) : Math.max(cores - 1, alone);
   return Math.max(1, Math.min(alone, Math.floor(together / Math.max(1, models))));

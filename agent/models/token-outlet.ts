@@ -31,7 +31,7 @@ export class TokenOutlet {
   /** The position after the last token. */
   #next: number;
   /** Whether there was output since the last call of `alive`. */
-  #spoke = false;
+  #hasOutput = false;
   #tokens: number[] = [];
   #logprobs: TokenLogprob[] = [];
   #text = '';
@@ -49,7 +49,7 @@ export class TokenOutlet {
   add(from: number, tokens: readonly number[], text: string, logprobs?: readonly TokenLogprob[]): void {
     if (this.#tokens.length === 0 && this.#text === '') this.#from = from;
     this.#next = from + tokens.length;
-    this.#spoke = true;
+    this.#hasOutput = true;
     for (const token of tokens) this.#tokens.push(token);
     if (logprobs !== undefined) for (const logprob of logprobs) this.#logprobs.push(logprob);
     this.#text += text;
@@ -66,8 +66,8 @@ export class TokenOutlet {
   /** Sends a keep-alive if there was no output since the last call. A long prompt takes minutes to evaluate. */
   alive(): void {
     const { generation, send } = this.#options;
-    if (!this.#spoke && !this.#held) send({ type: 'tokens', generation, from: this.#next, tokens: [], text: '' }, () => {});
-    this.#spoke = false;
+    if (!this.#hasOutput && !this.#held) send({ type: 'tokens', generation, from: this.#next, tokens: [], text: '' }, () => {});
+    this.#hasOutput = false;
   }
 
   /** Sends the buffered output now, ahead of any later message. */

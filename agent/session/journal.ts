@@ -47,11 +47,11 @@ export interface Journal {
 export interface JournalOptions {
   readonly clock: Pick<Clock, 'wall'>;
   /** The total size limit of the kept outputs. */
-  readonly mostBytes?: number;
+  readonly maxBytes?: number;
   /** The most pending votes. A hello lists at most 100,000 attempts. */
-  readonly mostVotes?: number;
+  readonly maxVotes?: number;
   /** The most acknowledged votes, in addition to the pending ones. */
-  readonly mostAcknowledged?: number;
+  readonly maxAcknowledged?: number;
 }
 
 interface Kept {
@@ -73,14 +73,14 @@ const MAX_ACKNOWLEDGED = 10_000;
 export async function openJournal(
   stateFolder: string,
   log: Log,
-  { clock, mostBytes = MAX_BYTES, mostVotes = MAX_VOTES, mostAcknowledged = MAX_ACKNOWLEDGED }: JournalOptions,
+  { clock, maxBytes = MAX_BYTES, maxVotes = MAX_VOTES, maxAcknowledged = MAX_ACKNOWLEDGED }: JournalOptions,
 ): Promise<Journal> {
   const folder = path.join(stateFolder, 'votes');
   const outputs = path.join(stateFolder, 'outputs');
   for (const one of [folder, outputs]) await mkdir(one, { recursive: true, mode: 0o700 });
   const acknowledged = await openAcknowledged(path.join(stateFolder, 'acknowledged'), {
     log,
-    most: mostAcknowledged,
+    most: maxAcknowledged,
     oldest: () => clock.wall() - KEEP_MS,
   });
   const fileOf = (key: string): string => path.join(folder, `${key}${SUFFIX}`);
@@ -119,7 +119,7 @@ export async function openJournal(
   async function makeRoom(votes: number, bytes: number, dropped?: (vote: VoteMessage) => void): Promise<void> {
     for (const [key, { at, vote }] of kept) {
       if (clock.wall() - at > KEEP_MS) await drop(key, 'dropped a vote that no coordinator acknowledged for a day');
-      else if (kept.size + votes > mostVotes || held + bytes > mostBytes) await drop(key, 'too many unsettled votes: the oldest dropped');
+      else if (kept.size + votes > maxVotes || held + bytes > maxBytes) await drop(key, 'too many unsettled votes: the oldest dropped');
       else return;
       dropped?.(vote);
     }

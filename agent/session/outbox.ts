@@ -35,7 +35,7 @@ export interface Outbox {
   /** A vote was written; the others of its batch may follow shortly. */
   added(vote: VoteMessage): void;
   /** A new session has started, so everything must be sent again. */
-  beginAnew(): void;
+  restart(): void;
   /** The coordinator has sent a batch of commands in this session, so it understands batches of votes. */
   takesBatches(): void;
   /** The grid's permission to upload this vote's output; `put` is null if the store already has it. */
@@ -84,8 +84,8 @@ export function createOutbox({ journal, log, now, after, pipe, send, isConnected
     const offers = owed.map(({ fence, job, shard, output }) => {
       return { message: { type: 'offer' as const, fence, job, shard, output }, fences: [fence] };
     });
-    const parcels = batches ? inBatches(votes) : votes.map((vote) => ({ message: vote, fences: [vote.fence] }));
-    for (const { message, fences } of [...offers, ...parcels]) {
+    const messages = batches ? inBatches(votes) : votes.map((vote) => ({ message: vote, fences: [vote.fence] }));
+    for (const { message, fences } of [...offers, ...messages]) {
       if (!send(message)) return;
       for (const fence of fences) sent.set(fenceText(fence), now());
     }
@@ -106,7 +106,7 @@ export function createOutbox({ journal, log, now, after, pipe, send, isConnected
         if (isConnected()) sendDue();
       });
     },
-    beginAnew() {
+    restart() {
       batches = false;
       sent.clear();
     },

@@ -26,7 +26,7 @@ export interface SessionArgs {
   /** The vitals at the agent's start. */
   readonly vitals: Vitals;
   /** Reports later vitals, until the returned function is called. */
-  readonly watchVitals: (heard: (vitals: Vitals) => void) => () => void;
+  readonly watchVitals: (listener: (vitals: Vitals) => void) => () => void;
   readonly readLoad: () => { readonly load: number; readonly memoryFreeBytes: number };
   readonly key: KeyPair;
   readonly gridUrl: () => string;

@@ -5,14 +5,7 @@ import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
-import {
-  commandsOf,
-  type AgentHello,
-  type FromAgent,
-  resultPatienceMs,
-  type RunCommand,
-  type ToAgent,
-} from '#contract/agent/agent-link.ts';
+import { commandsOf, type AgentHello, type FromAgent, resultTimeoutMs, type RunCommand, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { Fault } from '#contract/agent/attempt-report.ts';
 import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
 import { isDiskFull, isTooHot, isWantedBack, type Disturbance, type Vitals } from '#contract/agent/vitals.ts';
@@ -23,15 +16,15 @@ import { Backlog } from '#runtime/link/backlog.ts';
 import { createDrain } from './drain.ts';
 import { tellModels } from './model-commands.ts';
 import { createOutbox } from './outbox.ts';
+import { Preemption } from './preemption.ts';
 import { createResultWriter } from './result-writer.ts';
 import type { SessionArgs } from './session-args.ts';
 import { SessionProtocol } from './session.protocol.ts';
 import { availabilityOf } from './vitals-log.ts';
-import { Way } from './way.ts';
 
 /** The heartbeat interval while attempts are held, and otherwise. The grid's leases are several times as long. */
-const BEAT_MS = 1_000;
-const IDLE_BEAT_MS = 15_000;
+const HEARTBEAT_MS = 1_000;
+const IDLE_HEARTBEAT_MS = 15_000;
 
 /** Reports that may wait for room in the link's window. Those of models are exempt. */
 const MAX_WAITING = 65_536;
@@ -47,7 +40,7 @@ const PAUSED = 'its machine was paused by its owner';
 interface HeldAttempt extends Pick<RunCommand, 'fence' | 'job' | 'shard' | 'gpus'> {
   readonly ref: AttemptRef;
   /** Null if the coordinator does not accept released attempts. */
-  readonly way: Way | null;
+  readonly preemption: Preemption | null;
   readonly through: readonly Disturbance[];
 }
 
@@ -69,7 +62,7 @@ export const sessionActor = defineActor({
     let vitals = args.vitals;
     let tooHot = isTooHot(vitals, false);
     /** The vitals that were last sent on this connection. */
-    let told: Vitals | null = null;
+    let reported: Vitals | null = null;
     const signer = createVoteSigner({ key: args.key, slots: args.capabilities.slots, after: (ms, run) => context.after(ms, run) });
 
     const outbox = createOutbox({
@@ -147,7 +140,7 @@ export const sessionActor = defineActor({
     const backlog = new Backlog<FromAgent>({ send: (message) => link.send(message), lane: laneOfReport, maxMessages: MAX_WAITING });
     context.onStop(() => link.close());
     let idle = false;
-    let beats = context.every(BEAT_MS, beat);
+    let heartbeatTimer = context.every(HEARTBEAT_MS, heartbeat);
     context.onStop(args.watchVitals((reading) => void context.self.vitals(reading)));
 
     /** The fences of finished attempts whose votes are not settled. */
@@ -178,17 +171,17 @@ export const sessionActor = defineActor({
       backlog.sendUnbounded(message, taken);
     }
 
-    function beat(): void {
+    function heartbeat(): void {
       pace(unfinished() === 0);
       void journal.tidy();
       if (!connected) return;
       link.rest(idle);
       if (!idle) outbox.send();
-      sendBeat();
+      sendHeartbeat();
     }
 
     /** Switches to fast heartbeats, which the grid expects as soon as there is work. */
-    function beatSoon(): void {
+    function heartbeatSoon(): void {
       if (!idle) return;
       link.rest(false);
       pace(false);
@@ -198,14 +191,14 @@ export const sessionActor = defineActor({
     function pace(isIdle: boolean): void {
       if (isIdle === idle) return;
       idle = isIdle;
-      beats.cancel();
-      beats = context.every(idle ? IDLE_BEAT_MS : BEAT_MS, beat);
+      heartbeatTimer.cancel();
+      heartbeatTimer = context.every(idle ? IDLE_HEARTBEAT_MS : HEARTBEAT_MS, heartbeat);
     }
 
-    function sendBeat(): void {
+    function sendHeartbeat(): void {
       const { load, memoryFreeBytes } = args.readLoad();
       const usual = { type: 'beat', load, memoryFreeBytes, running: attempts.size } as const;
-      if (send(vitals === told || isDeepStrictEqual(vitals, told) ? usual : { ...usual, vitals })) told = vitals;
+      if (send(vitals === reported || isDeepStrictEqual(vitals, reported) ? usual : { ...usual, vitals })) reported = vitals;
     }
 
     /** Null if the epoch cannot be written to disk, so fencing would not survive a restart. */
@@ -256,34 +249,34 @@ export const sessionActor = defineActor({
         },
       });
       const { fence, job, shard, limits, through, checkpoint, gpus } = command;
-      const createWay = (): Way =>
-        new Way({
+      const createPreemption = (): Preemption =>
+        new Preemption({
           now: () => context.clock.now(),
           after: (ms, then) => context.after(ms, then),
           stand: () => void ref.stand(),
           goOn: () => void ref.goOn(),
           leavesCheckpoint: checkpoint !== undefined,
           checkpointNow: () => void ref.checkpointNow(),
-          resultPatienceMs: resultPatienceMs(limits),
+          resultTimeoutMs: resultTimeoutMs(limits),
           giveBack() {
             if (attempts.has(key)) giveBack(command, 'its machine was reclaimed by its user');
           },
         });
-      const held = { ref, fence, job, shard, gpus, way: through === undefined ? null : createWay(), through: through ?? [] };
+      const held = { ref, fence, job, shard, gpus, preemption: through === undefined ? null : createPreemption(), through: through ?? [] };
       attempts.set(key, held);
-      giveWay(held);
-      beatSoon();
+      preempt(held);
+      heartbeatSoon();
       // A crash of the attempt's actor is a failed attempt, never a silent one.
       context.watch(ref, ({ reason }) => {
-        held.way?.end();
+        held.preemption?.end();
         if (reason === 'crashed' && attempts.has(key))
           context.self.failed({ fence, job, shard, reason: 'the agent could not carry it out' });
       });
     }
 
-    function giveWay({ way, through }: HeldAttempt): void {
-      if (vitals.paused !== undefined) way?.leave();
-      else way?.heed(isWantedBack(vitals, through) ? 'wanted' : tooHot ? 'hot' : null);
+    function preempt({ preemption, through }: HeldAttempt): void {
+      if (vitals.paused !== undefined) preemption?.leave();
+      else preemption?.heed(isWantedBack(vitals, through) ? 'wanted' : tooHot ? 'hot' : null);
     }
 
     /** The folder is removed in the background, because a slow disk could delay the heartbeat too long. */
@@ -380,18 +373,18 @@ export const sessionActor = defineActor({
     return {
       opened({ resumed }) {
         connected = true;
-        told = null;
+        reported = null;
         args.onState(true);
         // A new session has none of the old one's state, so every unsettled vote is sent again.
         if (!resumed) {
           backlog.clear();
           logs.detach();
           models.abandon();
-          outbox.beginAnew();
+          outbox.restart();
           for (const { ref } of attempts.values()) ref.offerAgain();
         }
         outbox.send();
-        sendBeat();
+        sendHeartbeat();
       },
       message({ message, consumed }) {
         const carryOut = (): Promise<void> => obey(message).finally(consumed);
@@ -414,7 +407,7 @@ export const sessionActor = defineActor({
         send(message);
         if (message.event !== 'stored') return;
         if (drain.closing) giveBack(held, 'the machine is drained; it left a checkpoint');
-        else if (vitals.paused !== undefined && held.way !== null) giveBack(held, `${PAUSED}; it left a checkpoint`);
+        else if (vitals.paused !== undefined && held.preemption !== null) giveBack(held, `${PAUSED}; it left a checkpoint`);
       },
       finished(result) {
         const { vote, output } = result;
@@ -447,9 +440,9 @@ export const sessionActor = defineActor({
         vitals = reading;
         if (cameOrLeft || pausedOrResumed) log.info({}, availabilityOf(reading));
         if (cameOrLeft) models.inUse();
-        for (const held of attempts.values()) giveWay(held);
+        for (const held of attempts.values()) preempt(held);
         // Changes that affect placement are reported at once.
-        if (decides && connected) sendBeat();
+        if (decides && connected) sendHeartbeat();
         if (pausedOrResumed && reading.paused !== undefined) models.unloadAll();
       },
       report() {

@@ -2,7 +2,7 @@ import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { Fence } from '#contract/primitives.ts';
 
 /** A message, and the fences of the votes in it. */
-export interface VoteParcel {
+export interface OutgoingVotes {
   readonly message: FromAgent;
   readonly fences: readonly Fence[];
 }
@@ -11,12 +11,12 @@ export interface VoteParcel {
 const OUTPUT_BYTES = 1_048_576;
 
 /** Packs votes into messages. A complete batch for one job with small outputs becomes one message; other votes are sent singly. */
-export function inBatches(votes: readonly VoteMessage[]): VoteParcel[] {
+export function inBatches(votes: readonly VoteMessage[]): OutgoingVotes[] {
   const bySignature = Map.groupBy(votes, ({ signature }) => signature);
   return [...bySignature.values()].flatMap((batch) => whole(batch) ?? batch.map((vote) => ({ message: vote, fences: [vote.fence] })));
 }
 
-function whole(batch: readonly VoteMessage[]): VoteParcel[] | null {
+function whole(batch: readonly VoteMessage[]): OutgoingVotes[] | null {
   const [first] = batch;
   if (first?.batch === undefined || first.batch.size !== batch.length || batch.some(({ job }) => job !== first.job)) return null;
   if (batch.reduce((sum, { bytes }) => sum + (bytes?.length ?? 0), 0) > OUTPUT_BYTES) return null;

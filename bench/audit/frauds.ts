@@ -17,7 +17,7 @@ export function isAccepted({ seen, receipt }: Answered, publicKey: string): bool
 }
 
 /** A completion that begins with these tokens, presented as if the device had generated all of it. */
-async function begunWith(model: AuditedModel, { seen }: Answered, tokens: number[]): Promise<Answered> {
+async function startingWith(model: AuditedModel, { seen }: Answered, tokens: number[]): Promise<Answered> {
   const answer = await model.answer({ ...seen.request, resume: { tokens, textLength: 0 } });
   return { ...answer, seen: { ...answer.seen, tokensFrom: 0 } };
 }
@@ -27,7 +27,7 @@ export function altered(model: AuditedModel, answer: Answered, vocabulary: numbe
   const { tokens } = answer.seen;
   const place = Math.floor(random() * tokens.length);
   const token = ((tokens[place] ?? 0) + 1 + Math.floor(random() * (vocabulary - 1))) % vocabulary;
-  return begunWith(model, answer, tokens.with(place, token));
+  return startingWith(model, answer, tokens.with(place, token));
 }
 
 /** Keeps the model's tokens but changes the text. */
@@ -51,14 +51,14 @@ export async function steered(model: AuditedModel, answer: Answered, random: () 
   const { likeliest } = await model.answer({ ...asked, sampling: { ...sampling, temperature: 0, maxTokens: place + 1, logprobs: 5 } });
   const others = likeliest.filter((token) => token !== seen.tokens[place]);
   const token = others[Math.floor(random() * others.length)] ?? 0;
-  return begunWith(model, answer, [...before, token]);
+  return startingWith(model, answer, [...before, token]);
 }
 
 /** Signed by a key that is not the device's, or changed after it was signed. */
-export function forged(answer: Answered, stranger: Pick<AuditedModel, 'key'>, n: number): Answered {
+export function forged(answer: Answered, otherDevice: Pick<AuditedModel, 'key'>, n: number): Answered {
   const { statement, signature } = answer.receipt;
   if (n % 2 === 0) {
-    const other = Buffer.from(stranger.key.sign(answerBytes(statement))).toString('hex');
+    const other = Buffer.from(otherDevice.key.sign(answerBytes(statement))).toString('hex');
     return { ...answer, receipt: { statement, signature: other } };
   }
   const model = 'bb'.repeat(32);

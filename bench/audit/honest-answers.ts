@@ -50,9 +50,9 @@ export async function honestAnswers({ quick, model: hash, fileOf, note, share }:
           verdictsOn(asked, { model, auditor, answer: (request) => model.answer(request) }),
         );
         all.push(verdicts);
-        const { worstMost = 0, likelihoodsMost = 0 } = distributionsOf('', [verdicts]);
+        const { worstMax = 0, likelihoodsMax = 0 } = distributionsOf('', [verdicts]);
         const name = `${asked.length} honest answers of ${weights ?? 'the trained model'}, ${threads} threads, ${sequences} at once`;
-        note(`${name}: ${wrongOf(verdicts)} false alarms; at most ${worstMost} and ${likelihoodsMost} off`);
+        note(`${name}: ${wrongOf(verdicts)} false alarms; at most ${worstMax} and ${likelihoodsMax} off`);
       }
     });
   }

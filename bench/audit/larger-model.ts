@@ -29,17 +29,17 @@ export async function largerModel(modelPath: string, hash: string, load: Load): 
  */
 async function inTurn(model: AuditedModel, auditor: AuditedModel, { rounds, share }: Load): Promise<LargerFindings> {
   const random = randomFrom(9);
-  const said = (tokens: number): number[] => Array.from({ length: tokens }, () => 400 + Math.floor(random() * (VOCABULARY - 400)));
+  const randomTokens = (tokens: number): number[] => Array.from({ length: tokens }, () => 400 + Math.floor(random() * (VOCABULARY - 400)));
   const pairs: number[] = [];
   const found: Verdicts[] = [];
   for (const request of share(requests(rounds, { random, kinds: 'seeded', lengths: [96, 96] }))) {
-    const prompt = said(32);
+    const prompt = randomTokens(32);
     const from = performance.now();
     const answer = await model.answer({ ...request, prompt });
     const between = performance.now();
     found.push(await verdictsOn([answer], { model, auditor, answer: (same) => same }));
     pairs.push((performance.now() - between) / (between - from));
-    const more = { ...request, prompt: [...prompt, ...answer.seen.tokens, ...said(20)] };
+    const more = { ...request, prompt: [...prompt, ...answer.seen.tokens, ...randomTokens(20)] };
     found.push(await verdictsOn([more], { model, auditor, answer: (next) => model.answer(next) }));
   }
   const falseAlarms = found.reduce((sum, each) => sum + wrongOf(each), 0);

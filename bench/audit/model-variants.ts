@@ -25,7 +25,7 @@ function eightBits(values: Float32Array): Buffer {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   for (let block = 0; block < values.length / BLOCK; block++) {
     const part = values.subarray(block * BLOCK, (block + 1) * BLOCK);
-    const scale = part.reduce((most, value) => Math.max(most, Math.abs(value)), 0) / 127;
+    const scale = part.reduce((max, value) => Math.max(max, Math.abs(value)), 0) / 127;
     const at = block * (BLOCK + 2);
     view.setUint16(at, half(scale), true);
     part.forEach((value, i) => view.setInt8(at + 2 + i, scale === 0 ? 0 : Math.round(value / scale)));
@@ -44,7 +44,7 @@ function fourBits(values: Float32Array): Float32Array {
   return values.map((value, i) => {
     const from = Math.floor(i / BLOCK) * BLOCK;
     const part = values.subarray(from, from + BLOCK);
-    const largest = part.reduce((most, other) => (Math.abs(other) > Math.abs(most) ? other : most), 0);
+    const largest = part.reduce((max, other) => (Math.abs(other) > Math.abs(max) ? other : max), 0);
     const scale = largest / -8;
     return scale === 0 ? 0 : Math.max(-8, Math.min(7, Math.round(value / scale))) * scale;
   });

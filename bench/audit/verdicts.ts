@@ -54,7 +54,7 @@ export function distributionsOf(name: string, all: readonly Verdicts[]): Record<
   const of = (what: string, values: readonly number[]): Record<string, number> => {
     const sorted = values.toSorted((a, b) => a - b);
     const at = (share: number): number => rounded(sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? 0);
-    return { [`${called(what)}P50`]: at(0.5), [`${called(what)}P99`]: at(0.99), [`${called(what)}Most`]: at(1) };
+    return { [`${called(what)}P50`]: at(0.5), [`${called(what)}P99`]: at(0.99), [`${called(what)}Max`]: at(1) };
   };
   return {
     ...of('worst', all.flatMap(({ worst }) => worst)),

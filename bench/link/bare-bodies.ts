@@ -9,7 +9,7 @@ import { monotonicMs } from './envelope.ts';
  * garbage collections and other load.
  */
 const PIECE_BYTES = 64 * 1024;
-const PIECES_UNDER_WAY = 4;
+const PIECES_IN_FLIGHT = 4;
 
 export interface BareEnd {
   urge(ms: number): Promise<void>;
@@ -48,7 +48,7 @@ export function createBareEnd(bodies: WebSocket, urgent: WebSocket): BareEnd {
       const urging = whenUrgent((dueMs) => urgent.send(String(dueMs)));
       for (const end = performance.now() + ms; performance.now() < end;) {
         for (let at = 0; at < BODY_BYTES; at += PIECE_BYTES) {
-          while (flight.pieces === PIECES_UNDER_WAY) await hearing();
+          while (flight.pieces === PIECES_IN_FLIGHT) await hearing();
           flight.pieces += 1;
           bodies.send(whole.subarray(at, at + PIECE_BYTES));
         }

@@ -52,7 +52,7 @@ export async function startSoakCluster(stack: AsyncDisposableStack): Promise<Soa
       ...(name !== 'c' && { models: [file], contextSize: CONTEXT, sequences: 2, threads: 1 }),
     });
   const [a, b, c] = await Promise.all([startAgent('a'), startAgent('b'), startAgent('c')]);
-  const mortal = { b, c };
+  const killable = { b, c };
   await Promise.all([a, b].map(({ device }) => untilLoaded(grid, device, MODEL)));
   const coordinatorKills: number[] = [];
 
@@ -109,12 +109,12 @@ export async function startSoakCluster(stack: AsyncDisposableStack): Promise<Soa
     freezing('second coordinator', () => second),
     killing('second coordinator', killSecond, restartSecond),
     freezing('agent a', () => a),
-    freezing('agent b', () => mortal.b),
+    freezing('agent b', () => killable.b),
     ...(['b', 'c'] as const).map((name) =>
       killing(
         `agent ${name}`,
-        () => mortal[name].kill(),
-        async () => (mortal[name] = await startAgent(name)),
+        () => killable[name].kill(),
+        async () => (killable[name] = await startAgent(name)),
       ),
     ),
     freezing('Redis', () => redis),

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { ActorReport, Examination } from '#runtime/actor/inspect.ts';
 
 import { withGrid } from './job-commands.ts';
@@ -21,8 +21,8 @@ function seconds(ms: number | undefined): string | null {
   return ms === undefined ? null : `${(ms / 1000).toFixed(1)} s`;
 }
 
-function sayTree({ tree, accounting, deadLetters }: Actors): void {
-  sayTable(
+function printTree({ tree, accounting, deadLetters }: Actors): void {
+  printTable(
     ['ACTOR', 'PROTOCOL', 'STATE', 'QUEUE', 'IN HAND', 'HANDLED', 'RESTARTS', 'AGAIN IN', 'LAST ERROR'],
     Array.from(walk(tree), (a) => [
       a.path,
@@ -38,19 +38,19 @@ function sayTree({ tree, accounting, deadLetters }: Actors): void {
   );
   const dead = Object.entries(deadLetters.counts).filter(([, count]) => count > 0);
   const why = dead.length === 0 ? '' : ` (${dead.map(([reason, count]) => `${reason} ${count}`).join(', ')})`;
-  say(
+  print(
     `${accounting.sent} messages sent, ${accounting.handled} handled, ${accounting.queued} queued, ${accounting.deadLettered} dead letters${why}`,
   );
 }
 
-function sayOne({ report, state, recent }: Examination): void {
+function printOne({ report, state, recent }: Examination): void {
   const doing = report.inHand === undefined ? report.state : `${report.state} with '${report.inHand}'`;
-  say(`${report.path}: ${doing}, ${report.mailbox.depth} of ${report.mailbox.capacity} messages wait, ${report.restarts} restarts`);
-  if (report.lastError !== undefined) say(`last error: ${report.lastError}`);
-  if (state !== undefined) say(JSON.stringify(state, null, 2));
-  else if (report.state === 'busy') say('its state is available once it has finished the current message');
-  if (recent.length === 0) return say('its messages are now recorded for one minute: run this command again to see them');
-  sayTable(
+  print(`${report.path}: ${doing}, ${report.mailbox.depth} of ${report.mailbox.capacity} messages wait, ${report.restarts} restarts`);
+  if (report.lastError !== undefined) print(`last error: ${report.lastError}`);
+  if (state !== undefined) print(JSON.stringify(state, null, 2));
+  else if (report.state === 'busy') print('its state is available once it has finished the current message');
+  if (recent.length === 0) return print('its messages are now recorded for one minute: run this command again to see them');
+  printTable(
     ['AT', 'MESSAGE'],
     recent.map(({ at, message }) => [new Date(at).toISOString(), message]),
   );
@@ -64,9 +64,9 @@ export function actorsCommand(program: Command): void {
     const client = clientOf(options);
     if (path === undefined) {
       const actors = (await client.get('/api/actors')) as Actors;
-      return options.json ? sayJson(actors) : sayTree(actors);
+      return options.json ? printJson(actors) : printTree(actors);
     }
     const one = (await client.get(`/api/actors/examine?path=${encodeURIComponent(path)}`)) as Examination;
-    return options.json ? sayJson(one) : sayOne(one);
+    return options.json ? printJson(one) : printOne(one);
   });
 }

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { isEnrolmentToken, secretHash, tokenIdOf } from '#actors/tenant/key.ts';
-import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -50,15 +50,15 @@ export function adminCommands(program: Command): void {
       const ttlSeconds = options.expires === undefined ? undefined : parseSeconds(options.expires, '--expires', 3_650);
       const models = options.models?.split(',').map((model) => model.trim());
       const made = (await clientOf(options).post('/api/keys', { name, tenant, role, ttlSeconds, models })) as { key: string };
-      if (options.json) return sayJson(made);
-      say(made.key);
+      if (options.json) return printJson(made);
+      print(made.key);
     });
   withGrid(keys.command('list', { isDefault: true }).description('list all keys, without their secrets')).action(
     async (options: GridOptions) => {
       const list = (await clientOf(options).get('/api/keys')) as KeySummary[];
-      if (options.json) return sayJson(list);
+      if (options.json) return printJson(list);
       const shown = list.filter((k) => k.session !== true || keyState(k, Date.now()) === 'valid');
-      sayTable(
+      printTable(
         ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE', 'EXPIRES', 'MODELS'],
         shown.map((k) => {
           const expires = k.expiresAt === undefined ? null : `${new Date(k.expiresAt).toISOString().slice(0, 16)}Z`;
@@ -72,8 +72,8 @@ export function adminCommands(program: Command): void {
       const client = clientOf(options);
       const id = await findKey(client, given);
       const answer = await client.post(`/api/keys/${encodeURIComponent(id)}/revoke`, {});
-      if (options.json) sayJson(answer);
-      else say(`revoked ${id}`);
+      if (options.json) printJson(answer);
+      else print(`revoked ${id}`);
     },
   );
   limitCommand(keys);
@@ -82,8 +82,8 @@ export function adminCommands(program: Command): void {
   ).action(async (options: GridOptions) => {
     const client = clientOf(options);
     const { path, expiresAt } = (await client.post('/api/sign-in/links')) as { path: string; expiresAt: number };
-    if (options.json) sayJson({ url: `${client.url}${path}`, expiresAt });
-    else say(`${client.url}${path}`);
+    if (options.json) printJson({ url: `${client.url}${path}`, expiresAt });
+    else print(`${client.url}${path}`);
   });
   keys
     .command('recover')
@@ -107,9 +107,9 @@ export function adminCommands(program: Command): void {
   withGrid(tokens.command('list', { isDefault: true }).description('list valid tokens, without their secrets')).action(
     async (options: GridOptions) => {
       const list = (await clientOf(options).get('/api/tokens')) as TokenSummary[];
-      if (options.json) return sayJson(list);
-      if (list.length === 0) return say('no valid enrolment tokens');
-      sayTable(
+      if (options.json) return printJson(list);
+      if (list.length === 0) return print('no valid enrolment tokens');
+      printTable(
         ['ID', 'NAME', 'USES LEFT', 'UNTIL', 'VOUCHED FOR BY', 'TRUSTED'],
         list.map((t) => [t.id, t.name, t.usesLeft, new Date(t.expiresAt).toISOString(), t.principal, t.trusted ? 'yes' : 'no']),
       );
@@ -124,7 +124,8 @@ export function adminCommands(program: Command): void {
     // Only the token's id is sent, never the secret.
     const id = isEnrolmentToken(given) ? tokenIdOf(secretHash(given, sha256)) : given;
     const answer = await clientOf(options).post(`/api/tokens/${encodeURIComponent(id)}/revoke`, {});
-    if (options.json) sayJson(answer);
-    else say(`revoked ${id}; machines that joined with it stay enrolled: \`corpgrid devices\` lists them, \`corpgrid revoke\` revokes one`);
+    if (options.json) printJson(answer);
+    else
+      print(`revoked ${id}; machines that joined with it stay enrolled: \`corpgrid devices\` lists them, \`corpgrid revoke\` revokes one`);
   });
 }

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import { EXIT, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { showFollowing } from '#bin/terminal/progress.ts';
 import { GridError } from '#runtime/errors.ts';
 import { follow } from '#sdk/client/follow.ts';
@@ -48,9 +48,9 @@ export function batchCommands(program: Command): void {
     .action(async (options: GridOptions & { limit: string }) => {
       const limit = parseWhole(options.limit, '--limit', 1, 100);
       const { data } = (await clientOf(options).get(`/v1/batches?limit=${limit}`)) as { data: Batch[] };
-      if (options.json) return sayJson(data);
-      if (data.length === 0) return say('no batches yet; try: corpgrid batches run REQUESTS.jsonl --out ./answers');
-      sayBatches(data);
+      if (options.json) return printJson(data);
+      if (data.length === 0) return print('no batches yet; try: corpgrid batches run REQUESTS.jsonl --out ./answers');
+      printBatches(data);
     });
 
   withGrid(batches.command('run').argument('<file>', 'a file with one request per line, in the format of OpenAI’s Batch API'))
@@ -75,7 +75,7 @@ export function batchCommands(program: Command): void {
 
   withGrid(batches.command('cancel').argument('<id>').description('cancel a batch; completed responses stay available')).action(
     async (id: string, options: GridOptions) =>
-      sayBatch((await clientOf(options).post(`/v1/batches/${encodeURIComponent(id)}/cancel`)) as Batch, options),
+      printBatch((await clientOf(options).post(`/v1/batches/${encodeURIComponent(id)}/cancel`)) as Batch, options),
   );
 }
 
@@ -99,10 +99,10 @@ async function run(file: string, options: RunOptions): Promise<void> {
   form.set('file', await openAsBlob(file), path.basename(file));
   const { id } = (await client.postForm('/v1/files', form)) as { id: string };
   const order = { input_file_id: id, endpoint, completion_window: '24h' };
-  const begun = (await client.post('/v1/batches', order)) as Batch;
-  if (!options.wait) return sayBatch(begun, options);
-  const look = async (): Promise<Batch> => (await client.get(`/v1/batches/${begun.id}`)) as Batch;
-  const ended = await showFollowing(lineOf, (listener) => follow(look, ({ status }) => ENDS.has(status), listener));
+  const created = (await client.post('/v1/batches', order)) as Batch;
+  if (!options.wait) return printBatch(created, options);
+  const poll = async (): Promise<Batch> => (await client.get(`/v1/batches/${created.id}`)) as Batch;
+  const ended = await showFollowing(lineOf, (listener) => follow(poll, ({ status }) => ENDS.has(status), listener));
   await finish(client, ended, options);
 }
 
@@ -136,7 +136,7 @@ async function checkKept(requests: string, folder: string): Promise<void> {
 /** Reports a finished batch and downloads its results. */
 async function finish(client: GridClient, batch: Batch, options: GridOptions & { readonly out?: string }): Promise<void> {
   if (options.out !== undefined) await saveAnswers(client, batch, options.out);
-  sayBatch(batch, options);
+  printBatch(batch, options);
   if (batch.status !== 'completed' || batch.request_counts.failed > 0) process.exitCode = EXIT.failed;
 }
 
@@ -150,18 +150,18 @@ async function saveAnswers(client: GridClient, { output_file_id: output, error_f
   else if (output !== null) await rm(files.errors, { force: true });
 }
 
-function sayBatch(batch: Batch, { json }: GridOptions): void {
-  if (json) return sayJson(batch);
-  sayBatches([batch]);
-  for (const { line, message } of batch.errors?.data ?? []) say(line === null ? message : `line ${line}: ${message}`);
+function printBatch(batch: Batch, { json }: GridOptions): void {
+  if (json) return printJson(batch);
+  printBatches([batch]);
+  for (const { line, message } of batch.errors?.data ?? []) print(line === null ? message : `line ${line}: ${message}`);
 }
 
 function lineOf({ id, status, request_counts: { total, completed, failed } }: Batch): string {
   return `${id}: ${status}, ${completed} of ${total} answered${failed === 0 ? '' : `, ${failed} failed`}`;
 }
 
-function sayBatches(batches: readonly Batch[]): void {
-  sayTable(
+function printBatches(batches: readonly Batch[]): void {
+  printTable(
     ['ID', 'FOR', 'STATE', 'ANSWERED', 'FAILED', 'LINES'],
     batches.map(({ id, endpoint, status, request_counts: counts }) => [
       id,

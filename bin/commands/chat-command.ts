@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander';
 
-import { sayJson } from '#bin/terminal/print.ts';
+import { printJson } from '#bin/terminal/print.ts';
 import { createReplyPrinter, type ReplyPrinter } from '#bin/terminal/reply-printer.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -58,7 +58,7 @@ async function replyOnce(client: GridClient, request: ChatRequest, asJson: boole
   process.stdout.once('error', () => controller.abort(readerLeft));
   try {
     const reply = await askModel(client, request, asJson ? SILENT : createReplyPrinter(), controller.signal);
-    if (asJson) sayJson(reply);
+    if (asJson) printJson(reply);
   } catch (error) {
     if (error !== readerLeft) throw error;
   }

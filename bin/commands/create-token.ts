@@ -1,4 +1,4 @@
-import { note, say, sayJson } from '#bin/terminal/print.ts';
+import { note, print, printJson } from '#bin/terminal/print.ts';
 import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { joinLines, type JoinScripts } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -33,10 +33,10 @@ export async function createToken(options: TokenOptions): Promise<void> {
   const reachable = await urlForOthers(client.url);
   const url = reachable ?? client.url;
   const lines = scripts && joinLines({ scripts, url, gridKey, token, pin, updates });
-  if (options.json === true) return sayJson({ ...made, join: lines?.sh ?? null, joinPowerShell: lines?.powershell ?? null });
-  say(token);
-  if (lines !== null) say(`\nOn Linux or macOS, run:\n${lines.sh}\n\nOn Windows, run in PowerShell:\n${lines.powershell}\n`);
-  say(`Where CorpGrid is installed:\n${CLI} agent --url ${url}${pin === undefined ? '' : ` --pin ${pin}`} --token ${token}`);
-  if (reachable === null) say('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
+  if (options.json === true) return printJson({ ...made, join: lines?.sh ?? null, joinPowerShell: lines?.powershell ?? null });
+  print(token);
+  if (lines !== null) print(`\nOn Linux or macOS, run:\n${lines.sh}\n\nOn Windows, run in PowerShell:\n${lines.powershell}\n`);
+  print(`Where CorpGrid is installed:\n${CLI} agent --url ${url}${pin === undefined ? '' : ` --pin ${pin}`} --token ${token}`);
+  if (reachable === null) print('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
   else if (url.startsWith('http:')) note('\nthis grid has no TLS, so others on the network can read the token: start it with --tls auto');
 }

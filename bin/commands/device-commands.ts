@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 
 import { GRACE_SECONDS } from '#actors/device/draining.ts';
 import { pauseWords } from '#bin/terminal/pause-words.ts';
-import { onOneLine, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { statusOf } from '#contract/api/device-status.ts';
 import { gpusInSum } from '#contract/api/gpu-words.ts';
@@ -19,8 +19,8 @@ function gib(bytes: number | null): string | null {
   return bytes === null ? null : `${(bytes / GIB).toFixed(1)} GiB`;
 }
 
-function sayDevices(devices: readonly DeviceSummary[]): void {
-  sayTable(
+function printDevices(devices: readonly DeviceSummary[]): void {
+  printTable(
     ['ID', 'NAME', 'STATE', 'SITE', 'OS', 'CORES', 'MEMORY', 'GPUS', 'RUNNING', 'SLOTS', 'KEY'],
     devices.map((d) => [
       d.id,
@@ -51,9 +51,9 @@ function gpuWords(gpus: readonly GpuSummary[]): string | null {
   return `${all.names}: ${all.usedBytes === null ? '' : `${gib(all.usedBytes)} of `}${gib(all.memoryBytes)}`;
 }
 
-function sayGpus({ gpus, models }: DeviceSummary): void {
+function printGpus({ gpus, models }: DeviceSummary): void {
   if (gpus.length === 0) return;
-  sayTable(
+  printTable(
     ['GPU', 'NAME', 'DRIVER', 'MEMORY', 'USED', 'BY MODELS', 'HEAT', 'MODELS'],
     gpus.map((gpu, at) => [
       at,
@@ -71,32 +71,32 @@ function sayGpus({ gpus, models }: DeviceSummary): void {
 }
 
 /** As job files name them; `inference` is for models. */
-function sayKinds({ kinds, sandbox }: DeviceSummary): void {
-  if (kinds !== null) say(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${sandbox}`}`);
+function printKinds({ kinds, sandbox }: DeviceSummary): void {
+  if (kinds !== null) print(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${sandbox}`}`);
 }
 
-function sayRelease({ release, releaseKey, update }: DeviceSummary): void {
+function printRelease({ release, releaseKey, update }: DeviceSummary): void {
   if (release === undefined) return;
-  say(`runs release ${release.slice(0, 12)}; accepts ${releaseKey === undefined ? 'no updates' : `updates signed by ${releaseKey}`}`);
-  if (update?.state === 'failed') say(`its last update failed: ${onOneLine(update.reason ?? '')}`);
+  print(`runs release ${release.slice(0, 12)}; accepts ${releaseKey === undefined ? 'no updates' : `updates signed by ${releaseKey}`}`);
+  if (update?.state === 'failed') print(`its last update failed: ${onOneLine(update.reason ?? '')}`);
 }
 
 async function trustOf(client: GridClient, id: string): Promise<DeviceTrust> {
   return (await client.get(`/api/devices/${encodeURIComponent(id)}/trust`)) as DeviceTrust;
 }
 
-function sayTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust): void {
-  say(`vouched for by ${principal}${trusted ? '; trusted: its results are taken as true' : ''}`);
-  for (const [by, name] of Object.entries(classes ?? {})) if (name !== null) say(`class by ${by}: ${name}`);
+function printTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust): void {
+  print(`vouched for by ${principal}${trusted ? '; trusted: its results are taken as true' : ''}`);
+  for (const [by, name] of Object.entries(classes ?? {})) if (name !== null) print(`class by ${by}: ${name}`);
   if (apps.length > 0) {
-    sayTable(
+    printTable(
       ['APP', 'BELIEF', 'RESULTS', 'STRIKES', 'QUARANTINE'],
       apps.map((a) => [a.app, a.belief.toFixed(5), a.results, a.strikes, a.quarantine ?? 'no']),
     );
   }
   if (pauses.length === 0) return;
-  say('after repeated failures, the device is temporarily excluded from these apps (undo with `corpgrid pardon ID APP`):');
-  sayTable(
+  print('after repeated failures, the device is temporarily excluded from these apps (undo with `corpgrid pardon ID APP`):');
+  printTable(
     ['APP', 'JOB', 'UNTIL'],
     pauses.map(({ app, job, until }) => [app, job ?? 'all', new Date(until).toISOString()]),
   );
@@ -110,30 +110,30 @@ export function deviceCommands(program: Command): void {
     if (given !== undefined) {
       const id = await findDevice(client, given);
       const [device, trust] = [await client.device(id), await trustOf(client, id)];
-      if (options.json) return sayJson({ ...device, trust });
-      sayDevices([device]);
-      sayGpus(device);
-      sayKinds(device);
-      sayRelease(device);
-      return sayTrust(trust);
+      if (options.json) return printJson({ ...device, trust });
+      printDevices([device]);
+      printGpus(device);
+      printKinds(device);
+      printRelease(device);
+      return printTrust(trust);
     }
     const devices = await client.devices();
-    if (options.json) return sayJson(devices);
-    if (devices.length === 0) return say('no devices yet; `corpgrid tokens create` prints the line that joins a machine');
-    sayDevices(devices);
+    if (options.json) return printJson(devices);
+    if (devices.length === 0) return print('no devices yet; `corpgrid tokens create` prints the line that joins a machine');
+    printDevices(devices);
   });
 
   withGrid(program.command('cluster').description('show the total capacity of the grid')).action(async (options: GridOptions) => {
     const cluster = await clientOf(options).cluster();
-    if (options.json) return sayJson(cluster);
+    if (options.json) return printJson(cluster);
     const { devices, present, cores, coresClaimed, slots, running, memoryBytes, memoryClaimedBytes, gpus } = cluster;
-    sayTable(
+    printTable(
       ['DEVICES', 'PRESENT', 'CORES', 'CLAIMED', 'SLOTS', 'RUNNING', 'MEMORY', 'CLAIMED'],
       [[devices, present, cores, coresClaimed, slots, running, gib(memoryBytes), gib(memoryClaimedBytes)]],
     );
     if (gpus.length === 0) return;
-    say('');
-    sayTable(
+    print('');
+    printTable(
       ['BACKEND', 'GPUS', 'FREE', 'VRAM', 'CLAIMED', 'USED BY MODELS AND OTHERS'],
       gpus.map((g) => [g.backend, g.gpus, g.gpusFree, gib(g.vramBytes), gib(g.vramClaimedBytes), gib(g.vramUsedBytes)]),
     );
@@ -148,8 +148,8 @@ export function deviceCommands(program: Command): void {
   ).action(async (id: string, app: string, options: GridOptions) => {
     const client = clientOf(options);
     const trust = (await client.post(`/api/devices/${await findDevice(client, id)}/pardon`, { app })) as DeviceTrust;
-    if (options.json) sayJson(trust);
-    else sayTrust(trust);
+    if (options.json) printJson(trust);
+    else printTrust(trust);
   });
 
   withGrid(program.command('drain').argument('<id>').description('let a device finish its running work and assign it no more'))
@@ -162,8 +162,8 @@ export function deviceCommands(program: Command): void {
       const graceSeconds = parseWhole(options.grace, '--grace', 0, MAX_GRACE_SECONDS);
       const client = clientOf(options);
       const device = (await client.post(`/api/devices/${await findDevice(client, id)}/drain`, { graceSeconds })) as DeviceSummary;
-      if (options.json) sayJson(device);
-      else sayDevices([device]);
+      if (options.json) printJson(device);
+      else printDevices([device]);
     });
 
   const about = {
@@ -174,8 +174,8 @@ export function deviceCommands(program: Command): void {
     withGrid(program.command(action).argument('<id>').description(about[action])).action(async (id: string, options: GridOptions) => {
       const client = clientOf(options);
       const device = await client.deviceAction(await findDevice(client, id), action);
-      if (options.json) sayJson(device);
-      else sayDevices([device]);
+      if (options.json) printJson(device);
+      else printDevices([device]);
     });
   }
 }

@@ -1,7 +1,7 @@
 import { Argument, type Command } from 'commander';
 
 import { engineFolder, type EngineName, ENGINES, installEngine, isEngineInstalled } from '#agent/engines/engines.ts';
-import { note, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 
 const reportOf = (name: EngineName) => ({ name, installed: isEngineInstalled(name), folder: engineFolder(name) });
 
@@ -13,8 +13,8 @@ export function engineCommands(program: Command): void {
     .option('--json', 'print one JSON document')
     .action(({ json }: { json?: boolean }) => {
       const all = ENGINES.map(reportOf);
-      if (json) return sayJson(all);
-      sayTable(
+      if (json) return printJson(all);
+      printTable(
         ['ENGINE', 'INSTALLED IN'],
         all.map(({ name, installed, folder }) => [name, installed ? folder : null]),
       );
@@ -27,8 +27,8 @@ export function engineCommands(program: Command): void {
     .action(async (named: EngineName | undefined, { json }: { json?: boolean }) => {
       if (named !== undefined) await install(named);
       const name = named ?? (await (await import('./engine-for-gpus.ts')).installForGpus(install));
-      if (json) sayJson(reportOf(name));
-      else say(`the ${name} engine is installed in ${engineFolder(name)}; restart a running agent to use it`);
+      if (json) printJson(reportOf(name));
+      else print(`the ${name} engine is installed in ${engineFolder(name)}; restart a running agent to use it`);
     });
 }
 

@@ -29,7 +29,7 @@ export async function installForGpus(install: (name: EngineName) => Promise<void
   await install('cpu');
   let tried = false;
   const { uses } = await planGpus(gpus, {
-    wish: 'auto',
+    selection: 'auto',
     environment: process.env,
     async tryEngine(engine, visible) {
       tried = true;

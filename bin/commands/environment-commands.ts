@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { onOneLine, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
 import { findDevice, findEnvironment } from '#sdk/client/find-one.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
@@ -13,19 +13,19 @@ const ID = 'id or id prefix of an environment, or the id of a job that has one';
 
 const timeText = (at: number): string => `${new Date(at).toISOString().slice(0, 16)}Z`;
 
-function sayEnvironment({ id, name, tenant, platform, state, build, built, createdAt, usedAt }: EnvironmentSummary): void {
+function printEnvironment({ id, name, tenant, platform, state, build, built, createdAt, usedAt }: EnvironmentSummary): void {
   const short = id.slice(0, SHORT_ID);
-  say(`${onOneLine(name)} (${id})`);
-  say(`  ${state}, for ${platform}, of the tenant ${tenant}; requested ${timeText(createdAt)}, last used ${timeText(usedAt)}`);
-  if (built !== null) say(`  hash ${built.id}, ${sizeText(built.archive.size)} compressed`);
-  say(`  logs: corpgrid logs ${build} --stdout --stderr${built === null ? ' --follow' : ''}`);
-  if (built !== null) say(`  lock: corpgrid environments lock ${short} > environment.lock`);
+  print(`${onOneLine(name)} (${id})`);
+  print(`  ${state}, for ${platform}, of the tenant ${tenant}; requested ${timeText(createdAt)}, last used ${timeText(usedAt)}`);
+  if (built !== null) print(`  hash ${built.id}, ${sizeText(built.archive.size)} compressed`);
+  print(`  logs: corpgrid logs ${build} --stdout --stderr${built === null ? ' --follow' : ''}`);
+  if (built !== null) print(`  lock: corpgrid environments lock ${short} > environment.lock`);
 }
 
-function sayBuilders(builders: readonly Builder[], { json }: GridOptions): void {
-  if (json) return sayJson(builders);
-  if (builders.length === 0) return say('no builders; an admin adds one with `corpgrid builders add DEVICE`');
-  sayTable(
+function printBuilders(builders: readonly Builder[], { json }: GridOptions): void {
+  if (json) return printJson(builders);
+  if (builders.length === 0) return print('no builders; an admin adds one with `corpgrid builders add DEVICE`');
+  printTable(
     ['ID', 'NAME', 'STATE', 'ARCH'],
     builders.map(({ id, name, state, arch }) => [id, name, state, arch]),
   );
@@ -36,9 +36,9 @@ export function environmentCommands(program: Command): void {
   withGrid(environments.command('list', { isDefault: true }).description('list environments, the most recently used first')).action(
     async (options: GridOptions) => {
       const all = await clientOf(options).environments();
-      if (options.json) return sayJson(all);
-      if (all.length === 0) return say('no environments yet; `corpgrid run --conda PACKAGE -- COMMAND` builds one');
-      sayTable(
+      if (options.json) return printJson(all);
+      if (all.length === 0) return print('no environments yet; `corpgrid run --conda PACKAGE -- COMMAND` builds one');
+      printTable(
         ['ID', 'STATE', 'PLATFORM', 'SIZE', 'TENANT', 'LAST USED', 'NAME'],
         all.map((e) => [
           e.id.slice(0, SHORT_ID),
@@ -56,8 +56,8 @@ export function environmentCommands(program: Command): void {
     async (given: string, options: GridOptions) => {
       const client = clientOf(options);
       const environment = await client.environment(await findEnvironment(client, given));
-      if (options.json) sayJson(environment);
-      else sayEnvironment(environment);
+      if (options.json) printJson(environment);
+      else printEnvironment(environment);
     },
   );
   withGrid(environments.command('lock').argument('<id>', ID).description('print its exact packages, for `corpgrid run --lock`')).action(
@@ -74,13 +74,13 @@ export function environmentCommands(program: Command): void {
     const client = clientOf(options);
     const id = await findEnvironment(client, given);
     const deleted = await client.remove(`/api/environments/${id}`);
-    if (options.json) sayJson(deleted);
-    else say(`deleted the environment ${id.slice(0, SHORT_ID)}`);
+    if (options.json) printJson(deleted);
+    else print(`deleted the environment ${id.slice(0, SHORT_ID)}`);
   });
 
   const builders = program.command('builders').description('list and choose the devices that build environments');
   withGrid(builders.command('list', { isDefault: true }).description('list the builders')).action(async (options: GridOptions) =>
-    sayBuilders((await clientOf(options).get('/api/builders')) as Builder[], options),
+    printBuilders((await clientOf(options).get('/api/builders')) as Builder[], options),
   );
   const about = { add: 'let a device build environments for all tenants', remove: 'give a device no further builds' };
   for (const action of ['add', 'remove'] as const) {
@@ -88,7 +88,7 @@ export function environmentCommands(program: Command): void {
       async (given: string, options: GridOptions) => {
         const client = clientOf(options);
         const path = `/api/builders/${await findDevice(client, given)}`;
-        sayBuilders((await (action === 'add' ? client.put(path, {}) : client.remove(path))) as Builder[], options);
+        printBuilders((await (action === 'add' ? client.put(path, {}) : client.remove(path))) as Builder[], options);
       },
     );
   }

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { note, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { AuditEvent } from '#contract/api/access.ts';
 import { detailsText } from '#contract/api/audit-details.ts';
 import { parseSeconds } from '#sdk/client/run-flags/units.ts';
@@ -34,9 +34,9 @@ export function eventsCommand(program: Command): void {
     .action(async (options: EventsOptions) => {
       const limit = parseWhole(options.limit, '--limit', 1, 100_000);
       const events = await readEvents(options, limit);
-      if (options.json) return sayJson(events);
-      if (events.length === 0) return say('no events');
-      sayTable(
+      if (options.json) return printJson(events);
+      if (events.length === 0) return print('no events');
+      printTable(
         ['ID', 'TIME', 'TENANT', 'ACTOR', 'ACTION', 'TARGET', 'STATUS', 'ADDRESS', 'DETAILS'],
         events.map((event) => {
           const { id, at, tenant, actor, action, target, status, address } = event;

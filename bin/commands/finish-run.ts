@@ -1,9 +1,9 @@
 import path from 'node:path';
 
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, failureLines, jobLines, resultsLines, sayJob } from '#bin/terminal/job-summary.ts';
+import { exitFor, failureLines, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
 import { LogPrinter, safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
-import { note, sayJson } from '#bin/terminal/print.ts';
+import { note, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
@@ -29,7 +29,7 @@ export async function finishRun(
   submitted: JobSummary,
   options: RunDelivery & { readonly wait: boolean },
 ): Promise<void> {
-  if (!options.wait) return options.json === true ? sayJson(submitted) : sayJob(submitted);
+  if (!options.wait) return options.json === true ? printJson(submitted) : printJob(submitted);
   note(`job ${submitted.id}${submitted.shards === 1 ? '' : `; live output: corpgrid logs ${submitted.id} --follow`}`);
   await interruptible(async (signal) => {
     const job = await followOrCancel(client, submitted, signal);
@@ -40,7 +40,7 @@ export async function finishRun(
     const results = saves ? await download(client, job, path.resolve(options.out ?? DEFAULT_OUT), signal) : undefined;
     const failures = await failureLines(job, shardReportsOf(client, job));
     for (const line of [...jobLines(job), ...failures, ...(results === undefined ? [] : resultsLines(results))]) note(line);
-    if (options.json === true) sayJson({ ...job, results });
+    if (options.json === true) printJson({ ...job, results });
     exitFor(job);
   });
 }

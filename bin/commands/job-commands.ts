@@ -3,8 +3,8 @@ import path from 'node:path';
 import type { Command } from 'commander';
 
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, failureLines, resultsLines, sayJob } from '#bin/terminal/job-summary.ts';
-import { EXIT, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { exitFor, failureLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
+import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
@@ -24,19 +24,19 @@ export function withGrid(command: Command): Command {
     .option('--json', 'print one JSON document');
 }
 
-function sayWhy({ pending, text, reasons, eligible, devices }: WhyPending, shard: number | undefined): void {
-  say(shard === undefined ? `${pending} shard${pending === 1 ? '' : 's'} pending: ${text}` : `shard ${shard}: ${text}`);
+function printWhy({ pending, text, reasons, eligible, devices }: WhyPending, shard: number | undefined): void {
+  print(shard === undefined ? `${pending} shard${pending === 1 ? '' : 's'} pending: ${text}` : `shard ${shard}: ${text}`);
   if (reasons.length === 0) return;
-  sayTable(['DEVICES', 'REASON', ''], [...reasons.map((r) => [r.devices, r.reason, r.text]), [eligible, 'eligible', `of ${devices}`]]);
+  printTable(['DEVICES', 'REASON', ''], [...reasons.map((r) => [r.devices, r.reason, r.text]), [eligible, 'eligible', `of ${devices}`]]);
 }
 
 /** Describes a job that a command has submitted or followed, with its failed shards and the way to its results. */
-export async function sayOutcome(client: GridClient, job: JobSummary): Promise<void> {
+export async function printOutcome(client: GridClient, job: JobSummary): Promise<void> {
   const { shardReportsOf } = await import('#sdk/client/results/fetch-results.ts');
-  sayJob(job);
-  for (const line of await failureLines(job, shardReportsOf(client, job))) say(line);
+  printJob(job);
+  for (const line of await failureLines(job, shardReportsOf(client, job))) print(line);
   const hasSome = job.state === 'failed' && job.counts.provisional > 0;
-  if (job.state === 'done' || hasSome) say(`  results: corpgrid results ${job.id} --out ./results${hasSome ? ' --partial' : ''}`);
+  if (job.state === 'done' || hasSome) print(`  results: corpgrid results ${job.id} --out ./results${hasSome ? ' --partial' : ''}`);
 }
 
 export function jobCommands(program: Command): void {
@@ -55,17 +55,17 @@ export function jobCommands(program: Command): void {
         if (id === undefined) throw new GridError('BAD_REQUEST', 'a job is required', { path: 'ID', fix: 'corpgrid jobs ID --why' });
         const index = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, 1_000_000);
         const why = await client.why(await findJob(client, id, newest), index);
-        return options.json ? sayJson(why) : sayWhy(why, index);
+        return options.json ? printJson(why) : printWhy(why, index);
       }
       if (id !== undefined) {
         const job = await client.job(await findJob(client, id, newest));
-        if (options.json) return sayJson(job);
-        return sayJob(job, await whyWaiting(client, job));
+        if (options.json) return printJson(job);
+        return printJob(job, await whyWaiting(client, job));
       }
       const jobs = await client.jobs(parseWhole(options.limit, '--limit', 1, 1_000));
-      if (options.json) return sayJson(jobs);
-      if (jobs.length === 0) return say('no jobs yet; try: corpgrid run --no-workdir -- echo hello');
-      sayTable(
+      if (options.json) return printJson(jobs);
+      if (jobs.length === 0) return print('no jobs yet; try: corpgrid run --no-workdir -- echo hello');
+      printTable(
         ['ID', 'NAME', 'STATE', 'ACCEPTED', 'SHARDS', 'QUORUM', 'SUBMITTED BY', 'WHY'],
         jobs.map((j) => [
           j.id,
@@ -94,8 +94,8 @@ export function jobCommands(program: Command): void {
       const { download } = await import('./finish-run.ts');
       await interruptible(async (signal) => {
         const written = await download(client, { id: job }, path.resolve(options.out), signal, options.partial === true);
-        if (options.json) sayJson(written);
-        else for (const line of resultsLines(written)) say(line);
+        if (options.json) printJson(written);
+        else for (const line of resultsLines(written)) print(line);
         if (written.missing !== undefined && options.partial !== true) process.exitCode = EXIT.failed;
       });
     });
@@ -109,8 +109,8 @@ export function jobCommands(program: Command): void {
       const submitted = await client.retry(await findJob(client, id, newestCutShort), crypto.randomUUID(), options.failed);
       if (options.out !== undefined) return (await import('./finish-run.ts')).finishRun(client, submitted, options);
       const job = options.wait ? await showJobProgress(client, submitted.id) : submitted;
-      if (options.json) sayJson(job);
-      else await sayOutcome(client, job);
+      if (options.json) printJson(job);
+      else await printOutcome(client, job);
       exitFor(job);
     });
 
@@ -118,8 +118,8 @@ export function jobCommands(program: Command): void {
     withGrid(program.command(action).argument('<id>').description(`${action} a job`)).action(async (id: string, options: GridOptions) => {
       const client = clientOf(options);
       const job = await client.control(await findJob(client, id, CONTROLLED[action]), action);
-      if (options.json) sayJson(job);
-      else sayJob(job);
+      if (options.json) printJson(job);
+      else printJob(job);
     });
   }
 
@@ -134,8 +134,8 @@ export function jobCommands(program: Command): void {
     for (const given of ids) {
       const id = await findJob(client, given);
       deleted.push(await client.remove(`/api/jobs/${encodeURIComponent(id)}`));
-      if (!options.json) say(`deleted ${id}`);
+      if (!options.json) print(`deleted ${id}`);
     }
-    if (options.json) sayJson(deleted);
+    if (options.json) printJson(deleted);
   });
 }

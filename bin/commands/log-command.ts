@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 
 import type { Command } from 'commander';
 
-import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
+import { EXIT, print, printJson } from '#bin/terminal/print.ts';
 import { SignedKeyList } from '#contract/receipts/former-keys.ts';
 import { growthProblem, headProblem, LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -36,8 +36,8 @@ async function readKept(file: string): Promise<SignedHead | null> {
 async function saveKeys(file: string, answer: unknown, options: GridOptions): Promise<void> {
   const signed = SignedKeyList.parse(answer);
   await saveFile(file, `${JSON.stringify(signed, null, 2)}\n`, '--keys');
-  if (options.json) sayJson(signed);
-  else say(`${signed.list.keys.length} former keys, signed by ${signed.list.gridKey}`);
+  if (options.json) printJson(signed);
+  else print(`${signed.list.keys.length} former keys, signed by ${signed.list.gridKey}`);
 }
 
 export function logCommand(program: Command): void {
@@ -57,11 +57,11 @@ export function logCommand(program: Command): void {
       const growth = kept === null ? null : LogGrowth.parse(await client.get(`/api/log/growth?from=${kept.head.size}`));
       const log = growth?.log ?? SignedHead.parse(await client.get('/api/log'));
       const problem = kept === null || growth === null ? headProblem(log, log.head.gridKey, verify) : growthProblem(kept, growth, tools);
-      if (options.json) sayJson({ ok: problem === null, problem, log, from: kept?.head.size ?? null });
+      if (options.json) printJson({ ok: problem === null, problem, log, from: kept?.head.size ?? null });
       else {
-        say(`${log.head.size} sealed jobs, root ${log.head.root}, signed by ${log.head.gridKey}`);
-        if (problem !== null) say(`NOT in order: ${problem}`);
-        else if (kept !== null) say(`contains all ${kept.head.size} entries of the saved head`);
+        print(`${log.head.size} sealed jobs, root ${log.head.root}, signed by ${log.head.gridKey}`);
+        if (problem !== null) print(`NOT in order: ${problem}`);
+        else if (kept !== null) print(`contains all ${kept.head.size} entries of the saved head`);
       }
       if (problem !== null) process.exitCode = EXIT.failed;
       // The write is atomic: a truncated file would look like a truncated log.

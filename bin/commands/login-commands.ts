@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { say, sayJson } from '#bin/terminal/print.ts';
+import { print, printJson } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { GridError } from '#runtime/errors.ts';
 import { credentialsFile, readCredentials, type StoredGrid, writeCredentials } from '#sdk/client/credentials.ts';
@@ -35,8 +35,8 @@ async function login(given: string, options: Omit<GridOptions, 'url'>): Promise<
   const { name, tenant, role, gridKey } = await createGridClient({ url: given, key, pin }).whoami();
   const others = readCredentials(file).filter((grid) => !isSame(grid));
   writeCredentials(file, [{ urls, key, gridKey, ...(pin !== undefined && { pin }) }, ...others]);
-  if (options.json) return sayJson({ urls, name, tenant, role, file });
-  say(`logged in to ${urls.join(', ')} as ${name} (${role}, tenant ${tenant}); the key is stored in ${file}`);
+  if (options.json) return printJson({ urls, name, tenant, role, file });
+  print(`logged in to ${urls.join(', ')} as ${name} (${role}, tenant ${tenant}); the key is stored in ${file}`);
 }
 
 function logout(given: string | undefined, options: Pick<GridOptions, 'json'>): void {
@@ -47,10 +47,10 @@ function logout(given: string | undefined, options: Pick<GridOptions, 'json'>): 
   const kept = grids.filter((grid) => !removed.includes(grid));
   if (removed.length > 0) writeCredentials(file, kept);
   const gone = removed.flatMap((grid) => grid.urls);
-  if (options.json) return sayJson({ urls: gone });
-  if (gone.length === 0) return say(`no key is stored${urls === undefined ? '' : ` for ${urls.join(', ')}`}`);
-  say(`logged out of ${gone.join(', ')}; the key stays valid until it is revoked`);
-  if (kept[0] !== undefined) say(`commands use ${kept[0].urls.join(', ')}`);
+  if (options.json) return printJson({ urls: gone });
+  if (gone.length === 0) return print(`no key is stored${urls === undefined ? '' : ` for ${urls.join(', ')}`}`);
+  print(`logged out of ${gone.join(', ')}; the key stays valid until it is revoked`);
+  if (kept[0] !== undefined) print(`commands use ${kept[0].urls.join(', ')}`);
 }
 
 function requireFile(): string {

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { LogPrinter } from '#bin/terminal/log-printer.ts';
-import { note, say, sayJson } from '#bin/terminal/print.ts';
+import { note, print, printJson } from '#bin/terminal/print.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
 import type { LogEntry } from '#contract/api/shard-reports.ts';
 import { MAX_SHARDS } from '#contract/primitives.ts';
@@ -68,7 +68,7 @@ async function showOutput(client: GridClient, id: string, shard: number | undefi
     else await printer.print(entry);
   });
   await printer.end();
-  if (json) return sayJson(entries.map((entry) => ({ ...entry, text: Buffer.from(entry.base64, 'base64').toString('utf8') })));
+  if (json) return printJson(entries.map((entry) => ({ ...entry, text: Buffer.from(entry.base64, 'base64').toString('utf8') })));
   if (count > 0) return;
   if ((job.reused ?? 0) > 0) return note('no output is recorded; the logs of reused shards belong to the jobs that `shards.json` names');
   note(`no output is recorded${job.inherited === undefined ? '' : `; the logs of inherited shards belong to job ${job.inherited.job}`}`);
@@ -84,17 +84,17 @@ async function showEvents(
   if (shard !== undefined) query.set('shard', String(shard));
   if (options.trouble === true) query.set('trouble', 'true');
   const entries = ((await client.get(`/api/jobs/${id}/log?${query.toString()}`)) as HistoryEntry[]).toReversed();
-  if (options.json) return sayJson(entries);
+  if (options.json) return printJson(entries);
   const job = await client.job(id);
-  for (const entry of entries) say(lineOf(entry));
-  if (job.warning !== undefined) say(`warning: ${job.warning}`);
+  for (const entry of entries) print(lineOf(entry));
+  if (job.warning !== undefined) print(`warning: ${job.warning}`);
   if (options.trouble === true) {
     if (entries.length > 0 || job.warning !== undefined) return;
-    return say(job.state === 'failed' ? `the job failed: ${job.reasons[0]?.reason}` : 'no failures so far');
+    return print(job.state === 'failed' ? `the job failed: ${job.reasons[0]?.reason}` : 'no failures so far');
   }
   const why = await whyWaiting(client, job);
-  if (why !== null) say(`${entries.length === 0 ? 'nothing has run so far' : 'nothing is running'}: ${why}`);
-  else if (entries.length === 0) say('no events so far');
+  if (why !== null) print(`${entries.length === 0 ? 'nothing has run so far' : 'nothing is running'}: ${why}`);
+  else if (entries.length === 0) print('no events so far');
 }
 
 function lineOf({ at, shard, deviceName, event, reason }: HistoryEntry): string {

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { gib } from '#bin/terminal/gib.ts';
-import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
@@ -11,7 +11,7 @@ import { arrivalsOf, untilLoaded } from './load-model.ts';
 import { modelSettingsCommand, settingsText } from './model-settings.ts';
 import { pullCommand } from './pull/pull-command.ts';
 import { clientOf, type GridOptions, parseWhole } from './settings.ts';
-import { saySplit } from './split-plan.ts';
+import { printSplit } from './split-plan.ts';
 
 interface LoadOptions extends GridOptions {
   readonly device?: string;
@@ -25,7 +25,7 @@ export function modelCommands(program: Command): void {
     models.command('list', { isDefault: true }).description('list models, their memory requirements and the devices they fit on'),
   ).action(list);
 
-  pullCommand(models, sayModels);
+  pullCommand(models, printModels);
   modelSettingsCommand(models);
 
   withGrid(models.command('load').argument('<name>').description('load a model now instead of on its first request'))
@@ -43,27 +43,27 @@ export function modelCommands(program: Command): void {
     async (name: string, options: GridOptions) => {
       const removed = (await clientOf(options).remove(`/api/models/${encodeURIComponent(name)}`)) as { offeredBy?: string[] };
       const { offeredBy = [] } = removed;
-      if (options.json) sayJson(removed);
+      if (options.json) printJson(removed);
       else if (offeredBy.length > 0)
-        say(`the grid’s copy of ${name} is deleted; it is still served from the agents’ own files: ${offeredBy.join(', ')}`);
-      else say(`${name} is deleted and takes no more requests; devices keep their copies of the file until they need the space`);
+        print(`the grid’s copy of ${name} is deleted; it is still served from the agents’ own files: ${offeredBy.join(', ')}`);
+      else print(`${name} is deleted and takes no more requests; devices keep their copies of the file until they need the space`);
     },
   );
 }
 
 async function list(options: GridOptions): Promise<void> {
   const models = (await clientOf(options).get('/api/models')) as ModelReport[];
-  if (options.json) return sayJson(models);
+  if (options.json) return printJson(models);
   if (models.length === 0)
-    return say('no models yet; add one with `corpgrid models pull SOURCE`, or start an agent with --models FILE.gguf');
-  sayModels(models);
+    return print('no models yet; add one with `corpgrid models pull SOURCE`, or start an agent with --models FILE.gguf');
+  printModels(models);
 }
 
-function sayModels(models: readonly ModelReport[]): void {
+function printModels(models: readonly ModelReport[]): void {
   const hasSettings = models.some((m) => settingsText(m) !== '');
   // An older coordinator reports neither a speed nor a queue.
   const hasLoad = models.some(({ speed, queued }: Partial<ModelReport>) => (speed?.samples ?? 0) + (queued ?? 0) > 0);
-  sayTable(
+  printTable(
     [
       'MODEL',
       'KIND',
@@ -91,7 +91,7 @@ function sayModels(models: readonly ModelReport[]): void {
     ]),
   );
   // The table has already said that a model without a plan fits nowhere.
-  for (const model of models) if (model.split?.stages !== null || model.settings.split !== undefined) saySplit(model);
+  for (const model of models) if (model.split?.stages !== null || model.settings.split !== undefined) printSplit(model);
 }
 
 function loadOf({ speed: { tokensPerSecond, firstTokenMs }, queued }: ModelReport): (string | number | null)[] {
@@ -122,6 +122,6 @@ async function act(name: string, action: 'load' | 'unload', options: LoadOptions
   // Existing scripts rely on a load that returns at once.
   const waits = action === 'load' && (options.wait ?? (split !== undefined || process.stderr.isTTY));
   const model = waits ? await untilLoaded(client, started.name, options.device) : started;
-  if (options.json) sayJson(model);
-  else sayModels([model]);
+  if (options.json) printJson(model);
+  else printModels([model]);
 }

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { sayJson, sayTable } from '#bin/terminal/print.ts';
+import { printJson, printTable } from '#bin/terminal/print.ts';
 import { DEFAULT_SETTINGS, type SamplingDefaults } from '#contract/inference/model-settings.ts';
 import { ConfigureModel, type ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -56,9 +56,12 @@ export function modelSettingsCommand(models: Command): void {
       'name' | 'settings'
     > &
       Partial<ModelReport>;
-    if (options.json) sayJson(model);
+    if (options.json) printJson(model);
     else
-      sayTable(['MODEL', 'CONTEXT', 'SETTINGS'], [[model.name, model.contextSize?.toString() ?? null, settingsText(model) || 'defaults']]);
+      printTable(
+        ['MODEL', 'CONTEXT', 'SETTINGS'],
+        [[model.name, model.contextSize?.toString() ?? null, settingsText(model) || 'defaults']],
+      );
   });
 }
 

@@ -7,7 +7,7 @@ import { readMembership } from '#agent/session/enrol.ts';
 import { endPause, readPause, writePause } from '#agent/session/pause.ts';
 import { agentIn } from '#agent/session/state-folder.ts';
 import { pauseWords } from '#bin/terminal/pause-words.ts';
-import { say, sayJson } from '#bin/terminal/print.ts';
+import { print, printJson } from '#bin/terminal/print.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -95,8 +95,8 @@ function resumeCommand({ state }: LocalOptions): string {
 }
 
 function tell({ name, device }: LocalAgent, paused: Pause | null, options: LocalOptions): void {
-  if (options.json === true) return sayJson({ name, device, paused });
-  say(`${name} ${paused === null ? 'is available to the grid' : `is ${pauseWords(paused)}; resume it with ${resumeCommand(options)}`}`);
+  if (options.json === true) return printJson({ name, device, paused });
+  print(`${name} ${paused === null ? 'is available to the grid' : `is ${pauseWords(paused)}; resume it with ${resumeCommand(options)}`}`);
 }
 
 export async function pauseAgent(options: LocalOptions & { readonly for?: string }): Promise<void> {

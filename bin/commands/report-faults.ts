@@ -1,4 +1,4 @@
-import { EXIT, say } from '#bin/terminal/print.ts';
+import { EXIT, print } from '#bin/terminal/print.ts';
 import type { ObjectFaults } from '#contract/api/object-faults.ts';
 
 const MAX_USERS_SHOWN = 5;
@@ -13,11 +13,11 @@ export function failOnFaults(faults: ObjectFaults): void {
 }
 
 /** Prints one line per damaged or missing object. */
-export function sayFaults(faults: ObjectFaults): void {
+export function printFaults(faults: ObjectFaults): void {
   for (const kind of ['damaged', 'missing'] as const) {
     for (const { sha256, usedBy } of faults[kind]) {
       const more = usedBy.length > MAX_USERS_SHOWN ? ` and ${usedBy.length - MAX_USERS_SHOWN} more` : '';
-      say(`${kind} object ${sha256}${usedBy.length === 0 ? '' : `, used by ${usedBy.slice(0, MAX_USERS_SHOWN).join(', ')}${more}`}`);
+      print(`${kind} object ${sha256}${usedBy.length === 0 ? '' : `, used by ${usedBy.slice(0, MAX_USERS_SHOWN).join(', ')}${more}`}`);
     }
   }
 }

@@ -3,9 +3,9 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { startAgent } from '#agent/agent.ts';
-import type { GpuWish } from '#agent/inference/gpu-plan.ts';
+import type { GpuSelection } from '#agent/inference/gpu-plan.ts';
 import { CHECK_PASSED } from '#bin/service/check-agent.ts';
-import { EXIT, say } from '#bin/terminal/print.ts';
+import { EXIT, print } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -16,7 +16,7 @@ import { checkGridUrls } from '#sdk/client/grid-client.ts';
 import { parseMiB } from '#sdk/client/run-flags/units.ts';
 
 import { type AccessOptions, ownerAccessOf } from './access-options.ts';
-import { bringBubblewrap } from './bring-bubblewrap.ts';
+import { installBubblewrap } from './install-bubblewrap.ts';
 import { parseLevel, parseWhole, version } from './settings.ts';
 import { untilStopped } from './until-stopped.ts';
 
@@ -69,7 +69,7 @@ function parseKinds(text: string): readonly RunnableKind[] {
   });
 }
 
-function parseGpuWish(text: string): GpuWish {
+function parseGpuSelection(text: string): GpuSelection {
   if (text === 'auto' || text === 'off') return text;
   if (/^\d{1,2}(,\d{1,2})*$/.test(text)) return text.split(',').map(Number);
   throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a list of GPUs`, {
@@ -126,7 +126,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     access: ownerAccessOf(options),
     models: options.models,
     jobs: options.jobs === undefined ? undefined : parseKinds(options.jobs),
-    gpu: parseGpuWish(options.gpu),
+    gpu: parseGpuSelection(options.gpu),
     nativeKernels: options.nativeKernels === true,
     llamaServer: options.llamaServer === undefined ? undefined : path.resolve(options.llamaServer),
     upstreams: options.upstream.map(checkUpstream),
@@ -138,7 +138,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     contextSize: options.contextSize === undefined ? undefined : parseWhole(options.contextSize, '--context-size', 64, 1_048_576),
     sequences: options.sequences === undefined ? undefined : parseWhole(options.sequences, '--sequences', 1, 64),
     threads: options.threads === undefined ? undefined : parseWhole(options.threads, '--threads', 1, 1_024),
-    bringBubblewrap,
+    installBubblewrap,
     systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
     version: version(),
     newKey: options.newKey === true,
@@ -160,11 +160,11 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     throw await startFailure(error, stateFolder);
   });
   updater?.started();
-  if (!checkOnly) say(`agent ${agent.name} (${agent.device}) runs; Ctrl-C stops it`);
+  if (!checkOnly) print(`agent ${agent.name} (${agent.device}) runs; Ctrl-C stops it`);
   const signal = await stopping.stopped;
   await agent.stop();
   await updater?.stopped(signal === 'done');
-  if (checkOnly && wasConnected) say(`agent ${agent.name} (${agent.device}) ${CHECK_PASSED}`);
+  if (checkOnly && wasConnected) print(`agent ${agent.name} (${agent.device}) ${CHECK_PASSED}`);
   if (signal === 'failed')
     throw new GridError('INTERNAL', 'the agent stopped after repeated failures', {
       fix: 'check its log for the cause, then start it again',

@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { createProgress } from '#bin/terminal/progress.ts';
-import { say, sayJson } from '#bin/terminal/print.ts';
+import { print, printJson } from '#bin/terminal/print.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
@@ -19,7 +19,7 @@ import { migrations } from '#store/migrations.ts';
 
 import type { DbOptions } from './db-options.ts';
 import { findDatabase } from './find-database.ts';
-import { failOnFaults, hasFaults, sayFaults } from './report-faults.ts';
+import { failOnFaults, hasFaults, printFaults } from './report-faults.ts';
 
 const MIB = 1024 ** 2;
 
@@ -62,13 +62,13 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
     });
     progress.end();
     failOnFaults(report);
-    if (options.json === true) return sayJson({ file, gridKey: key.publicKey, ...report });
+    if (options.json === true) return printJson({ file, gridKey: key.publicKey, ...report });
     const what = options.listObjects === true ? 'names of' : '';
-    say(`${file}: ${report.rows} rows, ${what} ${report.objects} objects (${(report.bytes / MIB).toFixed(1)} MiB)`.replace('  ', ' '));
-    say('Keep this file secret: it contains the private key of the grid.');
-    if (secrets > 0) say('Secrets stay encrypted in it. Keep their key too: CORPGRID_SECRETS_KEY, or else keys/secrets.key.');
-    sayFaults(report);
-    if (hasFaults(report)) say('These objects are not in the file. An import restores everything else.');
+    print(`${file}: ${report.rows} rows, ${what} ${report.objects} objects (${(report.bytes / MIB).toFixed(1)} MiB)`.replace('  ', ' '));
+    print('Keep this file secret: it contains the private key of the grid.');
+    if (secrets > 0) print('Secrets stay encrypted in it. Keep their key too: CORPGRID_SECRETS_KEY, or else keys/secrets.key.');
+    printFaults(report);
+    if (hasFaults(report)) print('These objects are not in the file. An import restores everything else.');
   } finally {
     progress.end();
     for (const end of ends.toReversed()) await end();

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { createProgress } from '#bin/terminal/progress.ts';
-import { say, sayJson } from '#bin/terminal/print.ts';
+import { print, printJson } from '#bin/terminal/print.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
 import { openObjects } from '#coordinator/open-objects.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
@@ -20,7 +20,7 @@ import { migrations } from '#store/migrations.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 
 import type { DbOptions } from './db-options.ts';
-import { failOnFaults, hasFaults, sayFaults } from './report-faults.ts';
+import { failOnFaults, hasFaults, printFaults } from './report-faults.ts';
 import { beginIn } from './start-folder.ts';
 
 /** Validates the whole file before changing anything. If the import fails, a folder that was created for it is removed. */
@@ -42,11 +42,11 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     progress.end();
     const faults = { damaged: report.damaged, missing: [] };
     failOnFaults(faults);
-    if (options.json === true) return sayJson({ data: dataFolder, gridKey: header.gridKey, ...report });
-    say(`${dataFolder}: ${report.rows} rows, ${report.objects} objects of the grid ${header.gridKey}`);
-    sayFaults(faults);
-    if (hasFaults(faults)) say('These objects were damaged before the export. Everything else was imported.');
-    say(`Stop the old coordinator permanently, then start this one: corpgrid up --data ${options.data}`);
+    if (options.json === true) return printJson({ data: dataFolder, gridKey: header.gridKey, ...report });
+    print(`${dataFolder}: ${report.rows} rows, ${report.objects} objects of the grid ${header.gridKey}`);
+    printFaults(faults);
+    if (hasFaults(faults)) print('These objects were damaged before the export. Everything else was imported.');
+    print(`Stop the old coordinator permanently, then start this one: corpgrid up --data ${options.data}`);
   } catch (error) {
     await folder.discard();
     throw error;

@@ -9,7 +9,7 @@ import type { DriverResult, Layer } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
-import { EXIT, note, sayJson } from '#bin/terminal/print.ts';
+import { EXIT, note, printJson } from '#bin/terminal/print.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
@@ -23,8 +23,8 @@ import { realHost } from '#runtime/host.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 
-import { bringBubblewrap } from './bring-bubblewrap.ts';
 import { DEFAULT_OUT, printOutputs, type RunDelivery } from './finish-run.ts';
+import { installBubblewrap } from './install-bubblewrap.ts';
 import { interruptible } from './interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
 import type { GridOptions } from './settings.ts';
@@ -51,7 +51,7 @@ export async function runLocally(job: PackedJob, { out, json }: RunDelivery, gri
         note(`${job.spec.outputs === undefined ? 'the output is' : `${files} output files are`} in ${target}; a local run has no receipts`);
       }
       if (!result.ok) note(`shard 0 failed: ${result.reason}`);
-      if (json === true) sayJson(report);
+      if (json === true) printJson(report);
       if (!result.ok) process.exitCode = EXIT.failed;
     });
   } finally {
@@ -124,7 +124,7 @@ interface LocalPlace {
 
 async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPath, signal, grid }: LocalPlace): Promise<DriverResult> {
   const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
-  const { sandbox, problem } = await findSandbox({ installBubblewrap: bringBubblewrap });
+  const { sandbox, problem } = await findSandbox({ installBubblewrap });
   const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder }).find(
     ({ kind }) => kind === 'process',
   );

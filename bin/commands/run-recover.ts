@@ -3,7 +3,7 @@ import { hostname, userInfo } from 'node:os';
 import path from 'node:path';
 
 import { makeApiKey, RECOVERED } from '#actors/tenant/key.ts';
-import { say, sayJson } from '#bin/terminal/print.ts';
+import { print, printJson } from '#bin/terminal/print.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import { localKeyEvent } from '#coordinator/operator.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
@@ -41,8 +41,8 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
       const row = { id, tenant: 'default', name, role: 'admin', createdAt: Date.now(), revokedAt: null } as const;
       await store.createApiKey(row, hash);
       await store.recordAuditEvents([localKeyEvent('corpgrid keys recover', row)]);
-      if (options.json === true) return sayJson({ id, name, key, others: others.map((other) => ({ id: other.id, name: other.name })) });
-      say(key);
+      if (options.json === true) return printJson({ id, name, key, others: others.map((other) => ({ id: other.id, name: other.name })) });
+      print(key);
       const lines = [
         `created the admin key ${id}, "${name}"; it is shown only once, and the coordinator logs its first use`,
         ...others.map((other) => `still valid: ${other.id}, "${other.name}"; if it is lost: corpgrid keys revoke ${other.id}`),

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { note, say, sayJson } from '#bin/terminal/print.ts';
+import { note, print, printJson } from '#bin/terminal/print.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
@@ -17,8 +17,8 @@ export interface ReleaseOptions {
 
 export function printReleaseKey({ keyDir, json }: ReleaseOptions): void {
   const releaseKey = loadOrCreateKey(keyDir, 'release').publicKey;
-  if (json === true) sayJson({ releaseKey });
-  else say(releaseKey);
+  if (json === true) printJson({ releaseKey });
+  else print(releaseKey);
 }
 
 export async function createRelease(file: string, { keyDir, json }: ReleaseOptions): Promise<void> {
@@ -31,6 +31,6 @@ export async function createRelease(file: string, { keyDir, json }: ReleaseOptio
   const bytes = await packAgent({ key, version: version(), createdAt: Date.now(), warn: note });
   await writeFile(file, bytes);
   const made = { file: path.resolve(file), release: sha256Hex(bytes), version: version(), size: bytes.length, releaseKey: key.publicKey };
-  if (json === true) sayJson(made);
-  else say(`wrote release ${made.release.slice(0, 12)} (version ${made.version}, ${(made.size / 1e6).toFixed(1)} MB) to ${file}`);
+  if (json === true) printJson(made);
+  else print(`wrote release ${made.release.slice(0, 12)} (version ${made.version}, ${(made.size / 1e6).toFixed(1)} MB) to ${file}`);
 }

@@ -1,6 +1,6 @@
 import path from 'node:path';
 
-import { EXIT, note, say, sayJson } from '#bin/terminal/print.ts';
+import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
 import { oidcSettingsOf } from '#gateway/access/oidc-settings.ts';
@@ -93,7 +93,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   const firstKey = options.hideKey === true ? null : coordinator.firstKey;
   if (options.json === true) {
     const { gridKey, database } = coordinator;
-    sayJson({ url, pin: coordinator.tls?.pin ?? null, adminKey: firstKey, gridKey, data: dataFolder, database });
+    printJson({ url, pin: coordinator.tls?.pin ?? null, adminKey: firstKey, gridKey, data: dataFolder, database });
   } else {
     // The sign-in link is printed only to a terminal, because other output ends up in logs.
     const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
@@ -181,14 +181,14 @@ function announce({ database, gridKey, tls }: Coordinator, { url, dataFolder, st
   if (link !== undefined) lines.unshift(['open it', `${url}${link} (works once, within 10 minutes)`]);
   else if (firstKey !== null) lines.unshift(['open it', `${url}/#key=${firstKey}`]);
   if (tls !== undefined) lines.push(['certificate', tls.certFile], ['certificate pin', tls.pin]);
-  say(`CorpGrid runs at ${url}`);
-  for (const [what, text] of lines) say(`  ${`${what}:`.padEnd(17)}${text}`);
-  if (stored !== null) say(`Your commands use the key in ${stored.file}${stored.isDefault ? '' : `, with --url ${url}`}.`);
-  say(
+  print(`CorpGrid runs at ${url}`);
+  for (const [what, text] of lines) print(`  ${`${what}:`.padEnd(17)}${text}`);
+  if (stored !== null) print(`Your commands use the key in ${stored.file}${stored.isDefault ? '' : `, with --url ${url}`}.`);
+  print(
     `${stored === null ? 'Commands' : 'Elsewhere, commands'} take the admin key from CORPGRID_KEY${firstKey === null ? '' : `: export CORPGRID_KEY=${firstKey}`}`,
   );
   // Without the variable, commands use the default URL, where another grid may be running.
-  if (url !== DEFAULT_URL) say(`and the address from CORPGRID_URL: export CORPGRID_URL=${url}`);
-  if (tls?.isSelfSigned === true) say(`and the pin from CORPGRID_PIN: export CORPGRID_PIN=${tls.pin}`);
-  say('Ctrl-C stops it.');
+  if (url !== DEFAULT_URL) print(`and the address from CORPGRID_URL: export CORPGRID_URL=${url}`);
+  if (tls?.isSelfSigned === true) print(`and the pin from CORPGRID_PIN: export CORPGRID_PIN=${tls.pin}`);
+  print('Ctrl-C stops it.');
 }

@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { EXIT, note, say, sayJson } from '#bin/terminal/print.ts';
+import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { CONNECT_SECONDS, MAX_AGENT_PACKAGE_BYTES } from '#contract/agent/agent-update.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
@@ -90,7 +90,7 @@ export async function runUpdate(file: string, named: readonly string[], options:
   const results: Result[] = [];
   const finish = ({ id, name }: DeviceSummary, outcome: Result['outcome'], reason?: string): void => {
     results.push({ device: id, name, outcome, reason });
-    if (options.json !== true) say(`${name} (${id}): ${outcome}${reason === undefined ? '' : `: ${reason}`}`);
+    if (options.json !== true) print(`${name} (${id}): ${outcome}${reason === undefined ? '' : `: ${reason}`}`);
   };
   const count = (outcome: Result['outcome']): number => results.filter((result) => result.outcome === outcome).length;
   const refusalOf = createCheck(bytes);
@@ -123,7 +123,7 @@ export async function runUpdate(file: string, named: readonly string[], options:
 
   const acceptedByNone = count('updated') + count('current') === 0;
   if (hasFailed || acceptedByNone) process.exitCode = EXIT.failed;
-  if (options.json === true) return sayJson({ release: ref.sha256, devices: results });
+  if (options.json === true) return printJson({ release: ref.sha256, devices: results });
   const totals = (['updated', 'current', 'skipped', 'failed', 'not started'] as const).filter((outcome) => count(outcome) > 0);
-  say(totals.map((outcome) => `${count(outcome)} ${outcome}`).join(', ') || 'the grid has no devices');
+  print(totals.map((outcome) => `${count(outcome)} ${outcome}`).join(', ') || 'the grid has no devices');
 }

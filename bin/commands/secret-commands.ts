@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { MAX_SECRET_BYTES, type SecretSummary } from '#contract/api/secrets.ts';
 import { SecretName } from '#contract/jobs/job-access.ts';
@@ -19,9 +19,9 @@ export function secretCommands(program: Command): void {
   ofTenant(secrets.command('list', { isDefault: true }).description('list the names of secrets; their values cannot be read back')).action(
     async (options: Options) => {
       const list = (await clientOf(options).get(`/api/secrets${queryOf(options)}`)) as SecretSummary[];
-      if (options.json) return sayJson(list);
-      if (list.length === 0) return say('no secrets: add one with `corpgrid secrets set NAME`');
-      sayTable(
+      if (options.json) return printJson(list);
+      if (list.length === 0) return print('no secrets: add one with `corpgrid secrets set NAME`');
+      printTable(
         ['NAME', 'TENANT', 'UPDATED', 'BY', 'STATE'],
         list.map((s) => [
           s.name,
@@ -39,15 +39,15 @@ export function secretCommands(program: Command): void {
   ).action(async (name: string, options: Options) => {
     const [client, route] = [clientOf(options), routeOf(name)];
     const secret = (await client.put(route, { value: await readValue(name), tenant: options.tenant })) as SecretSummary;
-    if (options.json) sayJson(secret);
-    else say(`stored ${name} for the tenant ${secret.tenant}; a job gets it with --secret ${name}`);
+    if (options.json) printJson(secret);
+    else print(`stored ${name} for the tenant ${secret.tenant}; a job gets it with --secret ${name}`);
   });
 
   ofTenant(secrets.command('delete').argument('<name>').description('delete a secret; jobs that still need it fail')).action(
     async (name: string, options: Options) => {
       const deleted = (await clientOf(options).remove(routeOf(name) + queryOf(options))) as Pick<SecretSummary, 'tenant' | 'name'>;
-      if (options.json) sayJson(deleted);
-      else say(`deleted ${name} of the tenant ${deleted.tenant}`);
+      if (options.json) printJson(deleted);
+      else print(`deleted ${name} of the tenant ${deleted.tenant}`);
     },
   );
 }

@@ -4,11 +4,11 @@ import path from 'node:path';
 import type { Command } from 'commander';
 
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, sayJob } from '#bin/terminal/job-summary.ts';
-import { sayJson } from '#bin/terminal/print.ts';
+import { exitFor, printJob } from '#bin/terminal/job-summary.ts';
+import { printJson } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 
-import { sayOutcome, withGrid } from './job-commands.ts';
+import { printOutcome, withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
 type SubmitOptions = GridOptions & { readonly name?: string; readonly quorum?: string; readonly root?: string; readonly wait: boolean };
@@ -35,12 +35,12 @@ export function submitCommand(program: Command): void {
       const submitted = await showSubmission(client, jobs);
       const summaries: JobSummary[] = [];
       for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);
-      if (options.json) sayJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
+      if (options.json) printJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
       else {
         for (const summary of summaries) {
           // The results of a pipeline are those of its last job.
-          if (summary.state === 'done' && summary !== summaries.at(-1)) sayJob(summary);
-          else await sayOutcome(client, summary);
+          if (summary.state === 'done' && summary !== summaries.at(-1)) printJob(summary);
+          else await printOutcome(client, summary);
         }
       }
       for (const summary of summaries) exitFor(summary);

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { sayJson, sayTable } from '#bin/terminal/print.ts';
+import { printJson, printTable } from '#bin/terminal/print.ts';
 import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -16,8 +16,8 @@ type Policy = GridOptions & {
   readonly allowHost?: readonly string[];
 };
 
-function sayTenants(list: readonly TenantSummary[]): void {
-  sayTable(
+function printTenants(list: readonly TenantSummary[]): void {
+  printTable(
     ['TENANT', 'WEIGHT', 'MAX RUNNING', 'MAX GPUS', 'ALLOWED HOSTS'],
     list.map((t) => [t.name, t.weight, t.maxRunning ?? 'none', t.maxGpus ?? 'none', t.allowHosts?.join(', ') ?? 'none']),
   );
@@ -28,8 +28,8 @@ export function tenantCommands(program: Command): void {
   withGrid(tenants.command('list', { isDefault: true }).description('list the weights and quotas of all tenants')).action(
     async (options: GridOptions) => {
       const list = (await clientOf(options).get('/api/tenants')) as TenantSummary[];
-      if (options.json) sayJson(list);
-      else sayTenants(list);
+      if (options.json) printJson(list);
+      else printTenants(list);
     },
   );
   withGrid(
@@ -49,8 +49,8 @@ export function tenantCommands(program: Command): void {
         maxGpus: limitOf(options.maxGpus, '--max-gpus', 100_000),
         allowHosts: options.allowHost && (await import('./access-options.ts')).parseHosts(options.allowHost),
       })) as TenantSummary;
-      if (options.json) sayJson(tenant);
-      else sayTenants([tenant]);
+      if (options.json) printJson(tenant);
+      else printTenants([tenant]);
     });
 }
 
@@ -64,9 +64,9 @@ async function expectTenant(client: GridClient, name: string): Promise<void> {
   });
 }
 
-function limitOf(text: string | undefined, option: string, most: number): number | null | undefined {
+function limitOf(text: string | undefined, option: string, max: number): number | null | undefined {
   if (text === undefined) return undefined;
-  return text === 'none' ? null : parseWhole(text, option, 0, most);
+  return text === 'none' ? null : parseWhole(text, option, 0, max);
 }
 
 function parseWeight(text: string): number {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { TrustReport } from '#contract/api/trust-report.ts';
 
 import { withGrid } from './job-commands.ts';
@@ -12,13 +12,13 @@ export function trustCommand(program: Command): void {
   withGrid(program.command('trust').description('show reputations, quarantines, disagreements and audits')).action(
     async (options: GridOptions) => {
       const report = await clientOf(options).trust();
-      if (options.json) sayJson(report);
-      else sayReport(report);
+      if (options.json) printJson(report);
+      else printReport(report);
     },
   );
 }
 
-function sayReport({ names, reputations, totals, disagreements, shardAudits, completionAudits }: TrustReport): void {
+function printReport({ names, reputations, totals, disagreements, shardAudits, completionAudits }: TrustReport): void {
   const nameOf = (device: string): string => names[device] ?? device;
   const list = (devices: readonly string[]): string => devices.map(nameOf).join(', ');
   section(
@@ -49,8 +49,8 @@ function sayReport({ names, reputations, totals, disagreements, shardAudits, com
 }
 
 function section(title: string, head: readonly string[], rows: readonly (readonly (string | number | null)[])[]): void {
-  say(title);
+  print(title);
   if (rows.length === 0) return;
-  sayTable(head, rows.slice(0, MAX_ROWS));
-  say(rows.length > MAX_ROWS ? `and ${rows.length - MAX_ROWS} more in --json\n` : '');
+  printTable(head, rows.slice(0, MAX_ROWS));
+  print(rows.length > MAX_ROWS ? `and ${rows.length - MAX_ROWS} more in --json\n` : '');
 }

@@ -1,7 +1,7 @@
 import type { EventEmitter } from 'node:events';
 
 /** One Ctrl-C arrives several times: from the terminal, npm and with-node.js. Signals within this time count as one. */
-const SAME_WISH_MS = 1_000;
+const REPEAT_SIGNAL_MS = 1_000;
 
 export interface Stopping {
   readonly stopped: Promise<NodeJS.Signals | 'done' | 'failed'>;
@@ -21,7 +21,7 @@ export function untilStopped(
   let askedAt: number | null = null;
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const) {
     from.on(signal, () => {
-      if (askedAt !== null && now() - askedAt >= SAME_WISH_MS) from.exit(130);
+      if (askedAt !== null && now() - askedAt >= REPEAT_SIGNAL_MS) from.exit(130);
       askedAt ??= now();
       resolve(signal);
     });

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { type UsageReport, userOf } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 import { findKey } from '#sdk/client/find-one.ts';
@@ -37,12 +37,12 @@ export function limitCommand(keys: Command): void {
       };
       const isChange = [options.requests, options.tokens, options.monthly].some((given) => given !== undefined);
       const now = isChange ? ((await client.put(at, limits)) as KeyLimits) : before;
-      if (options.json) return sayJson(now);
-      sayTable(
+      if (options.json) return printJson(now);
+      printTable(
         ['KEY', 'REQUESTS A MINUTE', 'TOKENS A MINUTE', 'TOKENS A MONTH'],
         [[id, now.requestsPerMinute ?? 'none', now.tokensPerMinute ?? 'none', now.monthlyTokens ?? 'none']],
       );
-      if (isChange) say('the new limits take effect within a few seconds');
+      if (isChange) print('the new limits take effect within a few seconds');
     });
 }
 
@@ -60,18 +60,18 @@ export function usageCommand(program: Command): void {
       const all = (await clientOf(options).get(`/api/usage?${query.toString()}`)) as UsageReport[];
       // Only administrators may resolve a key by name, and a revoked key still has usage records.
       const sums = all.filter(({ apiKey, keyName }) => of === undefined || apiKey === of || keyName === of);
-      if (options.json) return sayJson(sums);
-      if (sums.length === 0) return say(`no model usage in that period${of === undefined ? '' : ` by a key ${JSON.stringify(of)}`}`);
-      sayTable(
+      if (options.json) return printJson(sums);
+      if (sums.length === 0) return print(`no model usage in that period${of === undefined ? '' : ` by a key ${JSON.stringify(of)}`}`);
+      printTable(
         ['TENANT', 'KEY', 'MODEL', 'REQUESTS', 'PROMPT TOKENS', 'ANSWER TOKENS'],
         sums.map((sum) => [sum.tenant, userOf(sum), sum.model, sum.requests, sum.promptTokens, sum.completionTokens]),
       );
     });
 }
 
-function limitOf(text: string | undefined, option: string, most: number, before: number | null): number | null {
+function limitOf(text: string | undefined, option: string, max: number, before: number | null): number | null {
   if (text === undefined) return before;
-  return text === 'none' ? null : parseWhole(text, option, 1, most);
+  return text === 'none' ? null : parseWhole(text, option, 1, max);
 }
 
 function monthBegan(now: Date): number {

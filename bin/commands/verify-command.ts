@@ -2,7 +2,7 @@ import { readFile, stat } from 'node:fs/promises';
 
 import type { Command } from 'commander';
 
-import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
+import { EXIT, print, printJson } from '#bin/terminal/print.ts';
 import { PublicKey } from '#contract/primitives.ts';
 import { SignedKeyList } from '#contract/receipts/former-keys.ts';
 import { Receipt, type ReceiptVerdict, verifyReceipt } from '#contract/receipts/receipt.ts';
@@ -130,7 +130,7 @@ export function verifyCommand(program: Command): void {
         );
       }
       if (options.json) {
-        sayJson({
+        printJson({
           receipts: verdicts.length,
           valid: verdicts.length - bad,
           invalid: bad,
@@ -140,19 +140,19 @@ export function verifyCommand(program: Command): void {
           verdicts,
         });
       } else {
-        sayFailures(verdicts);
-        for (const warning of warnings) say(`warning: ${warning}`);
-        for (const name of unproven) say(`${name}: no receipt proves this file`);
-        for (const id of environments) say(`environment: ${id}`);
+        printFailures(verdicts);
+        for (const warning of warnings) print(`warning: ${warning}`);
+        for (const name of unproven) print(`${name}: no receipt proves this file`);
+        for (const id of environments) print(`environment: ${id}`);
         const outputs = isFolder && bad === 0 && unproven.length === 0 ? `, and each proves its output in ${given}` : '';
-        say(`${verdicts.length - bad} of ${verdicts.length} receipts are valid${outputs}`);
+        print(`${verdicts.length - bad} of ${verdicts.length} receipts are valid${outputs}`);
       }
       if (bad > 0 || unproven.length > 0) process.exitCode = EXIT.failed;
     });
 }
 
 /** Prints each distinct failure once, with the first affected receipt and the number of others. */
-function sayFailures(verdicts: readonly ReceiptVerdict[]): void {
+function printFailures(verdicts: readonly ReceiptVerdict[]): void {
   const failures = new Map<string, number[]>();
   for (const [at, { checks }] of verdicts.entries()) {
     for (const { ok, name, detail } of checks) {
@@ -164,6 +164,6 @@ function sayFailures(verdicts: readonly ReceiptVerdict[]): void {
     }
   }
   for (const [text, [first, ...others]] of failures) {
-    say(`receipt ${first}${others.length === 0 ? '' : ` and ${others.length} more`}: ${text}`);
+    print(`receipt ${first}${others.length === 0 ? '' : ` and ${others.length} more`}: ${text}`);
   }
 }

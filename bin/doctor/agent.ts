@@ -4,7 +4,7 @@ import { loadEngine, tryOwnEngine } from '#agent/inference/llama-cpp/engine-tria
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
-import { bringBubblewrap } from '#bin/commands/bring-bubblewrap.ts';
+import { installBubblewrap } from '#bin/commands/install-bubblewrap.ts';
 
 import { checkBuilder } from './builder.ts';
 import { type Finding, ok, runCheck, type Verdict, warn } from './finding.ts';
@@ -13,7 +13,7 @@ import { checkIdleDetection, checkPower, sensorsOfMachine } from './sensors.ts';
 
 /** Checks what an agent finds out at its start. */
 
-export const findOwnSandbox = (): Promise<FoundSandbox> => findSandbox({ installBubblewrap: bringBubblewrap });
+export const findOwnSandbox = (): Promise<FoundSandbox> => findSandbox({ installBubblewrap });
 export const systemRoot = (): string | undefined => process.env['CORPGRID_SYSTEM_ROOT'];
 
 export async function checkAgent(sandbox: Promise<FoundSandbox> = findOwnSandbox()): Promise<Finding[]> {
@@ -57,7 +57,7 @@ export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSand
 /** One verdict for each GPU, as an agent without options would use it, and numbered as for `--gpu`. */
 export async function checkGpus(root?: string): Promise<(readonly [check: string, verdict: Verdict])[]> {
   const found = await findGpus({ platform: process.platform, root });
-  const { gpus, uses } = await planGpus(found.gpus, { wish: 'auto', environment: process.env, tryEngine: tryOwnEngine });
+  const { gpus, uses } = await planGpus(found.gpus, { selection: 'auto', environment: process.env, tryEngine: tryOwnEngine });
   const verdicts = gpus.map(({ name, memoryBytes, isSizeUnknown, integrated, driver }, at): [string, Verdict] => {
     const noSize = isSizeUnknown === true ? 'memory size unknown' : 'in the machine’s memory';
     const memory = memoryBytes === 0 ? noSize : `${(memoryBytes / 1024 ** 3).toFixed(1)} GiB`;

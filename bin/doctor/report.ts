@@ -1,4 +1,4 @@
-import { EXIT, say, sayJson } from '#bin/terminal/print.ts';
+import { EXIT, print, printJson } from '#bin/terminal/print.ts';
 
 import type { Finding } from './finding.ts';
 
@@ -7,11 +7,11 @@ export function reportFindings(findings: readonly Finding[], { json }: { readonl
   const counts = { ok: 0, warn: 0, fail: 0 };
   for (const { state } of findings) counts[state] += 1;
   process.exitCode = counts.fail > 0 ? EXIT.failed : EXIT.done;
-  if (json === true) return sayJson({ ...counts, findings });
+  if (json === true) return printJson({ ...counts, findings });
   const width = Math.max(...findings.map(({ check }) => check.length));
   for (const { check, state, detail, fix } of findings) {
-    say(`${state.padEnd(4)}  ${check.padEnd(width)}  ${detail}`);
-    if (fix !== undefined) say(`${' '.repeat(width + 8)}fix: ${fix}`);
+    print(`${state.padEnd(4)}  ${check.padEnd(width)}  ${detail}`);
+    if (fix !== undefined) print(`${' '.repeat(width + 8)}fix: ${fix}`);
   }
-  say(`${counts.ok} ok, ${counts.warn} warnings, ${counts.fail} failed`);
+  print(`${counts.ok} ok, ${counts.warn} warnings, ${counts.fail} failed`);
 }

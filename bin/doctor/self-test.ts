@@ -63,7 +63,7 @@ async function runModels(file: string): Promise<Finding[]> {
   await writeTrialModel(file);
   const findings = [await runCheck('model on CPU', () => runTrialModel(file, PROCESSOR), REPORT)];
   const { gpus } = await findGpus({ platform: process.platform, root: systemRoot() });
-  const plan = await planGpus(gpus, { wish: [...gpus.keys()], environment: process.env, tryEngine: tryOwnEngine });
+  const plan = await planGpus(gpus, { selection: [...gpus.keys()], environment: process.env, tryEngine: tryOwnEngine });
   for (const [at, use] of plan.uses.entries()) {
     const run = (): Promise<Verdict> | Verdict =>
       typeof use === 'string' ? runTrialModel(file, plan.deviceFor([at])) : warn(`not run: ${use.reason}`, use.fix ?? 'see docs/gpus.md');

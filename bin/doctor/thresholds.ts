@@ -23,10 +23,10 @@ export function rateDisk(folder: string, freeBytes: number): Verdict {
 }
 
 /** `skewMs`: how far the other clock is ahead of this machine's, give or take `uncertainMs`. */
-export function rateSkew(whose: string, skewMs: number, uncertainMs: number): Verdict {
+export function rateSkew(subject: string, skewMs: number, uncertainMs: number): Verdict {
   const off = Math.max(0, Math.abs(skewMs) - uncertainMs);
-  if (off < SKEW_MS.noticed) return ok(`agrees with ${whose}`);
-  const text = `${(off / 1_000).toFixed(1)} s ${skewMs > 0 ? 'behind' : 'ahead of'} ${whose}`;
+  if (off < SKEW_MS.noticed) return ok(`agrees with ${subject}`);
+  const text = `${(off / 1_000).toFixed(1)} s ${skewMs > 0 ? 'behind' : 'ahead of'} ${subject}`;
   const fix = 'synchronise both machines with a time server (timedatectl set-ntp true, chronyd, w32tm)';
   return off >= SKEW_MS.harmful ? fail(text, fix) : warn(text, fix);
 }

@@ -20,7 +20,7 @@ import {
 import { argumentsExcept, type GivenOptions, parseOptionsOf } from '#bin/service/service-arguments.ts';
 import { checkAgentOptions, ENROLMENT_OPTIONS } from '#bin/service/service-commands.ts';
 import type { ServiceManager } from '#bin/service/service.ts';
-import { say } from '#bin/terminal/print.ts';
+import { print } from '#bin/terminal/print.ts';
 import { GridError } from '#runtime/errors.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
@@ -79,16 +79,16 @@ export async function join(args: readonly string[], options: JoinOptions): Promi
   }
 
   const command = await writeCommand(folder, node);
-  say(connected);
-  say(`  installed in ${folder}; \`${command} uninstall\` removes everything`);
-  say(`  ${options.updates === undefined ? 'it accepts no updates' : `it accepts updates that are signed by ${options.updates}`}`);
+  print(connected);
+  print(`  installed in ${folder}; \`${command} uninstall\` removes everything`);
+  print(`  ${options.updates === undefined ? 'it accepts no updates' : `it accepts updates that are signed by ${options.updates}`}`);
   if (options.service) {
     const notes = await installService(manager, machineService(folder, node)).catch((cause: Error) => {
       // The token is spent, so the device and its key are kept.
       const fix = `run \`${command} service install agent\` again, or \`${command} agent\` in the foreground`;
       throw new GridError('CONFLICT', `the machine has joined, but its service was not started: ${cause.message}`, { fix, cause });
     });
-    for (const line of notes) say(`  ${line}`);
+    for (const line of notes) print(`  ${line}`);
     return;
   }
   if (hasService) await uninstallService(manager, 'agent', serviceFolder(folder));

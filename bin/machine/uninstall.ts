@@ -6,7 +6,7 @@ import path from 'node:path';
 import { readMembership } from '#agent/session/enrol.ts';
 import { agentIn } from '#agent/session/state-folder.ts';
 import { serviceManager, uninstallService } from '#bin/service/install-service.ts';
-import { say } from '#bin/terminal/print.ts';
+import { print } from '#bin/terminal/print.ts';
 import { GridError } from '#runtime/errors.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
@@ -29,8 +29,8 @@ export async function uninstall(folder: string): Promise<void> {
     await removeTree(folder);
     await removeEmptyFolders(path.dirname(folder), homedir());
   }
-  say(`removed the agent, its key and its files from ${folder}`);
-  if (membership !== null) say(`the grid still lists this machine; an administrator can run \`corpgrid revoke ${membership.device}\``);
+  print(`removed the agent, its key and its files from ${folder}`);
+  if (membership !== null) print(`the grid still lists this machine; an administrator can run \`corpgrid revoke ${membership.device}\``);
 }
 
 /** Windows cannot delete the Node that runs this command. */

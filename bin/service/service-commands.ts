@@ -1,6 +1,6 @@
 import { Argument, type Command } from 'commander';
 
-import { EXIT, say, sayJson, sayTable } from '#bin/terminal/print.ts';
+import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { CONNECT_SECONDS } from '#contract/agent/agent-update.ts';
 
 import { checkAgent } from './check-agent.ts';
@@ -50,7 +50,7 @@ async function install(role: ServiceRole, setup: ServiceSetup, args: readonly st
   const options = argumentsExcept(given, ...(role === 'agent' ? ENROLMENT_OPTIONS : []));
   const service = nodeService(role, setup.folder, setup.nodeArguments(options));
   const definition = manager.render(service);
-  if (flags.print === true) return flags.json === true ? sayJson({ role, text: definition }) : void process.stdout.write(definition);
+  if (flags.print === true) return flags.json === true ? printJson({ role, text: definition }) : void process.stdout.write(definition);
   checkService(manager, service);
   await manager.check();
   await refuseForeignService(manager, role, setup.folder);
@@ -62,8 +62,8 @@ async function install(role: ServiceRole, setup: ServiceSetup, args: readonly st
   const notes = await (role === 'agent' ? whileStopped(manager, role, replace) : replace());
   if (role === 'coordinator') notes.push('it stores an admin key for your commands; `corpgrid keys recover` creates another');
   const status = await manager.status(role);
-  if (flags.json === true) return sayJson({ role, ...status, notes });
-  say([`installed and started ${status.definition}`, ...notes].join('\n  '));
+  if (flags.json === true) return printJson({ role, ...status, notes });
+  print([`installed and started ${status.definition}`, ...notes].join('\n  '));
 }
 
 /** Adds `corpgrid service` for the roles that an installation can run. */
@@ -88,8 +88,8 @@ export function addServiceCommands(program: Command, setups: Partial<Record<Serv
     .option('--json', 'print one JSON document')
     .action(async (role: ServiceRole, { json }: Flags) => {
       const removed = await uninstallService(serviceManager(), role, setupOf(role).folder);
-      if (json === true) sayJson({ role, removed });
-      else say(removed ? `removed the ${role} service` : `no ${role} service is installed`);
+      if (json === true) printJson({ role, removed });
+      else print(removed ? `removed the ${role} service` : `no ${role} service is installed`);
     });
   service
     .command('status')
@@ -102,8 +102,8 @@ export function addServiceCommands(program: Command, setups: Partial<Record<Serv
         (named === undefined ? roles : [named]).map(async (role) => ({ role, ...(await manager.status(role)) })),
       );
       if (named !== undefined && all[0]?.running !== true) process.exitCode = EXIT.failed;
-      if (json === true) return sayJson(named === undefined ? all : all[0]);
-      sayTable(
+      if (json === true) return printJson(named === undefined ? all : all[0]);
+      printTable(
         ['SERVICE', 'STATE', 'DEFINITION'],
         all.map(({ role, installed, running, definition }) =>
           installed ? [role, running ? 'running' : 'stopped', definition] : [role, 'not installed', null],

@@ -5,7 +5,7 @@ import { counted } from '#sdk/client/pack/amounts.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
 import { progressNote } from './job-progress.ts';
-import { EXIT, onOneLine, say } from './print.ts';
+import { EXIT, onOneLine, print } from './print.ts';
 
 /** A job is a success when it is done; any other end is a failure of the work. */
 export function exitFor(summary: JobSummary): void {
@@ -39,8 +39,8 @@ function environmentLine({ environment }: JobSummary): string[] {
   return [`environment: ${onOneLine(name)}`, ...(build === undefined ? [] : [`its build: corpgrid logs ${build} --stdout --stderr`])];
 }
 
-export function sayJob(job: JobSummary, waiting: string | null = null): void {
-  for (const line of jobLines(job, waiting)) say(line);
+export function printJob(job: JobSummary, waiting: string | null = null): void {
+  for (const line of jobLines(job, waiting)) print(line);
 }
 
 const MAX_NAMED_FAILURES = 20;

@@ -51,7 +51,7 @@ export function onOneLine(text: string): string {
   return text.replaceAll(/\p{Cc}+/gu, ' ');
 }
 
-export function say(text: string): void {
+export function print(text: string): void {
   process.stdout.write(`${shown(text)}\n`);
 }
 
@@ -61,14 +61,14 @@ export function note(text: string): void {
 }
 
 /** One JSON document, and nothing else on stdout. */
-export function sayJson(value: unknown): void {
+export function printJson(value: unknown): void {
   // JSON does not escape these control characters, and terminals interpret some of them.
   const text = JSON.stringify(value, null, 2).replaceAll(/[\x7f-\x9f]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
   process.stdout.write(`${text}\n`);
 }
 
 /** A table with columns as wide as they need to be. Unknown values are a dash. */
-export function sayTable(columns: readonly string[], rows: readonly (readonly (string | number | null | undefined)[])[]): void {
+export function printTable(columns: readonly string[], rows: readonly (readonly (string | number | null | undefined)[])[]): void {
   const cells = rows.map((row) =>
     row.map((value) => (value === null || value === undefined || value === '' ? '–' : onOneLine(String(value)))),
   );
@@ -78,6 +78,6 @@ export function sayTable(columns: readonly string[], rows: readonly (readonly (s
       .map((value, i) => value.padEnd(widths[i] ?? 0))
       .join('  ')
       .trimEnd();
-  say(line(columns));
-  for (const row of cells) say(line(row));
+  print(line(columns));
+  for (const row of cells) print(line(row));
 }

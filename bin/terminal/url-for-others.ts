@@ -3,7 +3,7 @@ import { networkInterfaces } from 'node:os';
 import { tlsProblem } from '#runtime/net/pin.ts';
 
 const HERE = new Set(['127.0.0.1', 'localhost', '[::1]']);
-const PATIENCE_MS = 1_000;
+const TIMEOUT_MS = 1_000;
 
 /** This machine's IPv4 addresses, apart from loopback. */
 export function ownAddresses(): string[] {
@@ -34,7 +34,7 @@ export async function urlForOthers(
 }
 
 function isAnswering(url: string): Promise<boolean> {
-  return fetch(url, { method: 'HEAD', signal: AbortSignal.timeout(PATIENCE_MS) }).then(
+  return fetch(url, { method: 'HEAD', signal: AbortSignal.timeout(TIMEOUT_MS) }).then(
     () => true,
     // A server whose certificate is not trusted for this address is still reachable.
     (error: unknown) => tlsProblem(error, url)?.path === '--pin',

@@ -217,7 +217,7 @@ export type RunCommand = z.infer<typeof RunCommand>;
  * How long the grid waits for an attempt's result before it leases the shard again, in milliseconds. It exceeds the module's time limit, to
  * allow for transfers and suspensions.
  */
-export function resultPatienceMs({ timeoutSeconds }: Limits): number {
+export function resultTimeoutMs({ timeoutSeconds }: Limits): number {
   return timeoutSeconds * 1_000 + 300_000;
 }
 

@@ -65,14 +65,14 @@ export type JobsBefore = z.infer<typeof JobsBefore>;
  * The incarnation of the job's actor that `seq` belongs to; each incarnation restarts the count. Null if the data was read from the store,
  * or comes from an older coordinator.
  */
-const JobLife = z.string().nullable().default(null);
+const JobIncarnation = z.string().nullable().default(null);
 
 /** `states[i]` is the index of shard i's state in SHARD_STATES. */
-export const JobSnapshot = z.strictObject({ life: JobLife, seq: z.number().int(), summary: JobSummary, states: Bytes });
+export const JobSnapshot = z.strictObject({ life: JobIncarnation, seq: z.number().int(), summary: JobSummary, states: Bytes });
 export type JobSnapshot = z.infer<typeof JobSnapshot>;
 
 export const JobDelta = z.strictObject({
-  life: JobLife,
+  life: JobIncarnation,
   seq: z.number().int(),
   summary: JobSummary,
   changes: z.array(z.tuple([z.number().int(), z.number().int()])),

@@ -24,9 +24,9 @@ const GPU_SHARE = 0.95;
 /** Assumed while no machine is connected. */
 const DESKTOP: MachineMemory = { memoryBytes: 16 * 1024 ** 3, gpuBytes: 0 };
 
-/** `most`, half of it, and so on down to 1. */
-export function sequenceCounts(most: number): number[] {
-  return most <= 1 ? [1] : [most, ...sequenceCounts(Math.floor(most / 2))];
+/** `max`, half of it, and so on down to 1. */
+export function sequenceCounts(max: number): number[] {
+  return max <= 1 ? [1] : [max, ...sequenceCounts(Math.floor(max / 2))];
 }
 
 /**

@@ -88,19 +88,19 @@ export class GgufBytes {
     return this.view(4).getUint32(0, true);
   }
 
-  /** An unsigned 64-bit number that must be at most `most`, and so fits a double. */
-  u64(most: number, what: string): number {
+  /** An unsigned 64-bit number that must be at most `max`, and so fits a double. */
+  u64(max: number, what: string): number {
     const value = this.view(8).getBigUint64(0, true);
-    if (value > BigInt(most)) this.refuse(`${what} is ${value}, at most ${most} is allowed`);
+    if (value > BigInt(max)) this.refuse(`${what} is ${value}, at most ${max} is allowed`);
     return Number(value);
   }
 
-  string(most: number, what: string): string {
-    const length = this.u64(most, `the length of ${what}`);
+  string(max: number, what: string): string {
+    const length = this.u64(max, `the length of ${what}`);
     return TEXT.decode(this.bytes(length));
   }
 
-  skipString(most: number, what: string): void {
-    this.skip(this.u64(most, `the length of ${what}`));
+  skipString(max: number, what: string): void {
+    this.skip(this.u64(max, `the length of ${what}`));
   }
 }

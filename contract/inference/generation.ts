@@ -18,15 +18,15 @@ export const GenerationId = z.uuid();
 const Count = z.number().int().nonnegative();
 const Token = Count.max(0x7fff_ffff);
 /** Checked by hand: token lists are most of what agents send, and a schema per number costs more than the rest of a message. */
-const tokenList = (least: number, most: number) => z.custom<number[]>((value) => isTokenList(value, least, most), 'expected token ids');
+const tokenList = (least: number, max: number) => z.custom<number[]>((value) => isTokenList(value, least, max), 'expected token ids');
 /** The most tokens in one message. */
 const MAX_TOKENS = 10_000;
 const TokenList = tokenList(0, MAX_TOKENS);
 const Prompt = tokenList(1, 1_000_000);
 export const MAX_TEXT_LENGTH = 1_000_000;
 const Text = z.string().max(MAX_TEXT_LENGTH);
-function isTokenList(value: unknown, least: number, most: number): boolean {
-  return Array.isArray(value) && value.length >= least && value.length <= most && value.every(isToken);
+function isTokenList(value: unknown, least: number, max: number): boolean {
+  return Array.isArray(value) && value.length >= least && value.length <= max && value.every(isToken);
 }
 function isToken(value: unknown): boolean {
   return typeof value === 'number' && Number.isInteger(value) && value >= 0 && value <= 0x7fff_ffff;
@@ -185,14 +185,14 @@ const requestFields = {
   /** The JSON Schema that `grammar` was built from, for engines that accept only schemas. */
   jsonSchema: Schema.optional(),
   /**
-   * If set, reasoning is marked as in thought-text.ts, and stop strings and the grammar apply only to the text after it. If absent, the
+   * If set, reasoning is marked as in reasoning-text.ts, and stop strings and the grammar apply only to the text after it. If absent, the
    * text is the model's raw output, and they apply to all of it. Only for agents with the feature `thoughts`.
    */
   thinking: Thinking.optional(),
   /**
    * The prompt comes from the model's own chat template, and tool calls are constrained and parsed in the model's own syntax. The agent builds
    * that grammar from `toolUse` and `jsonSchema`, and ignores `grammar` if there are tools. The reported text keeps the common forms of
-   * tool-text.ts and thought-text.ts. Only for agents with the feature `native-templates`.
+   * tool-text.ts and reasoning-text.ts. Only for agents with the feature `native-templates`.
    */
   nativeTemplate: z.literal(true).optional(),
   /** More variables for the chat template, as a JSON object. Only with `nativeTemplate`. */

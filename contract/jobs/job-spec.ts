@@ -2,8 +2,8 @@ import { z } from 'zod';
 
 import { archOf, BuiltEnvironment } from '../environments/built-environment.ts';
 import { type BuildOrder, EnvironmentRequest } from '../environments/environment-request.ts';
-import { unlastingText } from '../lasting-text.ts';
 import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef } from '../primitives.ts';
+import { findUnstorableText } from '../unstorable-text.ts';
 import { Comparator } from './comparator.ts';
 import { KernelLaunch, KernelSettings } from './gpu-kernel.ts';
 import { indexCount, IndexRanges } from './index-ranges.ts';
@@ -277,7 +277,7 @@ const MAX_FILLED = 64 * 4096;
 
 const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) => {
   const { shards, args } = spec;
-  const path = unlastingText(spec);
+  const path = findUnstorableText(spec);
   if (path !== null)
     context.addIssue({ code: 'custom', path, message: 'it contains U+0000 or half a surrogate pair, which cannot be stored' });
   if (spec.kind !== 'process' && writesInputFiles(spec)) {

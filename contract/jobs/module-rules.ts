@@ -7,7 +7,7 @@ import type { RunnableKind } from './requirements.ts';
 /** The requirements on the module file of one job kind. */
 interface ModuleRule {
   /** Larger files are refused without being read. */
-  readonly mostBytes: number;
+  readonly maxBytes: number;
   /** How many leading bytes `judge` needs. */
   readonly enoughBytes: number;
   readonly judge: (
@@ -22,7 +22,7 @@ interface ModuleRule {
 /** Checked by the CLI before the upload and by the coordinator at submission, so that not every agent downloads and refuses the file. */
 export const MODULE_RULES: Readonly<Record<RunnableKind, ModuleRule>> = {
   wasm: {
-    mostBytes: MAX_MODULE_BYTES,
+    maxBytes: MAX_MODULE_BYTES,
     enoughBytes: Number.POSITIVE_INFINITY,
     judge(bytes, limits) {
       const verdict = validateModule(bytes, limits);
@@ -31,13 +31,13 @@ export const MODULE_RULES: Readonly<Record<RunnableKind, ModuleRule>> = {
     fix: 'build it for WASI preview 1 without threads; examples/ shows how',
   },
   process: {
-    mostBytes: MAX_PROGRAM_BYTES,
+    maxBytes: MAX_PROGRAM_BYTES,
     enoughBytes: PROGRAM_HEAD_BYTES,
     judge: readProgram,
     fix: 'docs/job-spec.md lists the requirements for a program',
   },
   kernel: {
-    mostBytes: MAX_KERNEL_BYTES,
+    maxBytes: MAX_KERNEL_BYTES,
     enoughBytes: Number.POSITIVE_INFINITY,
     judge: (bytes, _limits, languages) => readSources(bytes, languages),
     fix: 'docs/job-spec.md lists the requirements for a kernel',

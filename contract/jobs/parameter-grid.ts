@@ -46,6 +46,6 @@ export function combinationOf(grid: ParameterGrid, index: number): ReadonlyMap<s
 /** The length of each parameter's longest value. One combination contains all of these values. */
 export function longestValues(grid: ParameterGrid): ReadonlyMap<string, number> {
   return new Map(
-    Object.entries(grid).map(([name, values]) => [name, values.reduce<number>((most, value) => Math.max(most, String(value).length), 0)]),
+    Object.entries(grid).map(([name, values]) => [name, values.reduce<number>((max, value) => Math.max(max, String(value).length), 0)]),
   );
 }

@@ -1,7 +1,7 @@
 import type { ExplainedWait } from '#actors/job/read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
 import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
-import { standingBlock } from '#actors/placement/hard-filters.ts';
+import { reputationBlock } from '#actors/placement/hard-filters.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
@@ -62,7 +62,7 @@ function unplaceable(demand: Demand, devices: readonly DeviceRow[], barred: Expl
     const node =
       idleNodes.get(device) ?? fleetNode({ device: id, capabilities, vitals: IDLE, trusted: device.trusted, isBuilder: device.builder });
     idleNodes.set(device, node);
-    const unmet = standingBlock(node, demand, undefined, 0);
+    const unmet = reputationBlock(node, demand, undefined, 0);
     const reason = unmet ?? barred.get(id);
     if (reason === undefined) return null;
     reasons.add(reason);

@@ -15,9 +15,9 @@ export function holdLargeBodies(limit: number): (request: FastifyRequest, reply:
   let held = 0;
   return ({ headers, routeOptions, raw: body }, { raw }) => {
     // A body above its route's limit is refused as too large, not as BUSY.
-    const most = routeOptions.bodyLimit;
+    const max = routeOptions.bodyLimit;
     const announced = headers['content-length'];
-    let bytes = Math.min(Number(announced ?? most), most);
+    let bytes = Math.min(Number(announced ?? max), max);
     if (held + bytes > limit)
       throw new GridError('BUSY', `large requests in progress have reached the limit of ${limit} bytes`, { fix: 'try again in a moment' });
     held += bytes;

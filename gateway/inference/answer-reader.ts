@@ -1,4 +1,4 @@
-import { ThoughtSplitter } from '#contract/inference/thought-text.ts';
+import { ReasoningSplitter } from '#contract/inference/reasoning-text.ts';
 
 import { type AnswerPart, ToolCallReader } from './tool-calls.ts';
 
@@ -16,7 +16,7 @@ export interface AnswerKinds {
  * parts do not depend on how the text was split.
  */
 export class AnswerReader {
-  readonly #thoughts: ThoughtSplitter | null;
+  readonly #splitter: ReasoningSplitter | null;
   readonly #calls: ToolCallReader | null;
   /** Part of the reasoning that is sent only if more reasoning follows. */
   #space = '';
@@ -24,7 +24,7 @@ export class AnswerReader {
   #first = false;
 
   constructor({ thoughts, calls }: AnswerKinds) {
-    this.#thoughts = thoughts ? new ThoughtSplitter() : null;
+    this.#splitter = thoughts ? new ReasoningSplitter() : null;
     this.#calls = calls ? new ToolCallReader() : null;
   }
 
@@ -35,19 +35,19 @@ export class AnswerReader {
 
   /** Whether all further text is content that needs no parsing. */
   get plain(): boolean {
-    return this.#calls === null && !this.#first && (this.#thoughts?.answering ?? true);
+    return this.#calls === null && !this.#first && (this.#splitter?.answering ?? true);
   }
 
   push(text: string): AnswerPart[] {
-    return this.#read(this.#thoughts?.push(text) ?? [{ type: 'answer', text }]);
+    return this.#read(this.#splitter?.push(text) ?? [{ type: 'answer', text }]);
   }
 
   /** Flushes the buffered text at the end of the completion. */
   end(): AnswerPart[] {
-    return [...this.#read(this.#thoughts?.end() ?? []), ...(this.#calls?.end() ?? [])];
+    return [...this.#read(this.#splitter?.end() ?? []), ...(this.#calls?.end() ?? [])];
   }
 
-  #read(parts: ReturnType<ThoughtSplitter['push']>): AnswerPart[] {
+  #read(parts: ReturnType<ReasoningSplitter['push']>): AnswerPart[] {
     return parts.flatMap(({ type, text }) => {
       if (type === 'mark') {
         this.#space = '';
@@ -57,11 +57,11 @@ export class AnswerReader {
       const shown = this.#first ? text.trimStart() : text;
       if (shown === '') return [];
       this.#first = false;
-      return type === 'thought' ? this.#thought(shown) : (this.#calls?.push(shown) ?? [{ type: 'content', text: shown }]);
+      return type === 'thought' ? this.#reasoning(shown) : (this.#calls?.push(shown) ?? [{ type: 'content', text: shown }]);
     });
   }
 
-  #thought(text: string): AnswerPart[] {
+  #reasoning(text: string): AnswerPart[] {
     const all = this.#space + text;
     const shown = all.slice(0, Math.max(all.trimEnd().length, all.length - MAX_SPACE));
     this.#space = all.slice(shown.length);

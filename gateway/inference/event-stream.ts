@@ -41,7 +41,7 @@ export class EventStream {
   constructor(options: EventStreamOptions) {
     this.#options = options;
     const { raw } = options.reply;
-    this.#keepAlive = options.host.scheduler.after(KEEP_ALIVE_MS, () => this.#beat());
+    this.#keepAlive = options.host.scheduler.after(KEEP_ALIVE_MS, () => this.#heartbeat());
     whenClosed(raw, () => {
       this.#keepAlive.cancel();
       this.#over.resolve();
@@ -112,11 +112,11 @@ export class EventStream {
     this.#over.resolve();
   }
 
-  #beat(): void {
+  #heartbeat(): void {
     if (this.#ended || this.#options.reply.raw.destroyed) return;
     this.#start();
     this.#options.reply.raw.write(SSE_KEEP_ALIVE);
-    this.#keepAlive = this.#options.host.scheduler.after(KEEP_ALIVE_MS, () => this.#beat());
+    this.#keepAlive = this.#options.host.scheduler.after(KEEP_ALIVE_MS, () => this.#heartbeat());
   }
 
   #start(): void {

@@ -1,13 +1,13 @@
 import type { GenerationResult, GenerationSink } from '#actors/generation/generation-sink.ts';
-import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { Failure } from '#actors/generation/generation-work.ts';
+import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contract/inference/generation.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
-import { ThoughtTokens } from './thought-tokens.ts';
+import { ReasoningTokens } from './reasoning-tokens.ts';
 import { computedAs, type Tier, waitingAs } from './tier.ts';
 
 /** Tokens of a whole reply, all its choices together. A prompt that several choices share counts once. */
@@ -16,7 +16,7 @@ export interface ReplyUsage {
   readonly completionTokens: number;
   readonly cachedTokens: number;
   /** The reasoning tokens among `completionTokens`. */
-  readonly thoughtTokens?: number;
+  readonly reasoningTokens?: number;
 }
 
 /** Receives the choices of a reply. Choices interleave; within each, the parts are in order and `finished` comes last. */
@@ -76,13 +76,13 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
   const prompts: ReplyUsage[] = [];
   let open = choices;
   let completionTokens = 0;
-  let thoughtTokens = 0;
+  let reasoningTokens = 0;
   let failure: { readonly error: unknown } | null = null;
   let isRefused = false;
 
   function usage(): ReplyUsage {
     const sum = (pick: (prompt: ReplyUsage) => number): number => prompts.reduce((total, prompt) => total + pick(prompt), 0);
-    return { promptTokens: sum((p) => p.promptTokens), cachedTokens: sum((p) => p.cachedTokens), completionTokens, thoughtTokens };
+    return { promptTokens: sum((p) => p.promptTokens), cachedTokens: sum((p) => p.cachedTokens), completionTokens, reasoningTokens };
   }
 
   /** Called when one choice has ended. The reply waits for all of them, so that its usage is complete. */
@@ -106,9 +106,9 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
     else ref.cancel();
   }
 
-  function ended(index: number, result: GenerationResult, thoughts: ThoughtTokens): void {
+  function ended(index: number, result: GenerationResult, thoughts: ReasoningTokens): void {
     completionTokens += result.completionTokens;
-    thoughtTokens += thoughts.of(result.completionTokens);
+    reasoningTokens += thoughts.of(result.completionTokens);
     const { promptTokens, cachedTokens } = result;
     const prompt = Math.floor(index / n);
     // A choice that was cancelled in the queue has no prompt tokens, so a later choice may set them.
@@ -128,7 +128,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
       if (failure !== null) stop(ref);
     },
     sinkOf(index) {
-      const thoughts = new ThoughtTokens();
+      const thoughts = new ReasoningTokens();
       return {
         started: (device) => sink.started(device),
         text(text, tokens, logprobs) {

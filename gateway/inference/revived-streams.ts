@@ -57,13 +57,13 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
       late.cancel();
       incomplete.delete(id);
     };
-    const look = host.scheduler.after(READERS_BACK_MS, () => {
+    const timer = host.scheduler.after(READERS_BACK_MS, () => {
       if (coordinator === undefined || kept.listeners > 0 || !lives(coordinator)) return;
       services.log.info({ id, coordinator }, 'stream left to the coordinator that began it');
       streams.forget(id);
     });
     void reply.over.then((end) => {
-      look.cancel();
+      timer.cancel();
       complete();
       const [events] = choices.values();
       if (events !== undefined) kept.append(end.ok ? events.end(end.usage) : events.failed(end.error));

@@ -1,4 +1,4 @@
-import { overlap } from '#contract/inference/thought-text.ts';
+import { overlap } from '#contract/inference/reasoning-text.ts';
 
 /**
  * Removes the stop string from the text of a request with `includeStop`, and reports which one it was. The agent has already ended the text

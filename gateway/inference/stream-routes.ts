@@ -40,10 +40,10 @@ export function streamRoutes(scope: FastifyInstance, { args, streams }: Streamin
     open.set(stream, readers + 1);
     writeHead(reply, { 'content-type': 'text/event-stream; charset=utf-8', 'cache-control': 'no-cache' }, null);
     // The next event may take long, and proxies close idle connections.
-    let beat: Cancellable | undefined;
+    let heartbeat: Cancellable | undefined;
     const keepAlive = (): void => {
       raw.write(SSE_KEEP_ALIVE);
-      beat = args.host.scheduler.after(KEEP_ALIVE_MS, keepAlive);
+      heartbeat = args.host.scheduler.after(KEEP_ALIVE_MS, keepAlive);
     };
     keepAlive();
     const stop = stream.listen(after, {
@@ -52,12 +52,12 @@ export function streamRoutes(scope: FastifyInstance, { args, streams }: Streamin
         if (raw.writableLength > MAX_UNREAD_BYTES) raw.destroy();
       },
       ended() {
-        beat?.cancel();
+        heartbeat?.cancel();
         raw.end();
       },
     });
     whenClosed(raw, () => {
-      beat?.cancel();
+      heartbeat?.cancel();
       stop();
       open.set(stream, (open.get(stream) ?? 1) - 1);
     });

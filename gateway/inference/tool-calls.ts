@@ -1,4 +1,4 @@
-import { overlap } from '#contract/inference/thought-text.ts';
+import { overlap } from '#contract/inference/reasoning-text.ts';
 import { CALL_OPEN } from '#contract/inference/tool-text.ts';
 
 /** A parsed piece of a completion's text. */
@@ -14,7 +14,7 @@ const TAIL = /^\s*\}\s*<\/tool_call>\s*/;
 const HEAD_START = '{"name":"';
 const HEAD_END = ',"arguments":';
 /** The maximum length of a call's head or tail. Longer text is not treated as one. */
-const PATIENCE = 400;
+const MAX_HELD_LENGTH = 400;
 
 /**
  * Finds tool calls (contract/inference/tool-text.ts) in streamed text. The joined parts do not depend on how the text was split. Text that
@@ -66,8 +66,8 @@ export class ToolCallReader {
   #readText(parts: AnswerPart[]): boolean {
     const at = this.#held.indexOf(MARK);
     const settled = at >= 0 ? at : this.#held.length - overlap(this.#held, MARK);
-    const said = this.#held.slice(0, settled);
-    const text = this.#behindCall ? said.trimStart() : said;
+    const released = this.#held.slice(0, settled);
+    const text = this.#behindCall ? released.trimStart() : released;
     if (text !== '') {
       this.#behindCall = false;
       parts.push({ type: 'content', text });
@@ -82,7 +82,7 @@ export class ToolCallReader {
     const head = HEAD.exec(this.#held);
     const name = head?.[1];
     if (head === null || name === undefined) {
-      if (this.#held.length < PATIENCE) return false;
+      if (this.#held.length < MAX_HELD_LENGTH) return false;
       parts.push({ type: 'content', text: MARK });
       this.#state = 'text';
       return true;
@@ -133,7 +133,7 @@ export class ToolCallReader {
   #readTail(parts: AnswerPart[]): boolean {
     const tail = TAIL.exec(this.#held);
     if (tail === null) {
-      if (this.#held.length < PATIENCE) return false;
+      if (this.#held.length < MAX_HELD_LENGTH) return false;
       parts.push({ type: 'content', text: this.#held });
       this.#held = '';
     } else {
@@ -151,8 +151,8 @@ function content(text: string): AnswerPart[] {
 
 /** Whether further text could complete this to the head of a call. */
 function couldBeHead(held: string): boolean {
-  const begun = held.replaceAll(/\s/g, '');
-  if (HEAD_START.startsWith(begun)) return true;
-  const behindName = /^\{"name":"(?:[^"\\]|\\.)*(?:"(.*))?$/s.exec(begun);
+  const start = held.replaceAll(/\s/g, '');
+  if (HEAD_START.startsWith(start)) return true;
+  const behindName = /^\{"name":"(?:[^"\\]|\\.)*(?:"(.*))?$/s.exec(start);
   return behindName !== null && HEAD_END.startsWith(behindName[1] ?? '');
 }

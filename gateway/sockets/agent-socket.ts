@@ -9,7 +9,7 @@ import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
 import { AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
-import { unlastingText } from '#contract/lasting-text.ts';
+import { findUnstorableText } from '#contract/unstorable-text.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
@@ -55,7 +55,7 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
         return session.close("the agent's handshake is incompatible with this coordinator: run the same version of CorpGrid on both");
       }
       // Sessions are stored in batches, so text that PostgreSQL refuses would also fail those of other devices.
-      const field = unlastingText(hello.data.capabilities)?.join('.');
+      const field = findUnstorableText(hello.data.capabilities)?.join('.');
       if (field !== undefined) {
         services.log.warn({ device: session.peer, field }, 'hello refused');
         return session.close('the hello contains U+0000 or invalid Unicode');

@@ -18,7 +18,7 @@ import { isTooDeep, MAX_JSON_BYTES, tooDeep } from '../http/limits.ts';
 import { refreshKey } from '../http/recheck-key.ts';
 import { authenticate, bearerOf, parse, problemOf, tenantScope } from '../http/requests.ts';
 import { createClusterMap } from './cluster-map.ts';
-import { holdStrangers } from './hold-strangers.ts';
+import { limitUnauthenticated } from './limit-unauthenticated.ts';
 
 /** How often the key of each open socket is checked again. */
 const KEY_AGAIN_MS = 5_000;
@@ -52,7 +52,7 @@ export function openJobSocket(
 ): { audience: Audience; close(): Promise<void> } {
   const { tenants, jobs, deviceService, services, host } = args;
   const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_JSON_BYTES, destroyUpgrade: false });
-  const letIn = holdStrangers(io.engine);
+  const letIn = limitUnauthenticated(io.engine);
   // A message is serialised before its recipients are determined, so senders check this first.
   const hasRoom = (room: string): boolean => io.of('/').adapter.rooms.has(room);
   const map = createClusterMap({
@@ -163,16 +163,16 @@ export function openJobSocket(
   });
 
   /** A socket may stay open for weeks. Once its key is revoked, it can neither send requests nor receive events. */
-  function lookAgain(): void {
+  function recheckKeys(): void {
     for (const socket of io.of('/').sockets.values()) {
       authenticate(tenants, (socket.data as Visitor).key).catch((error: unknown) => {
         // Other errors are the grid's own, and no reason to disconnect.
         if (Refusal.is(error) && error.code === 'UNAUTHENTICATED') socket.disconnect(true);
       });
     }
-    nextLook = host.scheduler.after(KEY_AGAIN_MS, lookAgain);
+    nextCheck = host.scheduler.after(KEY_AGAIN_MS, recheckKeys);
   }
-  let nextLook = host.scheduler.after(KEY_AGAIN_MS, lookAgain);
+  let nextCheck = host.scheduler.after(KEY_AGAIN_MS, recheckKeys);
 
   return {
     audience: {
@@ -189,7 +189,7 @@ export function openJobSocket(
       },
     },
     async close() {
-      nextLook.cancel();
+      nextCheck.cancel();
       map.close();
       // Not io.close(): it would also close the HTTP server, which is Fastify's.
       io.disconnectSockets(true);

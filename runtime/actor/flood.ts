@@ -25,9 +25,9 @@ let spare = new WeakRef<unknown[][]>([]);
  * by any actor.
  */
 export class Flood {
-  /** The next message goes to index `tail` of `last`, and is known to fit below `brim`. */
+  /** The next message goes to index `tail` of `last`, and is known to fit below `limit`. */
   private tail = 0;
-  private brim = 0;
+  private limit = 0;
   private lastCode = SEVERAL;
   private last: unknown[];
   /** The oldest message is at `head` of `first`. */
@@ -66,7 +66,7 @@ export class Flood {
   /** Appends a message if it is known to fit. Otherwise the caller must use `append`. */
   push(code: number, body: unknown): boolean {
     const { last, tail, lastCode } = this;
-    if (tail >= this.brim) return false;
+    if (tail >= this.limit) return false;
     if (lastCode === code) {
       last[tail] = body;
       this.tail = tail + 1;
@@ -82,7 +82,7 @@ export class Flood {
   /** Appends a message. `room` is the free capacity of the mailbox, at least 1. */
   append(code: number, body: unknown, room: number): void {
     if (this.tail === endOf(this.last) || (code !== this.lastCode && this.lastCode !== SEVERAL)) this.extend(code);
-    this.brim = Math.min(endOf(this.last), this.tail + room * wordsOf(this.lastCode));
+    this.limit = Math.min(endOf(this.last), this.tail + room * wordsOf(this.lastCode));
     this.push(code, body);
   }
 
@@ -103,7 +103,7 @@ export class Flood {
 
   /** Called when the mailbox has gained a message elsewhere. `push` then fails until `append` passes the free capacity again. */
   recount(): void {
-    this.brim = 0;
+    this.limit = 0;
   }
 
   /** The code of the oldest message, which must exist. Reading its body afterwards removes it. */
@@ -129,7 +129,7 @@ export class Flood {
     this.first = this.last;
     this.head = 0;
     this.tail = 0;
-    this.brim = 0;
+    this.limit = 0;
     this.end = NONE;
   }
 

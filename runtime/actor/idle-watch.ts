@@ -15,18 +15,18 @@ export interface MessageCounts {
 export class IdleWatch implements Timer {
   readonly #timer: Timer;
   #handled: number;
-  #told = false;
+  #reported = false;
 
   constructor(incarnation: Pick<Context<Protocol>, 'every'>, cell: MessageCounts, ms: number, callback: () => void | Promise<void>) {
     this.#handled = cell.handled;
     this.#timer = incarnation.every(ms, () => {
       if (cell.handled !== this.#handled || cell.waiting > 0) {
         this.#handled = cell.handled;
-        this.#told = false;
+        this.#reported = false;
         return undefined;
       }
-      if (this.#told) return undefined;
-      this.#told = true;
+      if (this.#reported) return undefined;
+      this.#reported = true;
       return callback();
     });
   }

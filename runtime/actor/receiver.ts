@@ -41,9 +41,9 @@ export abstract class Receiver extends Mailbox {
   }
 
   /** Routes all further messages through this wrapper; `null` removes it. */
-  protected divert(way: ((deliver: Deliver) => Deliver) | null): void {
+  protected divert(wrap: ((deliver: Deliver) => Deliver) | null): void {
     this.usualKind = NONE;
-    this.deliver = way === null ? this.plainDelivery : way(this.plainDelivery);
+    this.deliver = wrap === null ? this.plainDelivery : wrap(this.plainDelivery);
   }
 
   private get plainDelivery(): Deliver {

@@ -25,8 +25,8 @@ const IN_LANE = 128;
 /** The message in the slot is the oldest queued one. */
 const IN_SLOT = 256;
 /** The current handler sent a message to its own actor, which ends the turn after that handler. */
-const TOLD_ITSELF = 2048;
-/** Shifts `IN_HAND` to `TOLD_ITSELF`. */
+const SENT_TO_ITSELF = 2048;
+/** Shifts `IN_HAND` to `SENT_TO_ITSELF`. */
 const TO_ITSELF = 5;
 const WAITING = IN_SLOT | QUEUED | FLOODED;
 
@@ -38,7 +38,7 @@ const READY = SCHEDULED | IN_SLOT;
 /** A turn begins with the message in the slot if, of these flags, only `IN_SLOT` is set. */
 const BEFORE_TURN = BUSY | SYSTEM | IN_SLOT;
 /** A turn continues with the ring's next message if, of these flags, only `QUEUED` is set. */
-const BEFORE_NEXT = SYSTEM | TOLD_ITSELF | QUEUED;
+const BEFORE_NEXT = SYSTEM | SENT_TO_ITSELF | QUEUED;
 /** The actor is handling a message, and none is queued. */
 const HANDLING = SCHEDULED | IN_HAND;
 const TAKE_UP = IN_SLOT | IN_HAND;
@@ -336,8 +336,8 @@ export abstract class Runner extends Receiver implements Runnable {
   /** Ends the turn, which may be unfinished (`isInterrupted`), and queues the actor again if it has more work. */
   private endTurn(isInterrupted: boolean): void {
     if (this.isInHand) this.slotBody = undefined;
-    const isOver = !isInterrupted || (this.flags & TOLD_ITSELF) !== 0;
-    this.flags &= ~(IN_HAND | TOLD_ITSELF);
+    const isOver = !isInterrupted || (this.flags & SENT_TO_ITSELF) !== 0;
+    this.flags &= ~(IN_HAND | SENT_TO_ITSELF);
     if (this.isHalting) this.haltNow();
     else if (!isOver && (this.flags & WAITING) !== 0) this.dispatcher.interrupted(this);
     else {
@@ -468,7 +468,7 @@ export abstract class Runner extends Receiver implements Runnable {
   }
 
   private goOn(): void {
-    this.flags &= ~(BUSY | IN_HAND | IN_LANE | TOLD_ITSELF);
+    this.flags &= ~(BUSY | IN_HAND | IN_LANE | SENT_TO_ITSELF);
     this.scheduleIfWanted();
   }
 }

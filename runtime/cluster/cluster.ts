@@ -113,7 +113,7 @@ export interface ClusterOptions {
 export function createCluster(options: ClusterOptions): Cluster {
   const { host, store, system, node, key, hosts, log } = options;
   const times = { ...CLUSTER_TIMES, ...options.times };
-  let life: NodeIncarnation | undefined;
+  let ownIncarnation: NodeIncarnation | undefined;
   let lease: Lease | undefined;
   let state: 'outside' | 'member' | 'leaving' = 'outside';
   let known: readonly NodeRow[] = [];
@@ -157,7 +157,7 @@ export function createCluster(options: ClusterOptions): Cluster {
       const row = known.find(isPeer) ?? (await store.nodes()).find(isPeer);
       if (row !== undefined && !known.some(isPeer)) {
         // Replies to its asks go over our own link to it, and may be needed before the next poll.
-        if (life !== undefined) setNodes([...known, row]);
+        if (ownIncarnation !== undefined) setNodes([...known, row]);
         poll();
       }
       return row?.publicKey;
@@ -179,7 +179,7 @@ export function createCluster(options: ClusterOptions): Cluster {
       if (state === 'member') options.onBroken?.(peer);
     },
     onSilent: (peer) => failures.silent(peer),
-    onHeard: (peer) => failures.heard(peer),
+    onMessageFrom: (peer) => failures.heard(peer),
     onDead: (peer) => failures.dead(peer),
     onRefused: (peer) => failures.refused(peer),
     onFault: (peer, error) => log.warn({ peer, error }, 'a node broke the protocol'),
@@ -278,13 +278,13 @@ export function createCluster(options: ClusterOptions): Cluster {
 
   /** Polls now, or once more after the poll in progress. */
   function poll(): void {
-    if (state !== 'member' || life === undefined) return;
+    if (state !== 'member' || ownIncarnation === undefined) return;
     if (polling !== undefined) {
       pollAgain = true;
       return;
     }
     settled = false;
-    polling = pollOnce(life)
+    polling = pollOnce(ownIncarnation)
       .catch((error: unknown) => {
         judgeAfter = host.clock.now() + times.graceMs;
         log.warn({ error }, 'the cluster state could not be read');
@@ -304,7 +304,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     const before = known;
     const [nodes, partitions] = await Promise.all([store.nodes(), store.partitions()]);
     // A node that connected meanwhile may have joined after the query. The next poll then follows at once.
-    if (life !== current || known !== before || host.clock.now() < judgeAfter) return;
+    if (ownIncarnation !== current || known !== before || host.clock.now() < judgeAfter) return;
     for (const { id } of known) if (id !== node.id && !nodes.some((one) => one.id === id)) gone(id);
     setNodes(nodes);
     failures.saw(known, asked);
@@ -350,10 +350,10 @@ export function createCluster(options: ClusterOptions): Cluster {
   async function joinOnce(): Promise<void> {
     const since = host.clock.now();
     const { id, address, host: machine, weight } = node;
-    const { othersLapsed, ...begun } = await store.join({ id, address, host: machine, weight, publicKey: key.publicKey }, times.ttlMs);
-    if (isLeaving()) return store.leave(begun);
+    const { othersLapsed, ...joined } = await store.join({ id, address, host: machine, weight, publicKey: key.publicKey }, times.ttlMs);
+    if (isLeaving()) return store.leave(joined);
     if (othersLapsed) judgeAfter = host.clock.now() + times.graceMs;
-    life = begun;
+    ownIncarnation = joined;
     state = 'member';
     lease = startLease({
       host,
@@ -361,7 +361,7 @@ export function createCluster(options: ClusterOptions): Cluster {
       ttlMs: times.ttlMs,
       renewMs: times.renewMs,
       marginMs: times.marginMs,
-      renew: () => store.renew(begun, times.ttlMs),
+      renew: () => store.renew(joined, times.ttlMs),
       onOverdue: () => log.warn({}, 'the lease is overdue: this node stops using its partitions'),
       onHeld() {
         router.flush();
@@ -373,14 +373,14 @@ export function createCluster(options: ClusterOptions): Cluster {
         log.warn({ error }, 'the lease could not be renewed');
       },
     });
-    log.info({ node: begun.id, incarnation: begun.incarnation }, 'joined the cluster');
+    log.info({ node: joined.id, incarnation: joined.incarnation }, 'joined the cluster');
   }
 
   async function restartIncarnation(): Promise<void> {
     router.died();
     if (isLeaving()) return;
     log.warn({ node: node.id }, 'this node was declared dead and rejoins the cluster');
-    life = undefined;
+    ownIncarnation = undefined;
     state = 'outside';
     pollTimer?.cancel();
     // Entities that could not be stopped cannot write any more, because their epochs are over.
@@ -432,7 +432,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     },
     counts: () => router.counts(),
     async stop() {
-      const leaving = life;
+      const leaving = ownIncarnation;
       const wasMember = state === 'member';
       state = 'leaving';
       pollTimer?.cancel();
@@ -454,7 +454,7 @@ export function createCluster(options: ClusterOptions): Cluster {
         }
       }
       lease?.stop();
-      life = undefined;
+      ownIncarnation = undefined;
       try {
         await ownership.loseAll();
       } finally {

@@ -37,7 +37,7 @@ export interface FailureDetectorOptions {
   readonly times: { readonly ttlMs: number; readonly renewMs: number };
   readonly isAbsent: ((node: string) => boolean) | undefined;
   /** Whether that incarnation is a member, and this node may judge it. */
-  readonly mayJudge: (life: NodeIncarnation) => boolean;
+  readonly mayJudge: (incarnation: NodeIncarnation) => boolean;
   readonly broadcast: (message: NodeMessage) => void;
   readonly onSilent: () => void;
   /** An incarnation was ended, or was found to have ended. */
@@ -96,9 +96,9 @@ export function createFailureDetector(options: FailureDetectorOptions): FailureD
     },
     refused: (peer) => void refused.add(peer.id),
     dead: (peer) => declareDead(peer),
-    receive(witness, { type, life }) {
-      if (type === 'silent') suspect(life, witness);
-      else suspicions.heard(life, witness);
+    receive(witness, { type, life: incarnation }) {
+      if (type === 'silent') suspect(incarnation, witness);
+      else suspicions.heard(incarnation, witness);
     },
     saw(nodes, asked) {
       // A node that was silent a moment ago may be missing from the presence store by now.

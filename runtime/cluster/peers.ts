@@ -48,7 +48,7 @@ export interface PeersOptions {
   /** A session from that node has ended, so its last messages may have been lost. */
   readonly onBroken: (node: string) => void;
   readonly onSilent: (node: NodeRow) => void;
-  readonly onHeard: (node: NodeRow) => void;
+  readonly onMessageFrom: (node: NodeRow) => void;
   /** The node's address refuses connections, although its link had reached it. */
   readonly onDead: (node: NodeRow) => void;
   /** The node's address refuses connections, and was never reached. The node may be dead, or have advertised a wrong address. */
@@ -134,7 +134,7 @@ export function createPeers(options: PeersOptions): Peers {
       onMessage: () => undefined,
       onOpen() {
         wasThere = true;
-        options.onHeard(peer.node);
+        options.onMessageFrom(peer.node);
         flushBacklog();
       },
       onSuspended(reason) {

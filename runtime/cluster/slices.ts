@@ -29,8 +29,8 @@ export function sliceHost(host: Host): SlicedHost {
         after: (ms, run) => host.scheduler.after(ms, run),
       },
     },
-    onSlice(heard) {
-      listener = heard;
+    onSlice(callback) {
+      listener = callback;
     },
   };
 }

@@ -229,7 +229,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     again();
   }
 
-  async function shut(): Promise<void> {
+  async function closeLink(): Promise<void> {
     const wasOpen = state === 'open';
     state = 'closed';
     retry?.cancel();
@@ -255,7 +255,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
   return {
     send: (message) => (state === 'closed' ? 'closed' : conversation.send(message)),
     rest: (on) => conversation.rest(on),
-    close: () => (closing ??= shut()),
+    close: () => (closing ??= closeLink()),
     state: () => state,
     unacknowledged: () => conversation.unacknowledged(),
   };

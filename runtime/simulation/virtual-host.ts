@@ -37,14 +37,14 @@ export interface VirtualHost extends Host {
 
 export interface VirtualHostOptions {
   /** Set if nothing that runs here needs the real event loop. Bypassing it saves most of a timer's cost. */
-  readonly secluded?: boolean;
+  readonly isolated?: boolean;
 }
 
 /**
  * Makes a virtual host. Microtasks are real, because handlers are async; timers and yields are virtual. Work that really leaves the
  * thread (files, sockets, the thread pool) is not waited for.
  */
-export function virtualHost(seed: number, { secluded = false }: VirtualHostOptions = {}): VirtualHost {
+export function virtualHost(seed: number, { isolated = false }: VirtualHostOptions = {}): VirtualHost {
   const random = seededRandom(seed);
   let now = MONOTONIC_START;
   let wallOffset = WALL_START - MONOTONIC_START;
@@ -78,7 +78,7 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
   /** Returns false if the event loop has to turn before more can run. */
   function turns(end: number): boolean {
     while (turn(end)) {
-      if (!secluded) return false;
+      if (!isolated) return false;
       runMicrotasks();
     }
     return true;
@@ -97,7 +97,7 @@ export function virtualHost(seed: number, { secluded = false }: VirtualHostOptio
       }
       rounds = 0;
       // A tick runs after all microtasks only if it is requested in a microtask; otherwise it would run before them.
-      microtask(() => (secluded ? process.nextTick(go) : setImmediate(go)));
+      microtask(() => (isolated ? process.nextTick(go) : setImmediate(go)));
     });
 
   const settle = (): Promise<void> => runUntil(-Infinity);

@@ -82,7 +82,7 @@ async function main(): Promise<number> {
   const { stopped } = untilStopped();
   const grid = await step('start a coordinator with its own PostgreSQL', () => startGrid({ ui: values.keep === true }));
   try {
-    const passed = await Promise.race([play(grid), stopped.then(() => null)]);
+    const passed = await Promise.race([runDemo(grid), stopped.then(() => null)]);
     if (passed === null) return EXIT.interrupted;
     if (values.keep === true) {
       out.write(`The grid runs on at ${grid.url}/#key=${grid.adminKey} until Ctrl-C.\n`);
@@ -94,7 +94,7 @@ async function main(): Promise<number> {
   }
 }
 
-async function play(grid: Grid): Promise<boolean> {
+async function runDemo(grid: Grid): Promise<boolean> {
   const started = performance.now();
   const model = path.join(grid.folder, 'tiny.gguf');
   writeTinyLlama(model);

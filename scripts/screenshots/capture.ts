@@ -17,7 +17,7 @@ export interface CaptureOptions {
   readonly themes: readonly ('dark' | 'light')[];
   readonly widths: readonly number[];
   readonly fullPage: boolean;
-  readonly say: (text: string) => void;
+  readonly report: (text: string) => void;
 }
 
 const PHONE_WIDTH = 640;
@@ -37,7 +37,7 @@ async function parametersOf(access: GridAccess): Promise<Readonly<Record<string,
 const nameOf = (pattern: string): string => pattern.replaceAll(/\W+/g, '-').replaceAll(/^-|-$/g, '') || 'start';
 
 /** Saves the pictures. Resolves to false if a page was skipped, logged an error or is wider than its window. */
-export async function capture(access: GridAccess, { out, paths, themes, widths, fullPage, say }: CaptureOptions): Promise<boolean> {
+export async function capture(access: GridAccess, { out, paths, themes, widths, fullPage, report }: CaptureOptions): Promise<boolean> {
   const parameters = await parametersOf(access);
   const problems: string[] = [];
   const pages = (paths.length > 0 ? paths : PAGES.map((page) => page.path)).flatMap((pattern) => {
@@ -53,15 +53,19 @@ export async function capture(access: GridAccess, { out, paths, themes, widths, 
   const browser = await startBrowser();
   try {
     for (const [theme, width] of themes.flatMap((one) => widths.map((each) => [one, each] as const))) {
-      const look = { theme, width, height: width > PHONE_WIDTH ? 900 : 844 };
-      const { page, context, complaints } = await visit(browser, { url: new URL('/healthz', access.url).href, key: access.key, ...look });
+      const appearance = { theme, width, height: width > PHONE_WIDTH ? 900 : 844 };
+      const { page, context, complaints } = await visit(browser, {
+        url: new URL('/healthz', access.url).href,
+        key: access.key,
+        ...appearance,
+      });
       for (const { name, address } of pages) {
         await page.goto(new URL(address, access.url).href, { waitUntil: 'networkidle' });
         await page.locator('main:has(h1):not(:has(.skeleton:visible))').waitFor();
         await page.evaluate('document.fonts.ready');
         const file = path.join(out, `${name}-${theme}-${width}.png`);
         await page.screenshot({ path: file, fullPage });
-        say(file);
+        report(file);
         if ((await sidewaysOverflow(page)) > 0) problems.push(`${file}: the page is wider than its window`);
         problems.push(...complaints.splice(0).map((complaint) => `${file}: ${complaint}`));
       }
@@ -70,6 +74,6 @@ export async function capture(access: GridAccess, { out, paths, themes, widths, 
   } finally {
     await browser.close();
   }
-  for (const problem of problems) say(problem);
+  for (const problem of problems) report(problem);
   return problems.length === 0;
 }

@@ -56,14 +56,14 @@ async function addWork(grid: Grid): Promise<void> {
 
 /** A grid with something on every page. Simulated agents run nothing, so they join when all shards that could go to them are placed. */
 export async function withSampleGrid<T>(
-  { devices, say, stopped }: { readonly devices: number; readonly say: (text: string) => void; readonly stopped: Promise<unknown> },
+  { devices, report, stopped }: { readonly devices: number; readonly report: (text: string) => void; readonly stopped: Promise<unknown> },
   use: (access: GridAccess) => Promise<T>,
 ): Promise<T | 'interrupted'> {
   await ensureUiBuilt();
   const grid = await startGrid({ ui: true });
   let fleet: Fleet | undefined;
   async function run(): Promise<T> {
-    say('running jobs and a chat on three agents');
+    report('running jobs and a chat on three agents');
     await addWork(grid);
     await submit(grid, 'train-on-8-gpus', ['--gpus', '8'], ['true']);
     if (devices > MIN_DEVICES) fleet = await startFleet(grid, { count: devices - MIN_DEVICES, heartbeatMs: FLEET_HEARTBEAT_MS });

@@ -15,9 +15,9 @@ export const DEFAULT_PORT = 7070;
 export const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
 
 /** The timeout for the response headers. The body may take any time, but fails after five minutes without data. */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 /** The timeout for uploads, and for requests to which the grid responds only when the work is done. */
-const LONG_PATIENCE_MS = 3_600_000;
+const LONG_TIMEOUT_MS = 3_600_000;
 
 /** Whether `fetch` failed because it received nothing for five minutes. */
 function isSilence(error: unknown): boolean {
@@ -73,13 +73,21 @@ export function checkGridUrls(text: string): readonly [string, ...string[]] {
 }
 
 /** Error codes which mean that no connection was made, so the request did not reach a coordinator. */
-const UNHEARD = new Set(['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'EHOSTUNREACH', 'ENETUNREACH', 'UND_ERR_CONNECT_TIMEOUT', PIN_MISMATCH]);
+const NOT_DELIVERED = new Set([
+  'ECONNREFUSED',
+  'ENOTFOUND',
+  'EAI_AGAIN',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'UND_ERR_CONNECT_TIMEOUT',
+  PIN_MISMATCH,
+]);
 
 /** Whether a failed request may be retried on another coordinator: a GET always, and others only if they never arrived. */
 function isForOthers(error: unknown, { method = 'GET', body }: RequestInit): boolean {
   if (method === 'GET') return true;
   const code = [error, error instanceof Error ? error.cause : null].find((one) => one instanceof Error && 'code' in one);
-  return !(body instanceof ReadableStream) && code !== undefined && UNHEARD.has(String((code as NodeJS.ErrnoException).code));
+  return !(body instanceof ReadableStream) && code !== undefined && NOT_DELIVERED.has(String((code as NodeJS.ErrnoException).code));
 }
 
 function brokenOff(cause: unknown): GridError {
@@ -127,10 +135,9 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
   pinOrigins(urls, pin);
   let [url] = urls;
 
-  const send = (path: string, init: RequestInit, patienceMs = PATIENCE_MS): Promise<Response> =>
-    sendWith(pinnedFetch, path, init, patienceMs);
+  const send = (path: string, init: RequestInit, timeoutMs = TIMEOUT_MS): Promise<Response> => sendWith(pinnedFetch, path, init, timeoutMs);
 
-  async function sendWith<R extends Reply>(ask: Ask<R>, path: string, init: RequestInit, patienceMs: number): Promise<R> {
+  async function sendWith<R extends Reply>(ask: Ask<R>, path: string, init: RequestInit, timeoutMs: number): Promise<R> {
     if (key === undefined) {
       throw new GridError('UNAUTHENTICATED', 'no key was given', {
         path: '--key',
@@ -144,14 +151,14 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
       });
     }
     const headers = { authorization: `Bearer ${key}`, ...(typeof init.body === 'string' ? { 'content-type': 'application/json' } : {}) };
-    return reach(path, { ...init, headers }, patienceMs, ask);
+    return reach(path, { ...init, headers }, timeoutMs, ask);
   }
 
   /** Sends a request to the coordinator that responded last, and fails over to the others in turn. */
-  async function reach<R extends Reply>(at: string, init: RequestInit, patienceMs: number, ask: Ask<R>): Promise<R> {
+  async function reach<R extends Reply>(at: string, init: RequestInit, timeoutMs: number, ask: Ask<R>): Promise<R> {
     const others = urls.filter((one) => one !== url);
     for (;;) {
-      const answer = await reachOne(at, init, patienceMs, ask);
+      const answer = await reachOne(at, init, timeoutMs, ask);
       if (!(answer instanceof GridError)) return answer;
       const next = isForOthers(answer.cause, init) ? others.shift() : undefined;
       if (next === undefined) throw answer;
@@ -160,16 +167,16 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
   }
 
   /** Returns the error instead of throwing it if the coordinator is unreachable. */
-  async function reachOne<R extends Reply>(at: string, init: RequestInit, patienceMs: number, ask: Ask<R>): Promise<R | GridError> {
-    const patience = new AbortController();
-    const timer = scheduler.after(patienceMs, () => {
+  async function reachOne<R extends Reply>(at: string, init: RequestInit, timeoutMs: number, ask: Ask<R>): Promise<R | GridError> {
+    const timeout = new AbortController();
+    const timer = scheduler.after(timeoutMs, () => {
       const fix = 'it may be busy and may still carry out the request: check before you retry';
-      patience.abort(new GridError('UNREACHABLE', `the grid at ${url} has not answered for ${patienceMs / 1_000} s`, { fix }));
+      timeout.abort(new GridError('UNREACHABLE', `the grid at ${url} has not answered for ${timeoutMs / 1_000} s`, { fix }));
     });
-    const signal = init.signal ? AbortSignal.any([patience.signal, init.signal]) : patience.signal;
+    const signal = init.signal ? AbortSignal.any([timeout.signal, init.signal]) : timeout.signal;
     const asked = ask(new URL(at, url), { ...init, signal }).finally(() => timer.cancel());
     const response = await asked.catch((error: unknown): GridError => {
-      const late: unknown = patience.signal.reason;
+      const late: unknown = timeout.signal.reason;
       if (late instanceof GridError) return late;
       if (isSilence(error)) throw brokenOff(error);
       // A request body that could not be read is the caller's failure, not the grid's.
@@ -185,7 +192,7 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
   }
 
   async function get<T>(path: string): Promise<T> {
-    return jsonOf(await sendWith(getWith, path, {}, PATIENCE_MS));
+    return jsonOf(await sendWith(getWith, path, {}, TIMEOUT_MS));
   }
 
   async function post<T>(path: string, body?: unknown, signal: AbortSignal | null = null): Promise<T> {
@@ -211,15 +218,15 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
         signal: signal ?? null,
         ...('bytes' in source ? {} : STREAMED_BODY),
       };
-      const response = await reach(put.url, init, LONG_PATIENCE_MS, pinnedFetch);
+      const response = await reach(put.url, init, LONG_TIMEOUT_MS, pinnedFetch);
       await response.body?.cancel();
       return true;
     },
     get,
     post: (path, body) => post(path, body),
     postLong: async (path, body) =>
-      jsonOf(await sendWith(nodeRequest, path, { method: 'POST', body: JSON.stringify(body) }, LONG_PATIENCE_MS)),
-    postForm: async (path, form) => jsonOf(await send(path, { method: 'POST', body: form }, LONG_PATIENCE_MS)),
+      jsonOf(await sendWith(nodeRequest, path, { method: 'POST', body: JSON.stringify(body) }, LONG_TIMEOUT_MS)),
+    postForm: async (path, form) => jsonOf(await send(path, { method: 'POST', body: form }, LONG_TIMEOUT_MS)),
     postStream: (path, body, signal) => send(path, { method: 'POST', body: JSON.stringify(body), signal }),
     open,
     put: async (path, body) => jsonOf(await send(path, { method: 'PUT', body: JSON.stringify(body) })),

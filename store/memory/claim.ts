@@ -172,9 +172,9 @@ function lockShardsOf(
 }
 
 /** Shards with rows, including the merge shard, come first. */
-function inOrderOfLocks({ shards, begun, row }: MemoryJob): readonly ShardUnderChange[] {
+function inOrderOfLocks({ shards, started, row }: MemoryJob): readonly ShardUnderChange[] {
   const merge = mapShardCount(row.spec);
-  return [...shards.slice(0, begun), ...shards.slice(merge), ...shards.slice(begun, merge)];
+  return [...shards.slice(0, started), ...shards.slice(merge), ...shards.slice(started, merge)];
 }
 
 /**
@@ -263,15 +263,15 @@ async function write(
     taken.set(shardId, (taken.get(shardId) ?? 0) + 1);
     return { fence, job, partition, shardId, index, device, ...alike };
   });
-  const begun = new Map<MemoryJob, number>();
+  const started = new Map<MemoryJob, number>();
   for (const [id, count] of taken) {
     const shard = tables.shards.get(id);
     const job = shard && tables.jobs.get(shard.job);
     if (!shard || !job) continue;
     if (hasRow(job, shard)) await tx.lock('shard', [id], 'no key update');
-    else begun.set(job, Math.max(begun.get(job) ?? 0, shard.index + 1));
+    else started.set(job, Math.max(started.get(job) ?? 0, shard.index + 1));
     tx.set(shard, { wanted: shard.wanted - count, state: shard.state === 'pending' ? 'leased' : shard.state });
   }
-  for (const [job, index] of begun) tx.set<MemoryJob>(job, { begun: index });
+  for (const [job, index] of started) tx.set<MemoryJob>(job, { started: index });
   return made;
 }

@@ -141,9 +141,9 @@ async function insertVote(tx: Transaction, tables: Tables, vote: VoteRow): Promi
   if (tables.voters.has(voter)) throw new Error(`duplicate key: ${vote.device} has a counting vote on shard ${vote.shardId}.`);
   tx.put(tables.voters, voter, vote);
   // A counted vote is stored with its attempt, so it has the attempt's machine class.
-  const { machineClass: _claimed, ...said } = vote;
+  const { machineClass: _claimed, ...fields } = vote;
   const machineClass = tables.attempts.get(fenceText(vote.fence))?.machineClass;
-  keep(tx, tables, machineClass === undefined ? said : { ...said, machineClass });
+  keep(tx, tables, machineClass === undefined ? fields : { ...fields, machineClass });
 }
 
 /** `on conflict do nothing` */

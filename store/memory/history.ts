@@ -7,7 +7,7 @@ function happened({ fence, index, device, leasedAt, endedAt, state, reason }: Me
   return endedAt === null ? [began] : [began, { at: endedAt, index, device, fence, event: state, reason }];
 }
 
-const isTrouble = ({ event, reason }: HistoryRow): boolean => !NORMAL_EVENTS.includes(event) && reason !== NOT_NEEDED;
+const isProblem = ({ event, reason }: HistoryRow): boolean => !NORMAL_EVENTS.includes(event) && reason !== NOT_NEEDED;
 
 const newestFirst = (a: HistoryRow, b: HistoryRow): number => b.at - a.at || b.fence.seq - a.fence.seq || (a.event < b.event ? 1 : -1);
 
@@ -22,7 +22,7 @@ export function historyMethods(connection: Connection, tables: Tables): HistoryM
           refusal === null ? [] : [{ at, index: shard, device, fence, event: 'vote refused', reason: refusal }],
         );
         return [...attempts, ...refused]
-          .filter((row) => (index === null || row.index === index) && (!trouble || isTrouble(row)))
+          .filter((row) => (index === null || row.index === index) && (!trouble || isProblem(row)))
           .sort(newestFirst)
           .slice(0, limit);
       }),

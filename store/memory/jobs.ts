@@ -297,8 +297,8 @@ function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, subm
     submittedAt: at,
     finishedAt: null,
   };
-  const begun = takesAnyMachine(spec) && inherited === undefined && spec.cache !== true ? 0 : mapShardCount(spec);
-  const job: MemoryJob = { row, shards, begun, votes: [], reused: [], logs: [], reports: new Map() };
+  const started = takesAnyMachine(spec) && inherited === undefined && spec.cache !== true ? 0 : mapShardCount(spec);
+  const job: MemoryJob = { row, shards, started, votes: [], reused: [], logs: [], reports: new Map() };
   tx.put(tables.jobs, id, job);
   return job;
 }

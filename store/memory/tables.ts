@@ -45,7 +45,7 @@ export interface MemoryJob {
   /** By index. */
   readonly shards: readonly ShardUnderChange[];
   /** Shards from this index on would have no rows in PostgreSQL. See `hasRow`. */
-  begun: number;
+  started: number;
   /** In arrival order. */
   readonly votes: VoteRow[];
   /** Copies of the votes of earlier jobs, by shard. */
@@ -216,8 +216,8 @@ export function checkEpoch(tables: Tables, partition: number, epoch: number | un
 }
 
 /** Whether the shard would have its own lockable row in PostgreSQL. Shards without one are locked together (`UnbegunShards`). */
-export function hasRow({ row, begun }: Pick<MemoryJob, 'row' | 'begun'>, { index }: Pick<ShardUnderChange, 'index'>): boolean {
-  return index < begun || index >= mapShardCount(row.spec);
+export function hasRow({ row, started }: Pick<MemoryJob, 'row' | 'started'>, { index }: Pick<ShardUnderChange, 'index'>): boolean {
+  return index < started || index >= mapShardCount(row.spec);
 }
 
 export function addAttempt(tx: Transaction, tables: Tables, attempt: MemoryAttempt): void {

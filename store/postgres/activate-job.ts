@@ -36,26 +36,26 @@ export async function activateJob(db: Database, id: string, epoch: number): Prom
       const [job] = jobs.rows;
       if (!job) return null;
       const states = await shardStates(tx, id);
-      const begunInChunks = sql`c.job_id = ${id} and c.state in (${stateList(STARTED_SHARD_STATES)})`;
+      const startedInChunks = sql`c.job_id = ${id} and c.state in (${stateList(STARTED_SHARD_STATES)})`;
       const touched = await sql<ShardRecord>`
       select ${shardColumns()} from job_shards s
       where s.job_id = ${id} and s.state in (${stateList([...OPEN_SHARD_STATES, 'blocked'])})
         and (s.wanted <> ${quorumOf(job.spec)}::int or s.core_only)
       union all
-      select ${shardColumns()} from (${chunkedShards(begunInChunks)}) s
+      select ${shardColumns()} from (${chunkedShards(startedInChunks)}) s
       order by id
     `.execute(tx);
       const attempts = await sql<AttemptRecord>`
       select ${ATTEMPT_COLUMNS} from job_shards s join shard_attempts a on a.shard_id = s.id
       where s.job_id = ${id} and s.state in (${stateList(STARTED_SHARD_STATES)}) and a.state in (${stateList(VOTING_ATTEMPT_STATES)})
       union all
-      select ${ATTEMPT_COLUMNS} from (${chunkedAttempts(sql`${begunInChunks} and d.state = 'leased'`)}) a
+      select ${ATTEMPT_COLUMNS} from (${chunkedAttempts(sql`${startedInChunks} and d.state = 'leased'`)}) a
       order by seq
     `.execute(tx);
       const votes = await readVotes(tx, {
         attempts: sql`shard_attempts a join job_shards s on s.id = a.shard_id
           where a.job_id = ${id} and s.state in (${stateList(STARTED_SHARD_STATES)})`,
-        chunked: begunInChunks,
+        chunked: startedInChunks,
       });
       const counted = await sql<{ votes: number }>`
       select (select count(*) from shard_attempts where job_id = ${id} and state = 'voted')

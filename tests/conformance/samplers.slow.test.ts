@@ -67,8 +67,8 @@ describe.each([
   ): void {
     const weights = kept.map(({ logprob }) => Math.exp(logprob / temperature));
     const sum = weights.reduce((total, weight) => total + weight, 0);
-    const strangers = [...counts.keys()].filter((token) => kept.every((each) => each.token !== token));
-    expect(strangers).toEqual([]);
+    const outsiders = [...counts.keys()].filter((token) => kept.every((each) => each.token !== token));
+    expect(outsiders).toEqual([]);
     let square = 0;
     kept.forEach(({ token }, at) => {
       const expected = (DRAWS * (weights[at] ?? 0)) / sum;

@@ -53,7 +53,7 @@ describe('the PostgreSQL cluster store', () => {
   entityStoreContract(open);
 
   it.each([
-    ['is declared dead', async ({ store }: OpenedCluster, life: NodeIncarnation) => void (await store.expire(life))],
+    ['is declared dead', async ({ store }: OpenedCluster, incarnation: NodeIncarnation) => void (await store.expire(incarnation))],
     ['let its lease run out', ({ pass }: OpenedCluster) => pass(10_000)],
   ])('terminates the transactions of a node that %s, so that they do not lock its partitions for ever', async (_how, die) => {
     const opened = await open();
@@ -125,14 +125,14 @@ describe('the PostgreSQL cluster store', () => {
     const store = createPostgresClusterStore(orm.em.fork().getKysely<unknown>());
     const host = realHost();
     const since = host.clock.now();
-    const life = await store.join({ id: 'a', address: 'http://a', host: 'h', publicKey: '00'.repeat(32), weight: 1 }, 60_000);
+    const incarnation = await store.join({ id: 'a', address: 'http://a', host: 'h', publicKey: '00'.repeat(32), weight: 1 }, 60_000);
     const lease = startLease({
       host,
       since,
       ttlMs: 2_000,
       renewMs: 100,
       marginMs: 0,
-      renew: () => store.renew(life, 60_000),
+      renew: () => store.renew(incarnation, 60_000),
       onOverdue: () => undefined,
       onHeld: () => undefined,
       onLost: () => undefined,
@@ -141,7 +141,7 @@ describe('the PostgreSQL cluster store', () => {
     onTestFinished(() => lease.stop());
     proxy.swallow();
     await waitUntil('the lease is overdue', () => lease.state === 'overdue');
-    proxy.mend();
+    proxy.repair();
     await waitUntil('the lease is held again', () => lease.state === 'held', 30_000);
   });
 });

@@ -103,12 +103,14 @@ export function clusterStoreContract(open: () => Promise<OpenedNodes>): void {
   describe('partitions', () => {
     it('go to exactly one of several concurrent takers', async () => {
       const { store } = await opened();
-      const lives = await Promise.all(['a', 'b', 'c', 'd'].map((id) => store.join(node(id), TTL)));
+      const incarnations = await Promise.all(['a', 'b', 'c', 'd'].map((id) => store.join(node(id), TTL)));
       const all = Array.from({ length: 256 }, (_, p) => p);
-      const taken = await Promise.all(lives.map((life, i) => store.takeOver(life, i % 2 === 0 ? all : all.toReversed())));
+      const taken = await Promise.all(
+        incarnations.map((incarnation, i) => store.takeOver(incarnation, i % 2 === 0 ? all : all.toReversed())),
+      );
       expect(taken.flatMap((map) => [...map.keys()]).sort((x, y) => x - y)).toEqual(all);
       for (const [i, map] of taken.entries()) {
-        const mine = (await store.partitions()).filter(({ owner }) => owner?.id === lives[i]?.id);
+        const mine = (await store.partitions()).filter(({ owner }) => owner?.id === incarnations[i]?.id);
         expect(new Map(mine.map(({ id, epoch }) => [id, epoch]))).toEqual(map);
       }
     });
@@ -125,8 +127,8 @@ export function clusterStoreContract(open: () => Promise<OpenedNodes>): void {
       const { store, pass } = await opened();
       const survivor = await store.join(node('z'), TTL * 10);
       const owner = async (id: string, p: number): Promise<{ life: Awaited<ReturnType<ClusterStore['join']>>; epoch: number }> => {
-        const life = await store.join(node(id), TTL);
-        return { life, epoch: (await store.takeOver(life, [p])).get(p) ?? 0 };
+        const incarnation = await store.join(node(id), TTL);
+        return { life: incarnation, epoch: (await store.takeOver(incarnation, [p])).get(p) ?? 0 };
       };
       const [dead, gone, late] = [await owner('a', 1), await owner('b', 2), await owner('c', 3)];
       expect((await store.takeOver(survivor, [1, 2, 3])).size).toBe(0);
@@ -238,8 +240,8 @@ export function entityStoreContract(open: () => Promise<OpenedCluster>): void {
 
     async function owned(): Promise<OpenedCluster & { epochs: ReadonlyMap<number, number>; epoch: number }> {
       const cluster = await opened();
-      const life = await cluster.store.join(node('a'), TTL * 100);
-      const epochs = await cluster.store.takeOver(life, [3, 4]);
+      const incarnation = await cluster.store.join(node('a'), TTL * 100);
+      const epochs = await cluster.store.takeOver(incarnation, [3, 4]);
       return { ...cluster, epochs, epoch: epochs.get(3) ?? 0 };
     }
 

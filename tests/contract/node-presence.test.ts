@@ -38,7 +38,7 @@ it('reports no node as absent after Redis itself stalled', async () => {
   await read();
   // The other node's last heartbeat before Redis stalled.
   await beat(Date.now() - 5_000);
-  for (let beats = 0; beats <= 4; beats++) await read();
+  for (let heartbeats = 0; heartbeats <= 4; heartbeats++) await read();
   expect(answers).toEqual([false, false, false, false, false, true]);
 });
 

@@ -322,8 +322,8 @@ describe('the disk store with bad requests and faults', () => {
     const large = await makeDisk({ maxSize: Number.MAX_SAFE_INTEGER });
     try {
       const { bavail, bsize } = await statfs(large.folder);
-      const most = { sha256: ref.sha256, size: bavail * bsize - 1024 ** 2 };
-      await expect(large.objects.put(body, most)).rejects.toMatchObject({ message: expect.stringContaining('disk full') });
+      const max = { sha256: ref.sha256, size: bavail * bsize - 1024 ** 2 };
+      await expect(large.objects.put(body, max)).rejects.toMatchObject({ message: expect.stringContaining('disk full') });
     } finally {
       await large.dispose();
     }

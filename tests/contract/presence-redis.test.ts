@@ -287,7 +287,7 @@ describe('when Redis fails', () => {
     await until('it is noticed', () => test.client.status !== 'ready');
     await test.presence.remove('ended', 't');
     await waitUntil('it would be due', async () => Number(await stored('a')) < Date.now());
-    proxy.mend();
+    proxy.repair();
     await until('it is in step again', () => test.logged.filter((line) => line.startsWith('presence is in sync')).length === 1);
     expect(await stored('ended')).toBeNull();
     await until('it is due after a whole time to live', () => test.due.length > 0);

@@ -192,14 +192,14 @@ export function storeAccessContract(open: OpenStore): void {
         device: { id: 'a', state: 'present', capabilities: CAPABILITIES, lastSeenAt: 2_000 },
       });
       await store.openSession('b', CAPABILITIES, 2_000);
-      const beats = [
+      const heartbeats = [
         { device: 'a', sessionEpoch: 1 },
         { device: 'b', sessionEpoch: 1 },
         { device: 'x', sessionEpoch: 1 },
       ];
-      expect(await store.renewSessions(beats, 3_000)).toEqual(new Set(['a', 'b']));
+      expect(await store.renewSessions(heartbeats, 3_000)).toEqual(new Set(['a', 'b']));
       expect(await store.openSession('a', CAPABILITIES, 4_000)).toMatchObject({ sessionEpoch: 2 });
-      expect(await store.renewSessions(beats, 5_000)).toEqual(new Set(['b']));
+      expect(await store.renewSessions(heartbeats, 5_000)).toEqual(new Set(['b']));
       expect(await store.findDevice('a')).toMatchObject({ lastSeenAt: 4_000, sessionEpoch: 2 });
       expect(await store.findDevice('b')).toMatchObject({ lastSeenAt: 5_000 });
       expect(await store.renewSessions([], 6_000)).toEqual(new Set());

@@ -329,13 +329,15 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
     const steps = Array.from({ length: 2 + below(2) }, concurrentStep);
     // A claim that saw a job running is refused for its epoch after the job has stopped and was taken over. That is correct, but matches no
     // serial order of the three steps.
-    const isTangled = [/^claim /, /^(move|seal) /, / takes over /].every((verb) => steps.some(({ description }) => verb.test(description)));
+    const isTangled = [/^claim /, /^(move|seal) /, / takes over /].every((method) =>
+      steps.some(({ description }) => method.test(description)),
+    );
     return { steps: isTangled ? steps.slice(0, 2) : steps };
   }
 
   // Start with running jobs.
-  const begun = JOBS.flatMap((id) => [create(id), start(id), claim()]).map((step): Round => ({ steps: [step] }));
-  return [...begun, ...Array.from({ length: rounds - begun.length }, next)];
+  const started = JOBS.flatMap((id) => [create(id), start(id), claim()]).map((step): Round => ({ steps: [step] }));
+  return [...started, ...Array.from({ length: rounds - started.length }, next)];
 }
 
 /** All permutations of a short list. */

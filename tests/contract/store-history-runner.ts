@@ -67,8 +67,8 @@ export class HistoryRunner {
 
   /** Starts an incarnation whose lease outlasts the history. The previous incarnation's partitions become free. */
   async join(id: string): Promise<void> {
-    const life = await this.cluster.join({ id, address: id, host: id, publicKey: `key of ${id}`, weight: 1 }, LATER);
-    this.incarnations = new Map([...this.incarnations, [id, life]]);
+    const incarnation = await this.cluster.join({ id, address: id, host: id, publicKey: `key of ${id}`, weight: 1 }, LATER);
+    this.incarnations = new Map([...this.incarnations, [id, incarnation]]);
   }
 
   async concurrently(steps: readonly Step[], look: boolean): Promise<Seen> {

@@ -34,13 +34,13 @@ export function storeOpenWorkContract(open: OpenStore): void {
       if (second === undefined) throw new Error('two leases were expected');
       await scene.one(scene.end(second, 'suspect'));
 
-      const told = (devices: readonly string[]) =>
+      const reported = (devices: readonly string[]) =>
         leases
           .filter((lease) => devices.includes(lease.device) && lease !== second)
           .map(({ fence, job, device }) => ({ fence, job, device }))
           .sort((a, b) => a.fence.seq - b.fence.seq);
-      expect(await store.leasedAttempts(['asked', 'nobody'])).toEqual(told(['asked', 'absent', 'revoked']));
-      expect(await store.leasedAttempts([])).toEqual(told(['absent', 'revoked']));
+      expect(await store.leasedAttempts(['asked', 'nobody'])).toEqual(reported(['asked', 'absent', 'revoked']));
+      expect(await store.leasedAttempts([])).toEqual(reported(['absent', 'revoked']));
     });
   });
 }

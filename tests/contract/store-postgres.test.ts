@@ -222,8 +222,8 @@ describe('while another transaction is open', () => {
   it('a claim skips locked shards', async () => {
     const { scene, db } = await open();
     await scene.runningJob({ shards: { count: 3 }, quorum: 1 });
-    const begun = await scene.claim(['z']);
-    await scene.store.commit(begun.map((lease) => scene.end(lease, 'released')));
+    const started = await scene.claim(['z']);
+    await scene.store.commit(started.map((lease) => scene.end(lease, 'released')));
     await db.transaction().execute(async (tx) => {
       await sql`select id from job_shards where shard_index = 1 for update`.execute(tx);
       expect((await scene.claim(['a'])).map(({ index }) => index)).toEqual([0, 2]);

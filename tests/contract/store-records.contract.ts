@@ -168,11 +168,11 @@ export function storeRecordsContract(open: OpenStore): void {
       await store.saveBatch({ ...batch, id: 'batch-2', apiKey: 'key-2' });
       await store.saveBatch({ ...batch, id: 'batch-3' });
       await store.cancelBatch('batch-3', 50);
-      const wishes = async (at: number) => (await store.holdBatches('a', at, at + 100)).map(({ id, cancelAt }) => [id, cancelAt]);
-      expect(await wishes(100)).toEqual([['batch-1', null], ['batch-2', null], ['batch-3', 50]]); // prettier-ignore
+      const requests = async (at: number) => (await store.holdBatches('a', at, at + 100)).map(({ id, cancelAt }) => [id, cancelAt]);
+      expect(await requests(100)).toEqual([['batch-1', null], ['batch-2', null], ['batch-3', 50]]); // prettier-ignore
       await store.revokeApiKey('key-1', 110);
       await store.saveBatch({ ...batch, id: 'batch-4' });
-      expect(await wishes(120)).toEqual([['batch-1', 110], ['batch-2', null], ['batch-3', 50], ['batch-4', 110]]); // prettier-ignore
+      expect(await requests(120)).toEqual([['batch-1', 110], ['batch-2', null], ['batch-3', 50], ['batch-4', 110]]); // prettier-ignore
       expect(await store.findBatch('batch-1')).toMatchObject({ cancelAt: 110 });
     });
   });

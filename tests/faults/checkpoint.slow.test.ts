@@ -10,7 +10,7 @@ const STEPS = 200;
 const WALK: Walk = [String(STEPS), '16000000', '7'];
 
 /** Fields of the coordinator's log lines with this text. */
-function said(output: string, text: string): { steps: number; device: string; of?: string }[] {
+function reported(output: string, text: string): { steps: number; device: string; of?: string }[] {
   const lines = output.split('\n').filter((line) => line.includes(text));
   return lines.map((line) => JSON.parse(line) as { steps: number; device: string; of?: string });
 }
@@ -20,16 +20,16 @@ describe('a checkpoint', () => {
     const grid = await startTestGrid({ logLevel: 'info' });
     const [first] = await startAgents(grid, ['a']);
     const id = await submitWalk(grid.client, WALK, 1);
-    await waitUntil('a checkpoint is kept', () => said(grid.coordinator.output(), 'checkpoint kept').length >= 2);
+    await waitUntil('a checkpoint is kept', () => reported(grid.coordinator.output(), 'checkpoint kept').length >= 2);
     await first?.kill();
-    const [, kept] = said(grid.coordinator.output(), 'checkpoint kept');
+    const [, kept] = reported(grid.coordinator.output(), 'checkpoint kept');
     expect((await grid.client.job(id)).state).toBe('running');
 
     const second = await grid.startAgent('b');
     await untilPresent(grid, [second.device]);
     await waitUntil('the job is done', async () => (await grid.client.job(id)).state === 'done', 200_000);
 
-    const [taken] = said(grid.coordinator.output(), 'a shard resumes from a checkpoint');
+    const [taken] = reported(grid.coordinator.output(), 'a shard resumes from a checkpoint');
     expect(taken).toMatchObject({ device: second.device, of: first?.device });
     // What the first agent had done by then was not run again.
     expect(taken?.steps).toBeGreaterThanOrEqual(kept?.steps ?? STEPS);

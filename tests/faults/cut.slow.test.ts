@@ -44,7 +44,7 @@ describe('a connection that fails in the middle of a job', () => {
       await waitUntil('the agent is in mid-shard', async () => (await grid.client.device(far.device)).running > 0);
       proxy.cut();
       cutAt = Date.now();
-      proxy.mend();
+      proxy.repair();
       await waitUntil('the agent is connected again', () => times(far.output(), CONNECTED) === 1 + cuts);
     }
 
@@ -64,7 +64,7 @@ describe('a connection that fails in the middle of a job', () => {
     // The grid ends the session when the lease has expired, which takes longer than the connection timeout.
     await waitUntil('the grid has given it up', () => times(grid.coordinator.output(), `"device":"${far.device}"`, 'session ended') === 1);
     expect(times(far.output(), CONNECTED)).toBe(1);
-    proxy.mend();
+    proxy.repair();
 
     await expectRight(grid, job, painted);
     await waitUntil('the agent is connected again', () => times(far.output(), CONNECTED) === 2);

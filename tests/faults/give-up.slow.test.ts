@@ -25,9 +25,9 @@ it('a coordinator whose actors fail permanently exits and reports why', async ()
   await admin.query('alter table api_keys rename to lost');
   await admin.close();
 
-  const stranger = createGridClient({ url: grid.url, key: `cg_${'0'.repeat(16)}_${'0'.repeat(32)}` });
+  const outsider = createGridClient({ url: grid.url, key: `cg_${'0'.repeat(16)}_${'0'.repeat(32)}` });
   await waitUntil('the coordinator ended', async () => {
-    await stranger.whoami().catch(() => undefined);
+    await outsider.whoami().catch(() => undefined);
     return !isAlive(grid.coordinator.pid);
   });
   expect(await grid.coordinator.stop()).toBe(1);

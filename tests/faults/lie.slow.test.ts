@@ -41,8 +41,8 @@ describe('an agent that lies', () => {
    * resumed.
    */
   async function beginSettled(name: string): ReturnType<typeof begin> {
-    const begun = await begin(name);
-    const { liar, job, command } = begun;
+    const started = await begin(name);
+    const { liar, job, command } = started;
     await liar.leave();
     await waitUntil('others have settled the shard', async () => {
       const { state } = await grid.client.shard(job, command.shard);
@@ -52,7 +52,7 @@ describe('an agent that lies', () => {
       () => null,
       (error: unknown) => error,
     );
-    if (refusal === null) return begun;
+    if (refusal === null) return started;
     // Its shard was the last one, and the job ended before it could be paused. Another job is tried.
     expect(refusal).toMatchObject({ code: 'CONFLICT' });
     await untilOver(grid.client, job);

@@ -18,14 +18,14 @@ it('a large result of a machine that is offline outlives its agent, and is uploa
   const job = await submitPicture(grid.client, { side: 64, tile: 64, samples: 256, quorum: 1 });
   const state = path.join(grid.folder, agent.name);
   // The module and its input are there: from now on it needs no grid.
-  const begun = async (): Promise<boolean> =>
+  const started = async (): Promise<boolean> =>
     (await readdir(path.join(state, 'work'), { recursive: true })).some((n) => n.endsWith('output'));
-  await waitUntil('its shard runs', begun);
+  await waitUntil('its shard runs', started);
   line.cut();
   const kept = async (): Promise<string[]> => (await readdir(path.join(state, 'votes'))).filter((name) => name.endsWith('.vote'));
   await waitUntil('its result is on the disk', async () => (await kept()).length > 0);
   await agent.kill();
-  line.mend();
+  line.repair();
   await grid.startAgent('away', { url: line.url });
 
   expect((await untilOver(grid.client, job)).state).toBe('done');

@@ -38,9 +38,9 @@ it.runIf(process.platform === 'linux')(
     const attempt = (): string => childrenOf(agent.pid).map(stateOf).join();
     await waitUntil('it runs', () => attempt() !== '');
 
-    const begun = async (): Promise<boolean> =>
+    const started = async (): Promise<boolean> =>
       (await readdir(path.join(grid.folder, 'laptop/work'), { recursive: true })).some((name) => name.endsWith('output'));
-    await waitUntil('its module runs', begun);
+    await waitUntil('its module runs', started);
     await plug(0);
     await waitUntil('it stands still', () => attempt().includes('T'));
     await waitUntil('its checkpoint is kept', () => grid.coordinator.output().includes('checkpoint kept'));

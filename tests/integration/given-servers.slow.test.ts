@@ -91,8 +91,8 @@ describe('a grid on servers that somebody else runs', () => {
     await grid.startAgent('a');
     await expectRight(grid, await submitPicture(grid.client, PICTURE), painted);
 
-    const said = [grid.coordinator, ...grid.agents].map((process) => process.output()).join('\n');
+    const output = [grid.coordinator, ...grid.agents].map((process) => process.output()).join('\n');
     const password = new URL(postgres.url).password;
-    for (const secret of ['the-redis-secret', s3.settings.secretAccessKey, password]) expect(said).not.toContain(secret);
+    for (const secret of ['the-redis-secret', s3.settings.secretAccessKey, password]) expect(output).not.toContain(secret);
   });
 });

@@ -37,9 +37,9 @@ async function makeTree() {
     const env = { ...process.env, PATH: `${file('bin')}${path.delimiter}${process.env['PATH']}` };
     const command = [process.execPath, file('bin/launcher/with-node.js'), 'hello.js', ...args];
     const child = spawn('sh', ['-c', `${words}\nexec "$@"`, 'sh', ...command], { cwd: root, env, stdio: 'pipe' });
-    let said = '';
-    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => void (said += chunk.toString()));
-    return { child, said: () => said, ended: new Promise<number | null>((resolve) => child.once('close', resolve)) };
+    let output = '';
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => void (output += chunk.toString()));
+    return { child, said: () => output, ended: new Promise<number | null>((resolve) => child.once('close', resolve)) };
   };
   const installs = async () => (await readFile(file('installs'), 'utf8').catch(() => '')).split('\n').length - 1;
   return { file, lockfile, start, startBehind, installs };

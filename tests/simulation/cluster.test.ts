@@ -52,11 +52,11 @@ const COUNTERS = Array.from({ length: 40 }, (_, n) => `counter-${n}`);
 /** Increments each counter once from that node, with the number `n`, retrying until it is counted. */
 async function countAll(node: WorldNode, host: VirtualHost, n: number, withinMs: number): Promise<Map<string, number>> {
   const tookMs = new Map<string, number>();
-  const begun = host.clock.now();
+  const begin = host.clock.now();
   const all = COUNTERS.map(async (id) => {
     while (!tookMs.has(id)) {
       const answer = (await node.cluster.ask('counter', id, 'add', { sender: node.id, n }, 400).catch(() => null)) as Counted | null;
-      if (answer !== null) tookMs.set(id, host.clock.now() - begun);
+      if (answer !== null) tookMs.set(id, host.clock.now() - begin);
     }
   });
   for (let passed = 0; passed < withinMs && tookMs.size < COUNTERS.length; passed += 20) await host.advance(20);
@@ -190,8 +190,8 @@ describe('a cluster', () => {
   it('is notified once that a node has lost its partitions', async () => {
     await play(['a', 'b'], async (world, host) => {
       const [a, b] = [nodeOf(world, 'a'), nodeOf(world, 'b')];
-      const life = (await world.database.store.nodes()).find(({ id }) => id === 'b');
-      if (life !== undefined) await world.database.store.expire(life);
+      const current = (await world.database.store.nodes()).find(({ id }) => id === 'b');
+      if (current !== undefined) await world.database.store.expire(current);
       while (b.cluster.isHeld) await host.advance(10);
       for (const id of COUNTERS) a.cluster.tell('counter', id, 'note', { sender: 'a', n: 1 });
       await host.advance(10_000);
@@ -298,13 +298,13 @@ describe('a cluster', () => {
       }
       await host.advance(3_000);
       await stopped;
-      const heard = world.notes;
-      expect(heard).toHaveLength(n * 20);
-      expect(heard.some(({ node }) => node === 'c')).toBe(true);
+      const events = world.notes;
+      expect(events).toHaveLength(n * 20);
+      expect(events.some(({ node }) => node === 'c')).toBe(true);
       // On any owner, no incarnation of an entity receives a number before those sent earlier.
       for (const { id: sender } of senders) {
         for (const id of COUNTERS.slice(0, 10)) {
-          const numbers = heard.filter((note) => note.id === id && note.sender === sender).map((note) => note.n);
+          const numbers = events.filter((note) => note.id === id && note.sender === sender).map((note) => note.n);
           expect(numbers).toEqual(Array.from({ length: n }, (_, at) => at + 1));
         }
       }
@@ -378,10 +378,10 @@ describe('a node that leaves', () => {
     await play(['a', 'b'], async (world, host) => {
       const [b, { store }] = [nodeOf(world, 'b'), world.database];
       const drain = store.drain.bind(store);
-      store.drain = async (life) => {
-        await store.expire(life);
+      store.drain = async (current) => {
+        await store.expire(current);
         while (b.cluster.isHeld) await pause(host, 100);
-        await drain(life);
+        await drain(current);
       };
       await expectGone(world, host, b, b.cluster.stop());
     });
@@ -397,7 +397,7 @@ describe('a node that leaves', () => {
         await pause(host, 1_000);
         return join(node, ttlMs);
       };
-      for (const life of await store.nodes()) if (life.id === 'b') await store.expire(life);
+      for (const current of await store.nodes()) if (current.id === 'b') await store.expire(current);
       while (joining.length === 0) await host.advance(100);
       await expectGone(world, host, b, b.cluster.stop());
     });
@@ -416,7 +416,7 @@ describe('a node whose actors are dead', () => {
   it('closes its links when it gives up', async () => {
     await play(['a', 'b'], async (world, host) => {
       const [b, { store }] = [nodeOf(world, 'b'), world.database];
-      const mend = failing(b);
+      const repair = failing(b);
       const drain = store.drain.bind(store);
       store.drain = () => Promise.reject(new Error('the database is away'));
       const asked = COUNTERS.map((id) => b.cluster.ask('counter', id, 'peek', undefined, 60_000).catch((error: unknown) => error));
@@ -425,7 +425,7 @@ describe('a node whose actors are dead', () => {
       expect(await stopped).toMatchObject({ message: 'the actors are dead' });
       expect(b.cluster.peers).toEqual([]);
       await Promise.all(asked);
-      mend();
+      repair();
       store.drain = drain;
     });
   });
@@ -433,10 +433,10 @@ describe('a node whose actors are dead', () => {
   it('still rejoins after it was declared dead', async () => {
     await play(['a', 'b'], async (world, host) => {
       const b = nodeOf(world, 'b');
-      const mend = failing(b);
-      for (const life of await world.database.store.nodes()) if (life.id === 'b') await world.database.store.expire(life);
+      const repair = failing(b);
+      for (const current of await world.database.store.nodes()) if (current.id === 'b') await world.database.store.expire(current);
       await host.advance(2_500);
-      mend();
+      repair();
       await host.advance(5_000);
       expect(shares(world)['b']).toBeGreaterThan(0);
     });
@@ -458,7 +458,7 @@ describe('under random faults', () => {
           else if (dice < 0.5) victim?.freeze();
           else if (dice < 0.65 && victim !== undefined) world.part('a', victim.id);
           else if (dice < 0.8) void world.add(`n${round}`).start();
-          else world.mend();
+          else world.repair();
           n += 1;
           for (const { cluster, id: sender } of alive) {
             for (const id of COUNTERS) void cluster.ask('counter', id, 'add', { sender, n }, 3_000).catch(() => null);
@@ -466,7 +466,7 @@ describe('under random faults', () => {
           await host.advance(500 + host.random() * 6_000);
           if (host.random() < 0.5) for (const node of world.nodes) if (node.state === 'frozen') node.thaw();
         }
-        world.mend();
+        world.repair();
         for (const node of world.nodes) if (node.state === 'frozen') node.thaw();
         await host.advance(20_000);
         shares(world);

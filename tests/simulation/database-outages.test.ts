@@ -35,13 +35,13 @@ it.each((['refuses', 'is silent'] as const).flatMap((outage) => [1, 2, 4, 7].map
 
     const restore = cutDatabase(world, host, outage);
     const answers: Promise<unknown>[] = [];
-    let told = 0;
+    let reported = 0;
     async function speakFor(ms: number): Promise<void> {
       for (const until = host.clock.now() + ms; host.clock.now() < until; await host.advance(500)) {
-        told += 1;
+        reported += 1;
         for (const { id: sender, cluster } of world.nodes) {
-          for (const id of COUNTERS) cluster.tell('counter', id, 'note', { sender, n: told });
-          answers.push(cluster.ask('counter', COUNTERS[told % COUNTERS.length] ?? '', 'peek', undefined, 30_000));
+          for (const id of COUNTERS) cluster.tell('counter', id, 'note', { sender, n: reported });
+          answers.push(cluster.ask('counter', COUNTERS[reported % COUNTERS.length] ?? '', 'peek', undefined, 30_000));
         }
       }
     }
@@ -55,8 +55,8 @@ it.each((['refuses', 'is silent'] as const).flatMap((outage) => [1, 2, 4, 7].map
     expect((await Promise.allSettled(answers)).filter(({ status }) => status === 'rejected')).toEqual([]);
     for (const { id: sender } of world.nodes) {
       for (const id of COUNTERS) {
-        const heard = world.notes.filter((note) => note.id === id && note.sender === sender).map(({ n }) => n);
-        expect(heard).toEqual(Array.from({ length: told }, (_, at) => at + 1));
+        const received = world.notes.filter((note) => note.id === id && note.sender === sender).map(({ n }) => n);
+        expect(received).toEqual(Array.from({ length: reported }, (_, at) => at + 1));
       }
     }
     await world.end();

@@ -97,15 +97,15 @@ describe('a database that returns in the middle of votes', () => {
 
 /** The next job takes every slot of every device at once, and frees exactly those. */
 async function expectAllSlots(stage: Stage, grid: SimulatedGrid): Promise<void> {
-  let most = 0;
+  let max = 0;
   await grid.submit(NEXT_JOB, 40, DEVICES.length);
   await beatUntil(stage, grid, 20_000, async () => {
     const leased = (await grid.store.attemptsOf(NEXT_JOB, null)).filter((attempt) => attempt.state === 'leased');
-    most = Math.max(most, leased.length);
+    max = Math.max(max, leased.length);
     return (await grid.store.findJob(NEXT_JOB))?.state === 'done';
   });
   // In the database an attempt is leased until its vote is written. Its slot is free before that.
-  expect(most).toBeGreaterThanOrEqual(DEVICES.length * SLOTS);
+  expect(max).toBeGreaterThanOrEqual(DEVICES.length * SLOTS);
   await stage.host.advance(1_000);
   const asked = grid.refs.placement.ledgers(undefined, { timeoutMs: 1_000 });
   await stage.host.settle();

@@ -8,7 +8,7 @@ const output = new TextEncoder().encode('done');
 const idOf = (n: number): string => `00000000-0000-4000-8000-${String(n).padStart(12, '0')}`;
 /** After this time, placement knows a submitted job. */
 const KNOWN_MS = 1_000;
-const BEAT_MS = 1_000;
+const HEARTBEAT_MS = 1_000;
 
 interface Known {
   readonly id: string;
@@ -25,14 +25,14 @@ async function playOn(
       const grid = await simulatedGrid(stage);
       // Devices that hold work must send a heartbeat every second, or their sessions end.
       const advance = async (ms: number): Promise<void> => {
-        for (let passed = 0; passed < ms; passed += BEAT_MS) {
+        for (let passed = 0; passed < ms; passed += HEARTBEAT_MS) {
           for (const device of grid.devices) device.send({ type: 'beat', load: 0, memoryFreeBytes: 1e9, running: 1 });
-          await stage.host.advance(Math.min(BEAT_MS, ms - passed));
+          await stage.host.advance(Math.min(HEARTBEAT_MS, ms - passed));
         }
       };
       await work(grid, advance, () => stage.host.clock.wall());
       for (const device of grid.devices) device.cut({ loseWork: true });
-      await stage.host.advance(BEAT_MS);
+      await stage.host.advance(HEARTBEAT_MS);
       await grid.close();
     },
     { seed: 5 },
@@ -95,15 +95,15 @@ describe('tenants of a busy grid', () => {
       for (const name of ['a', 'b', 'c', 'd', 'e']) await grid.addDevice(name, () => ({ output }));
       await advance(20_000);
       const running = new Map<string, number>();
-      let most = 0;
+      let max = 0;
       const attempts = await attemptsOf(grid, jobs);
       const moments = attempts
         .filter(({ known }) => known.tenant === 'bound')
         .flatMap(({ leasedAt, endedAt }) => [[leasedAt, 1] as const, ...(endedAt === null ? [] : [[endedAt, -1] as const])])
         .sort(([a, x], [b, y]) => a - b || x - y);
       let now = 0;
-      for (const [, change] of moments) most = Math.max(most, (now += change));
-      expect(most).toBe(1);
+      for (const [, change] of moments) max = Math.max(max, (now += change));
+      expect(max).toBe(1);
       for (const { known } of attempts) running.set(known.tenant, (running.get(known.tenant) ?? 0) + 1);
       const ratio = (running.get('heavy') ?? 0) / (running.get('light') ?? 1);
       expect(ratio).toBeGreaterThan(2.4);

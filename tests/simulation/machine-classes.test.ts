@@ -77,9 +77,9 @@ describe('a job whose shards are bound to one machine class', () => {
     await play(seed, { maxError: 1e-3, homogeneous: 'cpu' }, async (stage, grid) => {
       expect(await runToEnd(stage, grid)).toBe('done');
       await expectOneClassEach(stage, grid);
-      const standings = await grid.store.reputations({ app: (await grid.store.findJob(JOB))?.spec.module.sha256 ?? '' });
-      expect(standings.length).toBeGreaterThan(0);
-      expect(standings.filter(({ strikes }) => strikes > 0)).toEqual([]);
+      const reputations = await grid.store.reputations({ app: (await grid.store.findJob(JOB))?.spec.module.sha256 ?? '' });
+      expect(reputations.length).toBeGreaterThan(0);
+      expect(reputations.filter(({ strikes }) => strikes > 0)).toEqual([]);
     });
   });
 

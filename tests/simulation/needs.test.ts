@@ -58,25 +58,25 @@ describe('a job with dependencies', () => {
       await submit(grid, WORK, { shards: { outputsOf: PREPARE } });
       await advance(1_000);
       const read = Promise.withResolvers<void>();
-      const begun = Promise.withResolvers<void>();
+      const started = Promise.withResolvers<void>();
       const moveJob = grid.store.moveJob.bind(grid.store);
       const resolveSpec = grid.store.resolveSpec.bind(grid.store);
-      let lives = 0;
+      let incarnations = 0;
       grid.store.resolveSpec = async (...args) => {
-        lives += 1;
-        if (lives === 1) {
+        incarnations += 1;
+        if (incarnations === 1) {
           grid.refs.jobs.reload();
           await read.promise;
         } else {
           read.resolve();
-          await begun.promise;
+          await started.promise;
         }
         return resolveSpec(...args);
       };
-      grid.store.moveJob = (...args) => moveJob(...args).finally(() => args[0] === WORK && begun.resolve());
+      grid.store.moveJob = (...args) => moveJob(...args).finally(() => args[0] === WORK && started.resolve());
       await grid.addDevice('only', () => ({ output: text('done') }));
       await advance(20_000);
-      expect(lives).toBeGreaterThan(1);
+      expect(incarnations).toBeGreaterThan(1);
       expect(await grid.store.findJob(WORK)).toMatchObject({ state: 'done' });
     });
   });

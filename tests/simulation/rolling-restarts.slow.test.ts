@@ -8,19 +8,19 @@ import { clusterWorld, type World } from '#tests/support/cluster-world.ts';
 const IDS = Array.from({ length: 12 }, (_, n) => `counter-${n}`);
 
 /** The maximum latency of the cluster store's methods. */
-function slowDown({ database: { store } }: World, host: VirtualHost, mostMs: number): void {
+function slowDown({ database: { store } }: World, host: VirtualHost, maxMs: number): void {
   const quick: ClusterStore = { ...store };
   async function late<R>(method: () => Promise<R>): Promise<R> {
-    await pause(host, host.random() * mostMs);
+    await pause(host, host.random() * maxMs);
     return method();
   }
   Object.assign(store, {
     nodes: () => late(() => quick.nodes()),
     partitions: () => late(() => quick.partitions()),
-    takeOver: (life, partitions, seen) => late(() => quick.takeOver(life, partitions, seen)),
-    release: (life, epochs) => late(() => quick.release(life, epochs)),
-    drain: (life) => late(() => quick.drain(life)),
-    leave: (life) => late(() => quick.leave(life)),
+    takeOver: (incarnation, partitions, seen) => late(() => quick.takeOver(incarnation, partitions, seen)),
+    release: (incarnation, epochs) => late(() => quick.release(incarnation, epochs)),
+    drain: (incarnation) => late(() => quick.drain(incarnation)),
+    leave: (incarnation) => late(() => quick.leave(incarnation)),
   } satisfies Partial<ClusterStore>);
 }
 
@@ -35,7 +35,7 @@ it.each([120, 122, 123, 124, 125, 128])(
     }
     await host.advance(3_000);
 
-    const told = new Map<string, number>();
+    const reported = new Map<string, number>();
     const left = new Set<string>();
     const failures: unknown[] = [];
     function speak(): void {
@@ -43,8 +43,8 @@ it.each([120, 122, 123, 124, 125, 128])(
         if (left.has(sender)) continue;
         for (const id of IDS) {
           if (host.random() < 0.5) continue;
-          const n = (told.get(`${sender} ${id}`) ?? 0) + 1;
-          told.set(`${sender} ${id}`, n);
+          const n = (reported.get(`${sender} ${id}`) ?? 0) + 1;
+          reported.set(`${sender} ${id}`, n);
           expect(cluster.tell('counter', id, 'note', { sender, n })).toBe('accepted');
         }
         if (host.random() < 0.3) {
@@ -70,9 +70,9 @@ it.each([120, 122, 123, 124, 125, 128])(
     await host.advance(20_000);
 
     expect(failures).toEqual([]);
-    for (const [key, n] of told) {
-      const heard = world.notes.filter(({ id, sender }) => `${sender} ${id}` === key).map((note) => note.n);
-      expect(heard).toEqual(Array.from({ length: n }, (_, at) => at + 1));
+    for (const [key, n] of reported) {
+      const received = world.notes.filter(({ id, sender }) => `${sender} ${id}` === key).map((note) => note.n);
+      expect(received).toEqual(Array.from({ length: n }, (_, at) => at + 1));
     }
   },
 );

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
 
-import { resultPatienceMs, type RunCommand } from '#contract/agent/agent-link.ts';
+import { resultTimeoutMs, type RunCommand } from '#contract/agent/agent-link.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import type { Answer } from '#tests/support/simulated-device.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
@@ -27,7 +27,7 @@ it('does not blame a machine whose attempt was stopped because another was faste
     for (const name of ['aa', 'bb']) await grid.addDevice(name, thinks);
     await grid.submit(JOB, 1, 1, { changes: { limits: LIMITS } });
     // The first one takes too long, and a second one is asked.
-    await pass(resultPatienceMs(LIMITS) + 2_000);
+    await pass(resultTimeoutMs(LIMITS) + 2_000);
     const [late, spare] = given;
     if (late === undefined || spare === undefined) throw new Error('two attempts were expected');
     late.device.send(late.device.vote(late.command, new TextEncoder().encode('the result')));

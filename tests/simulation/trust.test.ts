@@ -203,8 +203,8 @@ describe('a job that is accepted by belief', () => {
       await grid.submit(JOB, 60, 1, TRUST);
       expect(await runToEnd(stage, grid)).toBe('done');
       await expectRight(stage, grid);
-      const standings = await grid.store.reputations({ app: (await grid.store.findJob(JOB))?.spec.module.sha256 ?? '' });
-      const expelled = standings.filter((s) => s.quarantine !== null).map((s) => s.device.slice(4, 6));
+      const reputations = await grid.store.reputations({ app: (await grid.store.findJob(JOB))?.spec.module.sha256 ?? '' });
+      const expelled = reputations.filter((s) => s.quarantine !== null).map((s) => s.device.slice(4, 6));
       expect(expelled.length).toBeGreaterThan(0);
       expect(['xx', 'yy', 'zz']).toEqual(expect.arrayContaining(expelled));
       const late = (await grid.store.votesOf(JOB, null)).filter((v) => v.refusal !== null);

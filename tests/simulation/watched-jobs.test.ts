@@ -15,13 +15,13 @@ async function watched(play: (grid: SimulatedGrid, watch: JobWatch, host: Stage[
   await withSystem(async (stage) => {
     const { host } = stage;
     const listeners = new Set<(delta: unknown) => void>();
-    const grid = await simulatedGrid(stage, { watchers: { job: (delta) => listeners.forEach((hear) => hear(delta)) } });
+    const grid = await simulatedGrid(stage, { watchers: { job: (delta) => listeners.forEach((receive) => receive(delta)) } });
     const socket: GridSocket = {
       connection: createSource({ phase: 'connected', lagMs: null }),
       request: (event) => (event === 'watch' ? grid.jobService.snapshot(JOB, null) : Promise.resolve(true)),
-      on(event, hear) {
-        if (event === 'job') listeners.add(hear);
-        return () => listeners.delete(hear);
+      on(event, receive) {
+        if (event === 'job') listeners.add(receive);
+        return () => listeners.delete(receive);
       },
       close() {},
     };

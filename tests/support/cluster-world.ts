@@ -45,9 +45,9 @@ export interface World {
   add(id: string): WorldNode;
   /** Adds and starts a node, and advances the time by `ms`. */
   join(id: string, ms: number): Promise<WorldNode>;
-  /** Partitions two nodes from each other until `mend` is called. */
+  /** Partitions two nodes from each other until `repair` is called. */
   part(a: string, b: string): void;
-  mend(): void;
+  repair(): void;
   /** Shifts the database's wall clock, which measures leases. */
   skewCalendar(ms: number): void;
   end(): Promise<void>;
@@ -96,7 +96,7 @@ export function clusterWorld(virtual: VirtualHost, times: Partial<ClusterTimes> 
     function reach<T extends object>(store: T): T {
       return new Proxy(store, {
         get(target, name) {
-          const verb = Reflect.get(target, name) as (...args: unknown[]) => Promise<unknown>;
+          const method = Reflect.get(target, name) as (...args: unknown[]) => Promise<unknown>;
           return (...args: unknown[]) =>
             new Promise((resolve, reject) => {
               const call = live(() => {
@@ -104,7 +104,7 @@ export function clusterWorld(virtual: VirtualHost, times: Partial<ClusterTimes> 
                 mortal.scheduler.after(
                   host.random() * 3,
                   () =>
-                    void verb(...args).then(
+                    void method(...args).then(
                       (value) => void mortal.scheduler.after(host.random() * 3, () => resolve(value)),
                       (error: unknown) => void mortal.scheduler.after(host.random() * 3, () => reject(error)),
                     ),
@@ -226,7 +226,7 @@ export function clusterWorld(virtual: VirtualHost, times: Partial<ClusterTimes> 
       parted.add(pair(a, b));
       for (const { wire, ends } of wires) if (pair(...ends) === pair(a, b)) wire.freeze('both');
     },
-    mend: () => parted.clear(),
+    repair: () => parted.clear(),
     skewCalendar: (ms) => calendar.skewWall(ms),
     async end() {
       for (const node of nodes) if (node.state === 'frozen') node.kill();

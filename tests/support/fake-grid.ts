@@ -71,7 +71,7 @@ const NOT_THE_KEY: ProblemJson = {
 const NO_DATABASE: ProblemJson = { code: 'DATABASE', message: 'the database is unavailable', fix: 'try again in a moment' };
 
 /** The reply of every model, word by word. */
-const SAID = ['Once', ' upon', ' a', ' time.'];
+const TEXT = ['Once', ' upon', ' a', ' time.'];
 
 export async function startFakeGrid({
   key = 'test-key',
@@ -162,12 +162,12 @@ export async function startFakeGrid({
   async function speak(request: IncomingMessage, response: ServerResponse): Promise<void> {
     await jsonOf(request);
     response.writeHead(200, { 'content-type': 'text/event-stream' });
-    for (const delta of SAID.map((content) => ({ content }))) {
+    for (const delta of TEXT.map((content) => ({ content }))) {
       response.write(`data: ${JSON.stringify({ choices: [{ delta }] })}\n\n`);
       await silence;
     }
     response.write(`data: ${JSON.stringify({ choices: [{ delta: {}, finish_reason: 'stop' }] })}\n\n`);
-    response.end(`data: ${JSON.stringify({ choices: [], usage: { completion_tokens: SAID.length } })}\n\ndata: [DONE]\n\n`);
+    response.end(`data: ${JSON.stringify({ choices: [], usage: { completion_tokens: TEXT.length } })}\n\ndata: [DONE]\n\n`);
   }
 
   function tell(job: InventedJob, changes: JobDelta['changes'], how: 'told' | 'unheard' = 'told'): void {

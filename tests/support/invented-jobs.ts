@@ -90,7 +90,7 @@ export function inventDevice(n: number, over: Partial<DeviceSummary> = {}): Inve
   return { summary, key };
 }
 
-export interface JobWish {
+export interface JobOptions {
   readonly name: string;
   readonly shards: number;
   readonly state?: JobState;
@@ -115,19 +115,19 @@ export function countStates(states: Uint8Array): ShardCounts {
   return counts;
 }
 
-export function inventJob(wish: JobWish): InventedJob {
-  const { name, shards, quorum = 2, devices } = wish;
+export function inventJob(options: JobOptions): InventedJob {
+  const { name, shards, quorum = 2, devices } = options;
   const states = new Uint8Array(shards);
-  for (let index = 0; index < shards; index++) states[index] = SHARD_STATES.indexOf(wish.shardState?.(index) ?? 'pending');
+  for (let index = 0; index < shards; index++) states[index] = SHARD_STATES.indexOf(options.shardState?.(index) ?? 'pending');
   const counts = countStates(states);
-  const state = wish.state ?? 'running';
-  const submittedAt = wish.submittedAt ?? START;
+  const state = options.state ?? 'running';
+  const submittedAt = options.submittedAt ?? START;
   const summary: JobSummary = {
     id: uuidOf(name),
     name,
     state,
     tenant: 'default',
-    submittedBy: wish.submittedBy ?? 'M. Okafor',
+    submittedBy: options.submittedBy ?? 'M. Okafor',
     submittedAt,
     finishedAt: ['done', 'failed', 'cancelled'].includes(state) ? submittedAt + 11 * 60_000 : null,
     shards,
@@ -136,11 +136,11 @@ export function inventJob(wish: JobWish): InventedJob {
     quorum,
     verified: quorum > 1,
     module: sha256Hex(Buffer.from(`module of ${name}`)),
-    view: wish.view ?? null,
-    hasMerge: wish.hasMerge ?? false,
-    reasons: wish.reasons ?? [],
+    view: options.view ?? null,
+    hasMerge: options.hasMerge ?? false,
+    reasons: options.reasons ?? [],
   };
-  return { summary, states, seq: 1, dissent: new Set(wish.dissent), devices };
+  return { summary, states, seq: 1, dissent: new Set(options.dissent), devices };
 }
 
 /** A shard's output: a tile of a Mandelbrot picture if the job has a view, and otherwise a line of text. */

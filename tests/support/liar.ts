@@ -45,7 +45,7 @@ export interface Liar {
   comeBack(): void;
 }
 
-const BEAT_MS = 1_000;
+const HEARTBEAT_MS = 1_000;
 
 export async function startLiar(grid: Grid, name: string): Promise<Liar> {
   const { token } = (await grid.client.post('/api/tokens', { name, uses: 1 })) as { token: string };
@@ -62,7 +62,7 @@ export async function startLiar(grid: Grid, name: string): Promise<Liar> {
   let beat: NodeJS.Timeout;
   let link: LinkClient<FromAgent>;
 
-  function hear(message: ToAgent): void {
+  function receive(message: ToAgent): void {
     if (message.type === 'run') commands.push(message);
     if (message.type === 'uploadCheckpoint' && message.put !== undefined) leaves.set(message.sha256, message.put);
     if (message.type === 'voteSettled')
@@ -81,9 +81,9 @@ export async function startLiar(grid: Grid, name: string): Promise<Liar> {
       hello: () => ({ capabilities, vitals: { ...UNKNOWN_VITALS, power: 'mains' as const }, held: [], epochs: {} }),
       decode: (raw) => ToAgent.parse(raw),
       onOpen: () => undefined,
-      onMessage: hear,
+      onMessage: receive,
     });
-    beat = setInterval(() => void link.send({ type: 'beat', load: 0, memoryFreeBytes: totalmem(), running: 0 }), BEAT_MS);
+    beat = setInterval(() => void link.send({ type: 'beat', load: 0, memoryFreeBytes: totalmem(), running: 0 }), HEARTBEAT_MS);
   }
 
   connect();

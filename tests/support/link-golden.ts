@@ -59,11 +59,11 @@ export function replay(
   frames: readonly Recorded[],
   absent: 'client' | 'server',
 ): { connect: () => SocketLike; heard: Recorded[]; cut: () => void } {
-  const heard: Recorded[] = [];
+  const received: Recorded[] = [];
   let wires = 0;
   let close = (): void => undefined;
   return {
-    heard,
+    heard: received,
     cut: () => close(),
     connect() {
       const wire = wires++;
@@ -85,7 +85,7 @@ export function replay(
         send(data) {
           if (!open) return;
           const from = absent === 'client' ? 'server' : 'client';
-          heard.push({ wire, from, at: host.clock.now(), base64: Buffer.from(data).toString('base64') });
+          received.push({ wire, from, at: host.clock.now(), base64: Buffer.from(data).toString('base64') });
         },
         close: () => void host.scheduler.after(1, close),
         abort: () => void host.scheduler.after(0, close),

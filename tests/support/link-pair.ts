@@ -62,7 +62,7 @@ export interface LinkPair {
 export interface PairOptions {
   readonly seed?: number;
   /** As `VirtualHostOptions.secluded`. */
-  readonly secluded?: boolean;
+  readonly isolated?: boolean;
   readonly limits?: Partial<LinkLimits>;
   readonly wire?: Omit<WireOptions, 'host' | 'random'>;
   /** How the client gets its socket, instead of by `dial`. */
@@ -84,7 +84,7 @@ export function openPair(options: PairOptions = {}): LinkPair {
     onClientMessage,
   } = options;
   const { remembers = true } = wireOptions;
-  const host = virtualHost(seed, { secluded: options.secluded === true });
+  const host = virtualHost(seed, { isolated: options.isolated === true });
   const serverKey = generateKeyPair(seededEntropy(seed));
   const clientKey = generateKeyPair(seededEntropy(seed + 1));
   const wires: Wire[] = [];

@@ -8,12 +8,12 @@ export interface Proxy {
   readonly open: number;
   /** The number of bytes that came from the grid. */
   readonly received: number;
-  /** Breaks all connections at once, and all new ones, until `mend`. */
+  /** Breaks all connections at once, and all new ones, until `repair`. */
   cut(): void;
-  /** Drops all traffic until `mend`. Connections stay open, and new ones are accepted. */
+  /** Drops all traffic until `repair`. Connections stay open, and new ones are accepted. */
   swallow(): void;
   /** New connections work again. Those whose traffic was dropped stay dead, as after a real outage. */
-  mend(): void;
+  repair(): void;
   /** New connections go to this address, as after a change in DNS. Open ones stay where they are. */
   redirect(target: string): void;
   close(): Promise<void>;
@@ -84,7 +84,7 @@ export async function startProxy(target: string): Promise<Proxy> {
       state = 'swallowing';
       for (const line of lines) deaden(line);
     },
-    mend() {
+    repair() {
       state = 'passing';
     },
     redirect(next) {

@@ -22,18 +22,18 @@ export interface RawClient {
 
 export async function connectRawClient(pair: LinkPair): Promise<RawClient> {
   const wire = pair.dial();
-  const heard: Uint8Array[] = [];
+  const received: Uint8Array[] = [];
   const entropy = seededEntropy(99);
   let closed = false;
   let frames = 0;
-  wire.client.onMessage((data) => void heard.push(data));
+  wire.client.onMessage((data) => void received.push(data));
   wire.client.onClose(() => (closed = true));
   await pair.host.advance(5);
-  const challenge = readChallenge(heard[0] ?? new Uint8Array(0));
+  const challenge = readChallenge(received[0] ?? new Uint8Array(0));
   return {
     wire,
     challenge,
-    heard,
+    heard: received,
     get closed() {
       return closed;
     },

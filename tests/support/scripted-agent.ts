@@ -12,7 +12,7 @@ import { createLinkClient } from '#runtime/link/client.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 
 const MEMORY = 2 ** 40;
-const BEAT_MS = 1_000;
+const HEARTBEAT_MS = 1_000;
 const MAX_WAITING = 65_536;
 
 type Generate = Extract<ToAgent, { type: 'generate' }>;
@@ -125,7 +125,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
     },
   });
   const backlog = new Backlog<FromAgent>({ send: (message) => link.send(message), lane: laneOfReport, maxMessages: MAX_WAITING });
-  let nextBeat = host.scheduler.after(BEAT_MS, beat);
+  let nextBeat = host.scheduler.after(HEARTBEAT_MS, beat);
 
   /** A real agent's engine waits for the link. A script that outruns it would lose output unnoticed. */
   function report(message: FromAgent): void {
@@ -134,7 +134,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
 
   function beat(): void {
     link.send({ type: 'beat', load: 0, memoryFreeBytes: MEMORY, running: 0 });
-    nextBeat = host.scheduler.after(BEAT_MS, beat);
+    nextBeat = host.scheduler.after(HEARTBEAT_MS, beat);
   }
 
   function tellState(state: 'ready' | 'failed'): void {

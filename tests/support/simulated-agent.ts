@@ -183,12 +183,12 @@ export class SimulatedAgent {
 
   /** Simulates a power failure or SIGKILL: everything that was not on the disk is lost. */
   crash(silently: boolean): void {
-    const life = this.#life;
-    if (life === null) return;
+    const incarnation = this.#life;
+    if (incarnation === null) return;
     this.#life = null;
-    this.#world.onEnd(life.system);
-    life.process.kill();
-    this.#world.network.died(life.process, silently);
+    this.#world.onEnd(incarnation.system);
+    incarnation.process.kill();
+    this.#world.network.died(incarnation.process, silently);
   }
 
   #openEpochs(process: VirtualProcess): Epochs {

@@ -35,7 +35,7 @@ import { testVault } from './test-vault.ts';
 const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => silent };
 
 /** The number of attempts of idempotent work during a database outage, as in the real coordinator. */
-const PATIENCE = 100;
+const MAX_HELD_LENGTH = 100;
 
 export interface CoordinatorWorld {
   readonly host: VirtualHost;
@@ -86,7 +86,7 @@ export class SimulatedCoordinator {
     const { network, objects, key, random, onCrash, presence: shared } = this.#world;
     const { host } = this.process;
     const { store } = this.#connection;
-    const retrying = <T>(work: () => Promise<T>): Promise<T> => withDatabaseRetry(work, { host, attempts: PATIENCE });
+    const retrying = <T>(work: () => Promise<T>): Promise<T> => withDatabaseRetry(work, { host, attempts: MAX_HELD_LENGTH });
     const known = async (): Promise<PresenceRenewal[]> =>
       (await store.listDevices())
         .filter(({ state }) => state === 'present' || state === 'draining')

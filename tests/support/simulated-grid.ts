@@ -7,7 +7,7 @@ import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { Submission, Trust } from '#contract/jobs/job-spec.ts';
 import { spawnGrid, type GridRefs } from '#coordinator/grid.ts';
-import { patience } from '#coordinator/retry.ts';
+import { createRetrying } from '#coordinator/retry.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
 import { pause } from '#runtime/database/backoff.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
@@ -78,7 +78,7 @@ export async function simulatedGrid(
     presence,
     key: generateKeyPair(random),
     log: silent,
-    retrying: patience({ host, log: silent, over: over.signal }),
+    retrying: createRetrying({ host, log: silent, over: over.signal }),
     epochs: await takePartitions(cluster, 'simulated'),
   };
   const refs = spawnGrid(system, {

@@ -77,7 +77,7 @@ export class SimulatedNetwork {
       connection = made;
       this.#connections.add(made);
       there.process.enter(() => there.accept(this.#socketOf(server, () => made)));
-      for (const data of early) this.#travel(made, client, server, () => hear(server, data));
+      for (const data of early) this.#travel(made, client, server, () => receive(server, data));
     };
     this.#later(arrive);
     return {
@@ -155,7 +155,7 @@ export class SimulatedNetwork {
         if (end.state !== 'open' || connection === undefined) return;
         const peer = peerOf(connection);
         // Never report the bytes as sent, because the link would reuse their buffer while they are still in flight.
-        const arrive = (): void => hear(peer, data);
+        const arrive = (): void => receive(peer, data);
         this.#travel(connection, end, peer, arrive);
         if (this.repeats > 0 && this.#host.random() < this.repeats) this.#travel(connection, end, peer, arrive);
       },
@@ -192,8 +192,8 @@ export class SimulatedNetwork {
   }
 
   #delay(): number {
-    const [least, most] = this.delayMs;
-    return least + this.#host.random() * (most - least);
+    const [least, max] = this.delayMs;
+    return least + this.#host.random() * (max - least);
   }
 
   #later(run: () => void): void {
@@ -225,7 +225,7 @@ export class SimulatedNetwork {
   }
 }
 
-function hear(end: End, data: Uint8Array): void {
+function receive(end: End, data: Uint8Array): void {
   if (end.state === 'open') end.onMessage(data);
 }
 

@@ -3,7 +3,7 @@ import type { Presence, PresenceEntry, PresenceRenewal } from '#runtime/presence
 
 /** As with Redis, a coordinator takes its own entries as soon as they are due, and those of others if they stay unclaimed. */
 const POLL_MS = 200;
-const PATIENCE_MS = 1_000;
+const TIMEOUT_MS = 1_000;
 const GRACE_MS = 5_000;
 
 interface Entry extends PresenceRenewal {
@@ -65,7 +65,7 @@ export function simulatedPresence({ shared, host, name, known }: PresenceClient)
     else if (listener !== null) {
       const now = shared.clock.now();
       const due = [...shared.entries.values()].filter(({ owner, deadline }) =>
-        owner === name ? deadline <= now : now >= takeOthersFrom && deadline + PATIENCE_MS <= now,
+        owner === name ? deadline <= now : now >= takeOthersFrom && deadline + TIMEOUT_MS <= now,
       );
       for (const { id } of due) {
         shared.entries.delete(id);

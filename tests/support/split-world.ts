@@ -14,7 +14,7 @@ import type { Services } from '#actors/services.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
-import { StageStock } from '#agent/models/stage-stock.ts';
+import { StageStore } from '#agent/models/stage-store.ts';
 import type { SessionArgs } from '#agent/session/session-args.ts';
 import { sessionActor } from '#agent/session/session.actor.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
@@ -135,7 +135,7 @@ export class Machine {
       modelArgs: {
         host, offered: [], gpus: { gpus: [], uses: [], deviceFor: () => PROCESSOR }, files: () => files, gridUrl: () => 'http://grid',
         signatory: { device: this.id, key: this.#key }, sequences: 4, log: silent,
-        stages: isOld ? undefined : { stock: new StageStock(slices().reverse()), start },
+        stages: isOld ? undefined : { stock: new StageStore(slices().reverse()), start },
       },
       openLink: ((events, hello) =>
         createLinkClient<ToAgent, FromAgent>({

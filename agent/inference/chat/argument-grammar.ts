@@ -108,13 +108,13 @@ export class ArgumentGrammar {
   }
 
   /** A string without escapes, and the mark that ends it. With limits it contains no `<`, so that it cannot contain the mark. */
-  #rawString({ automaton, least = 0, most = Infinity }: Scalar, after: string, close: string): string {
+  #rawString({ automaton, min = 0, max = Infinity }: Scalar, after: string, close: string): string {
     const gbnf = this.#gbnf;
     const end = literal(after + close);
-    if (!this.#isStrict || (automaton === undefined && least === 0 && most === Infinity)) return textThen(gbnf, close);
+    if (!this.#isStrict || (automaton === undefined && min === 0 && max === Infinity)) return textThen(gbnf, close);
     if (automaton !== undefined) return `${textRule(gbnf, automaton, '<')} ${end}`;
-    if (most === Infinity) return String.raw`[^<\n] [^<]{${least - 1}} ${textThen(gbnf, close)}`;
-    return `${gbnf.repeated('[^<]', least, most)} ${end}`;
+    if (max === Infinity) return String.raw`[^<\n] [^<]{${min - 1}} ${textThen(gbnf, close)}`;
+    return `${gbnf.repeated('[^<]', min, max)} ${end}`;
   }
 
   #pythonValue(rule: string): string {
@@ -144,16 +144,16 @@ export class ArgumentGrammar {
   }
 }
 
-function isLimited({ automaton, least = 0, most = Infinity }: Scalar): boolean {
-  return automaton !== undefined || least > 0 || most < Infinity;
+function isLimited({ automaton, min = 0, max = Infinity }: Scalar): boolean {
+  return automaton !== undefined || min > 0 || max < Infinity;
 }
 
-function arrayGrammar(gbnf: Gbnf, { members, other, least = 0, most = Infinity }: Container, value: (rule: string) => string): string {
+function arrayGrammar(gbnf: Gbnf, { members, other, min = 0, max = Infinity }: Container, value: (rule: string) => string): string {
   const first = members.map(({ rule }) => value(rule)).join(' "," " "? ');
   if (other === undefined) return `"[" ${first} "]"`;
   const given = Math.max(1, members.length);
-  const more = gbnf.repeated(`("," " "? ${value(other)})`, Math.max(0, least - given), most - given);
-  return `"[" (${first || value(other)} ${more})${first === '' && least === 0 ? '?' : ''} "]"`;
+  const more = gbnf.repeated(`("," " "? ${value(other)})`, Math.max(0, min - given), max - given);
+  return `"[" (${first || value(other)} ${more})${first === '' && min === 0 ? '?' : ''} "]"`;
 }
 
 function rawSpellings(json: string): string[] {

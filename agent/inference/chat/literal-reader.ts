@@ -1,4 +1,4 @@
-import { overlap } from '#contract/inference/thought-text.ts';
+import { overlap } from '#contract/inference/reasoning-text.ts';
 
 /** Converts a tool's arguments to JSON as they arrive. The joined output does not depend on how the input was split. */
 export interface ArgumentReader {

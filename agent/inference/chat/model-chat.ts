@@ -1,6 +1,6 @@
 import type { ChatMessage, GenerationRequest, Thinking, ToolSpec } from '#contract/inference/generation.ts';
 
-import { type Place, thinkingParameters } from '../thoughts.ts';
+import { type Place, thinkingParameters } from '../reasoning.ts';
 import { HERMES } from './call-formats.ts';
 import { createShields, type PromptText, type Shield, type Vocabulary } from './control-names.ts';
 import { compileTemplate, type Render, TemplateTooSlow } from './jinja.ts';
@@ -88,10 +88,10 @@ export class ModelChat {
     const tools = toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools;
     const shield = this.#newShield();
     const options = this.#variables(thinking, shield.protect(JSON.parse(request.templateArguments ?? '{}') as Record<string, unknown>));
-    const write = (said: readonly ChatMessage[], listed: readonly ToolSpec[], alternates = false): string =>
+    const write = (conversation: readonly ChatMessage[], listed: readonly ToolSpec[], alternates = false): string =>
       this.#render({
         ...options,
-        ...templateVariables({ messages: said, tools: listed }, this.traits, shield, alternates),
+        ...templateVariables({ messages: conversation, tools: listed }, this.traits, shield, alternates),
         add_generation_prompt: !continues,
       });
     let text = tryRender(() => write(turns, tools)) ?? tryRender(() => write(turns, tools, true));

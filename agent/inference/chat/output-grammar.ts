@@ -3,7 +3,7 @@ import { Effort, TooComplex } from '#contract/inference/grammar/effort.ts';
 import { either, Gbnf, literal, TooLong } from '#contract/inference/grammar/gbnf.ts';
 import { AmbiguousSchema, SchemaWriter, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
 
-import type { Place } from '../thoughts.ts';
+import type { Place } from '../reasoning.ts';
 import { ArgumentGrammar, parameterTypes, patternGrammar } from './argument-grammar.ts';
 import { type CallFormat, HERMES } from './call-formats.ts';
 import { callPatterns, openingsOf, withName } from './call-patterns.ts';
@@ -103,9 +103,9 @@ function withTools(gbnf: Gbnf, request: OutputRequest, { tools: given, choice, p
     const text = textUntil(gbnf, triggers, true);
     // No other trigger starts a call within the reasoning, and the reply may end there.
     const early = Array.from(triggers).filter(([trigger]) => trigger === format.endsReasoning);
-    const thought = reasoning === undefined ? text : textUntil(gbnf, new Map([[reasoning.close, text], ...early]), true);
-    const optional = reasoning === undefined ? text : `${text} | ${SPACE} ${literal(reasoning.open)} ${thought}`;
-    gbnf.define('root', place === 'open' ? thought : optional);
+    const reasoningRule = reasoning === undefined ? text : textUntil(gbnf, new Map([[reasoning.close, text], ...early]), true);
+    const optional = reasoning === undefined ? text : `${text} | ${SPACE} ${literal(reasoning.open)} ${reasoningRule}`;
+    gbnf.define('root', place === 'open' ? reasoningRule : optional);
   } else {
     const answers = Array.from(triggers, ([trigger, rest]) => `" "? ${literal(trigger)} ${rest}`);
     if (choice === 'auto' && jsonSchema !== undefined) answers.push(schemaRule(gbnf, JSON.parse(jsonSchema)));
@@ -133,7 +133,7 @@ function triggersOf(gbnf: Gbnf, format: CallFormat, tools: readonly Tool[], isPa
   );
   return Array.from(
     Map.groupBy(firsts, ({ trigger }) => trigger),
-    ([trigger, ways]) => [trigger, gbnf.rule('calls', `${either(ways.map(({ rest }) => rest))} ${end}`)],
+    ([trigger, forms]) => [trigger, gbnf.rule('calls', `${either(forms.map(({ rest }) => rest))} ${end}`)],
   );
 }
 

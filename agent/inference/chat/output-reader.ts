@@ -1,7 +1,7 @@
-import { overlap, THOUGHT_CLOSE, THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
+import { overlap, REASONING_CLOSE, REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
 import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/inference/tool-text.ts';
 
-import type { Place, Translator } from '../thoughts.ts';
+import type { Place, Translator } from '../reasoning.ts';
 import type { CallFormat } from './call-formats.ts';
 import { anyOf, callPatterns, openingsOf, partsOf, regExpOf, withName } from './call-patterns.ts';
 import { type ArgumentReader, LiteralReader } from './literal-reader.ts';
@@ -85,7 +85,7 @@ type State =
   | { readonly in: 'first head' | 'later head'; readonly format: CallFormat }
   | { readonly in: 'arguments'; readonly format: CallFormat; readonly reader: ArgumentReader };
 
-/** Converts a model's own reasoning marks and tool calls, in pieces of any size, to the forms of thought-text.ts and tool-text.ts. */
+/** Converts a model's own reasoning marks and tool calls, in pieces of any size, to the forms of reasoning-text.ts and tool-text.ts. */
 export class OutputReader implements Translator {
   readonly #syntax: OutputSyntax;
   #state: State;
@@ -98,7 +98,7 @@ export class OutputReader implements Translator {
   constructor(syntax: OutputSyntax, place: Place) {
     this.#syntax = syntax;
     this.#state = { in: place === 'open' ? 'reasoning' : 'text' };
-    this.#output = place === 'open' ? THOUGHT_OPEN : '';
+    this.#output = place === 'open' ? REASONING_OPEN : '';
   }
 
   push(text: string): string {
@@ -141,7 +141,7 @@ export class OutputReader implements Translator {
     return text;
   }
 
-  #say(text: string): void {
+  #emit(text: string): void {
     const all = (this.#space ?? '') + text;
     const isSpace = this.#space !== null && all.length <= MAX_LEADING_SPACE && all.trim() === '';
     this.#space = isSpace ? all : null;
@@ -150,7 +150,7 @@ export class OutputReader implements Translator {
 
   #readText(isFinal: boolean): boolean {
     const { at, mark } = this.#syntax.findMark(this.#held, isFinal);
-    this.#say(this.#take(at));
+    this.#emit(this.#take(at));
     if (mark === undefined) return false;
     const format = this.#syntax.formatOf(mark);
     if (format !== undefined) {
@@ -160,28 +160,28 @@ export class OutputReader implements Translator {
     this.#take(mark.length);
     if (mark !== this.#syntax.reasoning?.open) return true;
     // Within the answer, the mark is ordinary text.
-    if (this.#space === null) this.#say(mark);
+    if (this.#space === null) this.#emit(mark);
     else {
       this.#space = '';
-      this.#output += THOUGHT_OPEN;
+      this.#output += REASONING_OPEN;
       this.#state = { in: 'reasoning' };
     }
     return true;
   }
 
   #readReasoning(isFinal: boolean): boolean {
-    const close = this.#syntax.reasoning?.close ?? THOUGHT_CLOSE;
+    const close = this.#syntax.reasoning?.close ?? REASONING_CLOSE;
     const ends = [close, this.#syntax.endsReasoning ?? close];
     const [at = -1] = ends
       .map((mark) => this.#held.indexOf(mark))
       .filter((index) => index >= 0)
       .toSorted((a, b) => a - b);
-    const partial = isFinal ? 0 : Math.max(...[...ends, THOUGHT_CLOSE].map((mark) => overlap(this.#held, mark)));
+    const partial = isFinal ? 0 : Math.max(...[...ends, REASONING_CLOSE].map((mark) => overlap(this.#held, mark)));
     // Reasoning that mentions the common closing mark must not end there for the client.
-    this.#output += this.#take(at >= 0 ? at : this.#held.length - partial).replaceAll(THOUGHT_CLOSE, '</ think>');
+    this.#output += this.#take(at >= 0 ? at : this.#held.length - partial).replaceAll(REASONING_CLOSE, '</ think>');
     if (at < 0) return false;
     if (this.#held.startsWith(close)) this.#take(close.length);
-    this.#output += THOUGHT_CLOSE;
+    this.#output += REASONING_CLOSE;
     this.#state = { in: 'text' };
     return true;
   }
@@ -193,7 +193,7 @@ export class OutputReader implements Translator {
       if (this.#held.length <= MAX_HEAD) return false;
       const skipped = this.#take(1);
       if (!isFirst) return true;
-      this.#say(skipped);
+      this.#emit(skipped);
       this.#state = { in: 'text' };
       return true;
     }

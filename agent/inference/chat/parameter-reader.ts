@@ -1,4 +1,4 @@
-import { overlap } from '#contract/inference/thought-text.ts';
+import { overlap } from '#contract/inference/reasoning-text.ts';
 
 import { parameterTags, regExpOf } from './call-patterns.ts';
 import { type ArgumentReader, escaped, LiteralReader } from './literal-reader.ts';

@@ -18,8 +18,8 @@ export interface Conversation {
 /** @param alternates make the roles alternate, for a template that raises an error otherwise */
 export function templateVariables({ messages, tools }: Conversation, traits: TemplateTraits, shield: Shield, alternates: boolean): object {
   const isListed = traits.calls !== undefined && traits.showsTools;
-  const told = tools.length === 0 || isListed ? messages : withInstructions(messages, tools, traits);
-  const given = withSystemRole(withOneCallPerTurn(told, traits), traits);
+  const instructed = tools.length === 0 || isListed ? messages : withInstructions(messages, tools, traits);
+  const given = withSystemRole(withOneCallPerTurn(instructed, traits), traits);
   const turns = alternates ? withAlternatingRoles(given) : given;
   const names = new Map<string, string>();
   const separate = turns.map((message): Record<string, unknown> => {
@@ -96,12 +96,12 @@ function withOneCallPerTurn(messages: readonly ChatMessage[], { calls: format }:
 
 /** A system message that the template would drop or refuse becomes the user's. */
 function withSystemRole(messages: readonly ChatMessage[], { showsSystem, showsLaterSystem }: TemplateTraits): ChatMessage[] {
-  const told = messages.map((message, index): ChatMessage =>
+  const instructed = messages.map((message, index): ChatMessage =>
     message.role === 'system' && index > 0 && !showsLaterSystem ? { ...message, role: 'user' } : message,
   );
-  const [first, second, ...rest] = told;
-  if (showsSystem || first?.role !== 'system') return told;
-  if (second?.role !== 'user') return [{ ...first, role: 'user' }, ...told.slice(1)];
+  const [first, second, ...rest] = instructed;
+  if (showsSystem || first?.role !== 'system') return instructed;
+  if (second?.role !== 'user') return [{ ...first, role: 'user' }, ...instructed.slice(1)];
   return [{ ...second, content: `${first.content}\n${second.content}` }, ...rest];
 }
 

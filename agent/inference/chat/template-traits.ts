@@ -74,14 +74,14 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
     }
   };
   const blocks = !attempt([{ role: 'user', content: 'probeUser' }]).includes('probeUser');
-  const say = (role: string, text: string): object => ({ role, content: contentOf(text, { blocks }) });
-  const user = say('user', 'probeUser');
+  const message = (role: string, text: string): object => ({ role, content: contentOf(text, { blocks }) });
+  const user = message('user', 'probeUser');
   const usual: MessageShape = {
     blocks, textArguments: false, nullContent: false, shortIds: false, inlineResults: false, reasoningField: 'reasoning_content', textBesideReasoning: true,
   }; // prettier-ignore
   const exchange = (shape: MessageShape, turn: Partial<AssistantTurn> = {}, id = SHORT_ID): string => {
     const calls = [{ id, name: 'probeTool', arguments: shape.textArguments ? '{"probeKey": "probeValue"}' : { probeKey: 'probeValue' } }];
-    const result = { ...say('tool', 'probeResult'), name: 'probeTool', tool_call_id: id };
+    const result = { ...message('tool', 'probeResult'), name: 'probeTool', tool_call_id: id };
     return attempt([user, assistantMessage({ content: '', calls, ...turn }, shape), result], { tools: TOOLS });
   };
   const answered = (shape: MessageShape): string =>
@@ -103,14 +103,14 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
   };
   const answer = answered(shape);
   const evidence = [source, sample, answer].join('\n');
-  const later = [say('system', 'probeSystem'), user, say('assistant', 'probeAnswer'), say('system', 'probeLater'), user];
+  const later = [message('system', 'probeSystem'), user, message('assistant', 'probeAnswer'), message('system', 'probeLater'), user];
   return {
     calls: CALL_FORMATS.find(({ detect }) => detect.every((text) => evidence.includes(text))),
     reasoning: REASONING_FORMATS.find(({ detect, close }) => evidence.includes(detect ?? close)),
     showsTools: attempt([user], { tools: TOOLS }).includes('probeDescription'),
     showsCalls: callShape !== undefined,
     showsResults: sample.includes('probeResult'),
-    showsSystem: attempt([say('system', 'probeSystem'), user]).includes('probeSystem'),
+    showsSystem: attempt([message('system', 'probeSystem'), user]).includes('probeSystem'),
     showsLaterSystem: attempt(later).includes('probeLater'),
     hasThinkingSwitch: attempt([user]) !== attempt([user], { enable_thinking: false, thinking: false }),
     shape,

@@ -131,24 +131,24 @@ export function parse<T>(schema: z.ZodType<T>, text: string): T {
 }
 
 function errorOf(response: Response, text: string): ServedError {
-  let said = text.slice(0, 500);
+  let reason = text.slice(0, 500);
   try {
     const { error } = ErrorBody.parse(JSON.parse(text));
-    said = typeof error === 'string' ? error : error.message;
+    reason = typeof error === 'string' ? error : error.message;
   } catch {
     // Keep the raw text, which may be a proxy's error page.
   }
   const seconds = Number(response.headers.get('retry-after'));
   const wait = Number.isFinite(seconds) && seconds > 0 ? { retryAfterMs: Math.min(seconds, 3600) * 1000 } : {};
-  return new ServedError(codeOf(response.status, said), `${response.status}: ${said}`, { ...wait, status: response.status });
+  return new ServedError(codeOf(response.status, reason), `${response.status}: ${reason}`, { ...wait, status: response.status });
 }
 
-function codeOf(status: number, said: string): GenerationFailure {
+function codeOf(status: number, reason: string): GenerationFailure {
   if (status === 429) return 'BUSY';
   if (status !== 400 && status !== 413 && status !== 422) return 'UPSTREAM';
-  if (/context|too (long|many tokens)|maximum.*tokens/i.test(said)) return 'CONTEXT_LENGTH';
-  if (/grammar|schema/i.test(said)) return 'GRAMMAR';
-  if (/content.?(filter|policy)/i.test(said)) return 'CONTENT_FILTER';
+  if (/context|too (long|many tokens)|maximum.*tokens/i.test(reason)) return 'CONTEXT_LENGTH';
+  if (/grammar|schema/i.test(reason)) return 'GRAMMAR';
+  if (/content.?(filter|policy)/i.test(reason)) return 'CONTENT_FILTER';
   return 'PROMPT';
 }
 

@@ -15,30 +15,30 @@ export interface PingedServer {
  * Runs a request on a server that sends nothing while it loads a model, encodes an image or collects a tool call. For five minutes after the
  * last event of the request, a successful ping counts as a sign of life. A frozen server still trips the watchdog in the usual time.
  */
-export async function tolerateSilence<Work extends { readonly heard: () => void }, Result>(
+export async function tolerateSilence<Work extends { readonly onProgress: () => void }, Result>(
   { host: { clock, scheduler }, ping }: PingedServer,
   work: Work,
   run: (work: Work) => Promise<Result>,
 ): Promise<Result> {
-  let heardAt = clock.now();
+  let lastProgressAt = clock.now();
   let finished: AbortController | undefined;
   let timer: Cancellable = scheduler.after(PING_MS, check);
 
   function check(): void {
     timer = scheduler.after(PING_MS, check);
-    const silence = clock.now() - heardAt;
+    const silence = clock.now() - lastProgressAt;
     if (silence < PING_MS / 2 || silence >= MAX_SILENCE_MS) return;
     finished ??= new AbortController();
-    ping(finished.signal).then(work.heard, () => {});
+    ping(finished.signal).then(work.onProgress, () => {});
   }
 
-  function heard(): void {
-    heardAt = clock.now();
-    work.heard();
+  function onProgress(): void {
+    lastProgressAt = clock.now();
+    work.onProgress();
   }
 
   try {
-    return await run({ ...work, heard });
+    return await run({ ...work, onProgress });
   } finally {
     timer.cancel();
     finished?.abort();

@@ -1,7 +1,7 @@
 import { Credit } from '#agent/inference/credit.ts';
 import type { EngineEvents, EngineProcess } from '#agent/inference/engine.ts';
+import { Heartbeats } from '#agent/inference/heartbeats.ts';
 import { type AnswerProof, type GenerationEnd, type LoadOptions, shortReason, type ToHost } from '#agent/inference/host-protocol.ts';
-import { SignsOfLife } from '#agent/inference/signs-of-life.ts';
 import { createTokenBatcher, type TokenBatcher } from '#agent/inference/token-batcher.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -19,7 +19,7 @@ export interface Completion {
   /** Waits until the consumer accepts another token. */
   readonly take: () => Promise<void>;
   /** Call this on any activity of the server, to reset the watchdog. */
-  readonly heard: () => void;
+  readonly onProgress: () => void;
   readonly signal: AbortSignal;
 }
 
@@ -53,23 +53,23 @@ export function serveEngine(
   const generations = new Map<string, { readonly cancel: AbortController; readonly credit: Credit }>();
   /** The number of generations that are waiting for their consumer, and not for the server. */
   let waiting = 0;
-  const life = new AbortController();
+  const lifetime = new AbortController();
   let over = false;
   let loaded: LoadOptions | undefined;
   /**
    * A server sends nothing while it reads a prompt, and no other replica may be able to resume its completion. Heartbeats therefore give it
    * the watchdog's full timeout.
    */
-  const signs = new SignsOfLife(host, () => {
+  const signs = new Heartbeats(host, () => {
     const alive = (): void => tell({ type: 'alive' });
     if (backend.living === undefined) alive();
-    else backend.living(life.signal).then(alive, () => {});
+    else backend.living(lifetime.signal).then(alive, () => {});
   });
   const backend = makeBackend((reason, crashed) => {
     if (over) return;
     over = true;
     signs.rests();
-    life.abort();
+    lifetime.abort();
     for (const { cancel, credit } of generations.values()) {
       cancel.abort();
       credit.close();
@@ -84,7 +84,7 @@ export function serveEngine(
 
   async function load(options: LoadOptions): Promise<void> {
     try {
-      const { memoryBytes, contextSize } = await backend.open(options, life.signal);
+      const { memoryBytes, contextSize } = await backend.open(options, lifetime.signal);
       loaded = { ...options, contextSize: Math.min(options.contextSize, contextSize) };
       tell({ type: 'loaded', memoryBytes, contextSize: loaded.contextSize });
     } catch (error) {
@@ -119,7 +119,7 @@ export function serveEngine(
     let end: GenerationEnd;
     try {
       if (loaded === undefined) throw new ServedError('NOT_READY', 'the model is not loaded');
-      const result = await backend.complete({ request, tenant, options: loaded, batcher, take, heard, signal: cancel.signal });
+      const result = await backend.complete({ request, tenant, options: loaded, batcher, take, onProgress, signal: cancel.signal });
       batcher.flush();
       end = result;
     } catch (error) {
@@ -141,7 +141,7 @@ export function serveEngine(
     const end = await (
       loaded === undefined
         ? Promise.reject(new ServedError('NOT_READY', 'the model is not loaded'))
-        : backend.compute({ task, values, heard, signal })
+        : backend.compute({ task, values, onProgress, signal })
     ).then(
       (promptTokens): GenerationEnd => ({ outcome: 'stop', promptTokens, completionTokens: 0 }),
       (error: unknown) => endOf(error, signal),
@@ -151,7 +151,7 @@ export function serveEngine(
     tick();
   }
 
-  const heard = (): void => tick(true);
+  const onProgress = (): void => tick(true);
 
   function tick(computes = false): void {
     const evaluating = generations.size - waiting;

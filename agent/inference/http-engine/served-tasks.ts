@@ -23,7 +23,7 @@ export interface ServedTask {
   readonly task: ModelTask;
   readonly values: (values: TaskValues) => void;
   /** Call this on any activity of the server, to reset the watchdog. */
-  readonly heard: () => void;
+  readonly onProgress: () => void;
   readonly signal: AbortSignal;
 }
 
@@ -43,13 +43,13 @@ export interface TaskCall {
  * @returns the number of input tokens
  * @throws ServedError
  */
-export async function computeByHttp(http: HttpClient, call: TaskCall, { task, values, heard, signal }: ServedTask): Promise<number> {
+export async function computeByHttp(http: HttpClient, call: TaskCall, { task, values, onProgress, signal }: ServedTask): Promise<number> {
   const { model, prefix, scoreOf = (score) => score } = call;
   let promptTokens = 0;
   async function ask<T extends { usage?: z.infer<typeof Usage> }>(path: string, body: object, schema: z.ZodType<T>): Promise<T> {
     const answer = await http.post(`${prefix}${path}`, { model, ...body }, schema, signal).catch(unsupported);
     promptTokens += answer.usage?.prompt_tokens ?? answer.usage?.total_tokens ?? 0;
-    heard();
+    onProgress();
     return answer;
   }
   if (task.kind === 'embedding') {

@@ -4,8 +4,8 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 import { continuesText } from '../chat/model-chat.ts';
 import { OutputReader } from '../chat/output-reader.ts';
-import { plainText, type ShownText, thoughtfulText } from '../shown-text.ts';
-import type { Place } from '../thoughts.ts';
+import type { Place } from '../reasoning.ts';
+import { plainText, type ShownText, textWithReasoning } from '../shown-text.ts';
 import type { LoadedModel } from './loaded-model.ts';
 import { readOverlong } from './overlong.ts';
 import { nativeFor } from './prompt.ts';
@@ -47,7 +47,7 @@ export function createAnswerText({ loaded: { model, template, bytesOf }, request
   const thoughts = request.thinking === undefined ? null : template.thoughts;
   const marks = (native ?? thoughts)?.marks;
   const translator = native === null ? thoughts?.form.translate(place) : new OutputReader(native.chat.output(request, place).syntax, place);
-  const shown = native === null && request.thinking === undefined ? plainText(options) : thoughtfulText(options, translator, place);
+  const shown = native === null && request.thinking === undefined ? plainText(options) : textWithReasoning(options, translator, place);
   return {
     // A native grammar covers the reasoning too, so the sampler never leaves it.
     get thinking() {

@@ -127,10 +127,10 @@ interface Piece {
 }
 
 /** Splits the prompt's last piece and the completion into batches of similar length, because two rows take as long as ten. */
-function piecesOf(last: readonly Token[], answer: readonly number[], most: number): Piece[] {
+function piecesOf(last: readonly Token[], answer: readonly number[], max: number): Piece[] {
   const tokens = answer.map((token) => token as Token);
   const rows = last.length + tokens.length;
-  const atOnce = Math.ceil(rows / Math.ceil(rows / most));
+  const atOnce = Math.ceil(rows / Math.ceil(rows / max));
   const beside = Math.max(0, atOnce - last.length);
   const pieces: Piece[] = [{ tokens: [...last, ...tokens.slice(0, beside)], unread: last.length - 1, from: 0 }];
   for (let at = beside; at < tokens.length; at += atOnce) pieces.push({ tokens: tokens.slice(at, at + atOnce), unread: 0, from: at + 1 });

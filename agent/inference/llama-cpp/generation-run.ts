@@ -4,16 +4,16 @@ import type { GenerationRequest, TokenLogprob } from '#contract/inference/genera
 
 import type { Credit } from '../credit.ts';
 import { PenaltyHistory } from '../penalty-history.ts';
-import type { Place } from '../thoughts.ts';
+import type { Place } from '../reasoning.ts';
 import type { TokenBatcher } from '../token-batcher.ts';
 import { createAnswerText } from './answer-text.ts';
-import type { LoadedModel } from './loaded-model.ts';
-import type { GrammarState, Sequence } from './sequence.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import { likelihoodOf } from './likelihood.ts';
+import type { LoadedModel } from './loaded-model.ts';
 import { prefill } from './prefill.ts';
 import type { Turns } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';
+import type { GrammarState, Sequence } from './sequence.ts';
 import { createTokenSource, type TokenSource } from './token-source.ts';
 
 export interface RunOptions {
@@ -42,7 +42,7 @@ export interface RunResult {
 }
 
 /** The result of sampling, with the last token. */
-interface Said extends Pick<RunResult, 'outcome' | 'completionTokens'> {
+interface RunOutput extends Pick<RunResult, 'outcome' | 'completionTokens'> {
   readonly last: Token | undefined;
 }
 
@@ -82,7 +82,7 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
 }
 
 /** The token after which the likelihoods are computed. Undefined if none are requested, or the context is full. */
-function lastOf({ outcome, completionTokens, last }: Said, { likelihoods, prompt, loaded }: RunOptions): LastToken | undefined {
+function lastOf({ outcome, completionTokens, last }: RunOutput, { likelihoods, prompt, loaded }: RunOptions): LastToken | undefined {
   const at = prompt.length + completionTokens - 1;
   return likelihoods && outcome !== 'cancelled' && last !== undefined && at + 1 < loaded.options.contextSize
     ? { token: last, at }
@@ -97,7 +97,7 @@ interface Beginning {
   readonly before: readonly Token[];
 }
 
-async function generate(sequence: Sequence, beginning: Beginning, options: RunOptions): Promise<Said> {
+async function generate(sequence: Sequence, beginning: Beginning, options: RunOptions): Promise<RunOutput> {
   const { sampling } = options.request;
   const history = new PenaltyHistory(sampling, options.prompt, beginning.before);
   const { grammar } = options;
@@ -118,20 +118,20 @@ interface Sources {
   readonly free: TokenSource;
 }
 
-async function sample(sources: Sources, history: PenaltyHistory, { last, before }: Beginning, options: RunOptions): Promise<Said> {
+async function sample(sources: Sources, history: PenaltyHistory, { last, before }: Beginning, options: RunOptions): Promise<RunOutput> {
   const { loaded, request, prompt, grammar, credit, batcher, cancelled, rounds } = options;
   const { sampling } = request;
   const text = createText(options);
-  const most = Math.min(sampling.maxTokens, loaded.options.contextSize - prompt.length);
+  const max = Math.min(sampling.maxTokens, loaded.options.contextSize - prompt.length);
   let completionTokens = before.length;
   let unread = last;
-  let said = before.at(-1);
+  let lastToken = before.at(-1);
 
   /** @param rest also send the held-back text. A cancelled generation keeps it, because another device may complete the character. */
-  const settle = (outcome: RunResult['outcome'], rest: boolean): Said => {
+  const settle = (outcome: RunResult['outcome'], rest: boolean): RunOutput => {
     if (rest) batcher.addText(text.end());
     batcher.flush();
-    return { outcome, completionTokens, last: said };
+    return { outcome, completionTokens, last: lastToken };
   };
 
   for (const token of before) {
@@ -141,7 +141,7 @@ async function sample(sources: Sources, history: PenaltyHistory, { last, before 
     // The previous device had reached a stop string, but its report of the end was lost.
     if (shown.stopped) return settle('stop', false);
   }
-  while (completionTokens < most) {
+  while (completionTokens < max) {
     if (credit.exhausted) batcher.flush(); // the consumer may be waiting for them before it grants more
     await credit.take();
     if (cancelled.aborted) return settle('cancelled', false);
@@ -159,7 +159,7 @@ async function sample(sources: Sources, history: PenaltyHistory, { last, before 
     completionTokens += 1;
     history.push(token);
     unread = [token];
-    said = token;
+    lastToken = token;
     const shown = text.push(token);
     if (thinking !== text.thinking && sources.free !== sources.held) await source.end();
     batcher.add(token, shown.text, raw === undefined ? undefined : likelihood(token, raw, options));

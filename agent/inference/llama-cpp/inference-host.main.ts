@@ -9,9 +9,9 @@ import { watchMemory } from '#runtime/os/memory-watch.ts';
 import { lowerPriority } from '#runtime/os/priority.ts';
 import { preferForOomKill, ownBytes } from '#runtime/os/process-memory.ts';
 
+import { Heartbeats } from '../heartbeats.ts';
 import { type FromHost, type LoadOptions, shortReason, type ToHost } from '../host-protocol.ts';
-import { mostBytes } from '../model-process.ts';
-import { SignsOfLife } from '../signs-of-life.ts';
+import { maxBytes } from '../model-process.ts';
 import type { WorkerControl, WorkerPorts } from './inference-worker.main.ts';
 import { engineFlags } from './installed-engine.ts';
 
@@ -61,7 +61,7 @@ const stream = streamChannel.port1;
 const control: Remote<WorkerControl> = wrap<WorkerControl>(controlChannel.port1);
 
 // Heartbeats come from this thread, which stops only if the whole process is frozen.
-const signs = new SignsOfLife(realHost(), () => tellAgent({ type: 'alive' }));
+const signs = new Heartbeats(realHost(), () => tellAgent({ type: 'alive' }));
 
 stream.on('message', (message: FromHost) => {
   if (message.type === 'tick' && message.evaluating > 0) signs.computes();
@@ -75,7 +75,7 @@ let allowedBytes = Number.POSITIVE_INFINITY;
 
 /** Sets the memory limit from the model's latest known size. */
 function expect(memoryBytes: number): void {
-  allowedBytes = mostBytes(memoryBytes, overheadBytes);
+  allowedBytes = maxBytes(memoryBytes, overheadBytes);
 }
 
 watchMemory({

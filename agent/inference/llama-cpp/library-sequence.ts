@@ -37,7 +37,7 @@ export function librarySequence(sequence: LlamaContextSequence): Sequence {
       return isRecurrent || isHybrid;
     },
     truncate,
-    keepAtMost: truncate,
+    truncateTo: truncate,
     append: (tokens) => sequence.evaluateWithoutGeneratingNewTokens([...tokens]),
     async predict(rows) {
       const results = await sequence.controlledEvaluate(rows.map(itemOf));

@@ -15,8 +15,8 @@ const UNFINISHED = /(?:\xe0[\x82-\x9f]|\xf0[\x80-\x8f][\x80-\xbf]?)$/;
  */
 export function readOverlong(bytes: Buffer): string | null {
   const given = bytes.toString('latin1');
-  const mended = given.replace(WHOLE, shortestForm).replace(UNFINISHED, (form) => form.charAt(0));
-  return mended === given ? null : Buffer.from(mended, 'latin1').toString('utf8');
+  const corrected = given.replace(WHOLE, shortestForm).replace(UNFINISHED, (form) => form.charAt(0));
+  return corrected === given ? null : Buffer.from(corrected, 'latin1').toString('utf8');
 }
 
 function shortestForm(form: string): string {

@@ -16,9 +16,9 @@ import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts'
 
 import { controlNamesOf } from '../chat/control-names.ts';
 import { ModelChat } from '../chat/model-chat.ts';
-import { type Place, type ThoughtForm, thoughtFormOf } from '../thoughts.ts';
+import { type Place, type ReasoningForm, reasoningFormOf } from '../reasoning.ts';
 import { Failure } from './failure.ts';
-import { type PromptPiece, type TemplateWish, templateText } from './template-text.ts';
+import { type PromptPiece, type TemplateOptions, templateText } from './template-text.ts';
 import type { PromptPart } from './tokenizer.ts';
 
 /** A model's chat template. */
@@ -56,11 +56,11 @@ interface GenericTemplate {
 
 /** Renders a reasoning model's template as the model was trained on it, for requests that want the reasoning separated. */
 export interface ThinkingTemplate {
-  readonly form: ThoughtForm;
+  readonly form: ReasoningForm;
   /** The reasoning marks that are single tokens, which the engine would omit from the text. */
   readonly marks: ReadonlyMap<number, string>;
   /** @throws whatever the template raises about the messages */
-  prompt(messages: readonly ChatMessage[], toolUse: ToolUse | undefined, wish: TemplateWish): WrittenPrompt;
+  prompt(messages: readonly ChatMessage[], toolUse: ToolUse | undefined, options: TemplateOptions): WrittenPrompt;
 }
 
 export interface WrittenPrompt {
@@ -173,7 +173,7 @@ function partsOf(model: LlamaModel, text: LlamaText): PromptPart[] {
 }
 
 /** Null if only the engine's own renderer can handle the template. Prompts are then written as for requests without `thinking`. */
-function readTemplate(source: string, form: ThoughtForm): Template | null {
+function readTemplate(source: string, form: ReasoningForm): Template | null {
   try {
     const template = new Template(source);
     templateText(template, form, [{ role: 'user', content: 'a' }], { thinking: 'auto', held: false });
@@ -184,17 +184,17 @@ function readTemplate(source: string, form: ThoughtForm): Template | null {
 }
 
 function thinkingTemplate(model: LlamaModel, source: string): ThinkingTemplate | null {
-  const form = thoughtFormOf(source);
+  const form = reasoningFormOf(source);
   const template = form && readTemplate(source, form);
   if (form === null || template === null) return null;
   return {
     form,
     marks: tokensOf(model, form.marks),
-    prompt(messages, toolUse, wish) {
-      const said = withTools(messages, toolUse).map((message) =>
+    prompt(messages, toolUse, options) {
+      const turns = withTools(messages, toolUse).map((message) =>
         message.role === 'assistant' ? { ...message, content: assistantText(message) } : message,
       );
-      const { pieces, place } = templateText(template, form, said, wish);
+      const { pieces, place } = templateText(template, form, turns, options);
       return { parts: partsOf(model, LlamaText(pieces.map(llamaPiece))), place };
     },
   };
@@ -236,8 +236,8 @@ function nativeTemplateOf(model: LlamaModel, source: string): NativeTemplate | n
     prompt(request) {
       const { texts, place } = chat.prompt(request);
       const parts = texts.map((text): PromptPart => ({ ...text, option: undefined }));
-      const isBegun = texts[0]?.special === true && texts[0].text.startsWith(pieces[bos ?? -1] ?? '');
-      return { parts: shouldPrependBosToken && bos !== null && !isBegun ? [{ token: bos }, ...parts] : parts, place };
+      const hasBos = texts[0]?.special === true && texts[0].text.startsWith(pieces[bos ?? -1] ?? '');
+      return { parts: shouldPrependBosToken && bos !== null && !hasBos ? [{ token: bos }, ...parts] : parts, place };
     },
   };
 }

@@ -18,7 +18,7 @@ const SHARE = 16;
 /** The factor by which a round may be slowed for the benefit of some of its participants. */
 const BARELY = 1.25;
 /** Rows count as expensive if a round of several streams takes this many times as long as a round of one. */
-const DEAR = 2;
+const EXPENSIVE_RATIO = 2;
 /** A shorter piece delays the streams less if it shares their round than if it gets its own. */
 const WORTH_A_ROUND = 32;
 
@@ -43,8 +43,8 @@ interface Turn {
 
 /** Splits a prompt into pieces that fit into a batch beside all streams. Rounding depends on them, so all engines use the same. */
 export function promptPieces<T>(tokens: readonly T[], { size, sequences }: Pick<RoundsOptions, 'size' | 'sequences'>): (readonly T[])[] {
-  const most = Math.max(1, Math.min(LONGEST_PIECE, size - sequences));
-  return Array.from({ length: Math.ceil(tokens.length / most) }, (_, n) => tokens.slice(n * most, (n + 1) * most));
+  const max = Math.max(1, Math.min(LONGEST_PIECE, size - sequences));
+  return Array.from({ length: Math.ceil(tokens.length / max) }, (_, n) => tokens.slice(n * max, (n + 1) * max));
 }
 
 /** The part of `Rounds` that one generation uses. */
@@ -96,9 +96,9 @@ export class Rounds {
     const pieces = this.piecesOf(tokens);
     const last = pieces.at(-1) ?? [];
     const isIdle = !this.#running && this.#waiting.length === 0;
-    const rowsAreDear = this.#costs.dearest > DEAR * this.#costs.of(1) && this.#costs.of(1) > 0;
+    const rowsAreExpensive = this.#costs.maxCost > EXPENSIVE_RATIO * this.#costs.of(1) && this.#costs.of(1) > 0;
     const isOnlyPrompt = this.#waiting.every(({ rows, canWait }) => rows === 1 || canWait);
-    if (isIdle || (rowsAreDear && isOnlyPrompt) || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
+    if (isIdle || (rowsAreExpensive && isOnlyPrompt) || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
     return [...pieces.slice(0, -1), last.slice(0, -1), last.slice(-1)];
   }
 

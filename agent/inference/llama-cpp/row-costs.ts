@@ -40,7 +40,7 @@ export class RowCosts {
   }
 
   /** The duration in milliseconds of the slowest round size that was measured more than once, or 0 if there is none. */
-  get dearest(): number {
+  get maxCost(): number {
     return Math.max(0, ...[...this.#together, ...this.#apart].map(([rows, times]) => (times.length > 1 ? this.of(rows) : 0)));
   }
 

@@ -57,7 +57,7 @@ export class SequencePool {
     const isForeign = sequence.length > 0 && this.#tenants.get(sequence) !== tenant;
     this.#tenants.set(sequence, tenant);
     try {
-      await sequence.keepAtMost(fresh || isForeign ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1));
+      await sequence.truncateTo(fresh || isForeign ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1));
     } catch (error) {
       await this.discard(sequence);
       throw error;
@@ -118,7 +118,7 @@ export class SequencePool {
 }
 
 export function commonLength(a: readonly number[], b: readonly number[]): number {
-  const most = Math.min(a.length, b.length);
-  for (let i = 0; i < most; i++) if (a[i] !== b[i]) return i;
-  return most;
+  const max = Math.min(a.length, b.length);
+  for (let i = 0; i < max; i++) if (a[i] !== b[i]) return i;
+  return max;
 }

@@ -70,7 +70,7 @@ export interface Sequence {
   /** Keeps exactly the first `length` tokens, and reads them again if the cache cannot return to there. */
   truncate(length: number): Promise<void>;
   /** Keeps at most the first `length` tokens. */
-  keepAtMost(length: number): Promise<void>;
+  truncateTo(length: number): Promise<void>;
   /** Appends tokens whose logits are not needed. It may resolve before they are computed. */
   append(tokens: readonly Token[]): Promise<void>;
   /** Appends the rows' tokens in one batch. The result has an entry at the index of each row with `read`. */

@@ -118,10 +118,10 @@ async function score(task: ScoreTask, options: TaskOptions): Promise<void> {
         const token = tokens[from + i];
         if (raw === undefined || token === undefined) throw new Error('the engine left a token out');
         const logprob = logprobOf(raw, token);
-        let most = 0;
-        for (const probability of raw.values()) if (probability > most) most = probability;
+        let max = 0;
+        for (const probability of raw.values()) if (probability > max) max = probability;
         logprobs.push(logprob);
-        gaps.push(Math.max(0, Math.min(0, Math.log(most)) - logprob));
+        gaps.push(Math.max(0, Math.min(0, Math.log(max)) - logprob));
       }
       values({ from, logprobs, gaps });
     }

@@ -2,7 +2,7 @@ import { Template } from '@huggingface/jinja';
 
 import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
 
-import { leadIn, type Place, thinkingParameters, type ThoughtForm } from '../thoughts.ts';
+import { leadIn, type Place, thinkingParameters, type ReasoningForm } from '../reasoning.ts';
 
 /**
  * Renders a chat template as its model was trained on it, reasoning included. The template is rendered with placeholders, which are
@@ -10,7 +10,7 @@ import { leadIn, type Place, thinkingParameters, type ThoughtForm } from '../tho
  */
 
 export interface PromptPiece {
-  /** `template`: may contain control tokens. `said`: plain message text. `begin`, `end`: the model's BOS and EOS tokens. */
+  /** `template`: may contain control tokens. `turnPieces`: plain message text. `begin`, `end`: the model's BOS and EOS tokens. */
   readonly type: 'template' | 'said' | 'begin' | 'end';
   readonly text: string;
 }
@@ -32,7 +32,7 @@ const MARK = /cgx(\d+)xz/;
 const markOf = (index: number): string => `cgx${index}xz`;
 const MARK_END = 'xz';
 
-export interface TemplateWish {
+export interface TemplateOptions {
   readonly thinking: Thinking;
   /** The completion is constrained by a grammar. */
   readonly held: boolean;
@@ -43,28 +43,33 @@ export interface TemplateWish {
  *
  * @throws whatever the template raises about the messages
  */
-export function templateText(template: Template, form: ThoughtForm, messages: readonly ChatMessage[], wish: TemplateWish): TemplateText {
+export function templateText(
+  template: Template,
+  form: ReasoningForm,
+  messages: readonly ChatMessage[],
+  options: TemplateOptions,
+): TemplateText {
   try {
-    return textAsGiven(template, form, messages, wish);
+    return textAsGiven(template, form, messages, options);
   } catch (error) {
     const isLate = ({ role }: ChatMessage, index: number): boolean => role === 'system' && index > 0;
     if (!messages.some(isLate)) throw error;
-    const told = messages.map((message, index) => (isLate(message, index) ? { ...message, role: 'user' as const } : message));
-    return textAsGiven(template, form, told, wish);
+    const adjusted = messages.map((message, index) => (isLate(message, index) ? { ...message, role: 'user' as const } : message));
+    return textAsGiven(template, form, adjusted, options);
   }
 }
 
 function textAsGiven(
   template: Template,
-  form: ThoughtForm,
+  form: ReasoningForm,
   messages: readonly ChatMessage[],
-  { thinking, held }: TemplateWish,
+  { thinking, held }: TemplateOptions,
 ): TemplateText {
-  const said: PromptPiece[] = [
+  const turnPieces: PromptPiece[] = [
     { type: 'begin', text: '' },
     { type: 'end', text: '' },
   ];
-  const mark = (text: string): string => markOf(said.push({ type: 'said', text }) - 1);
+  const mark = (text: string): string => markOf(turnPieces.push({ type: 'said', text }) - 1);
   const turns = turnsOf(messages, mark);
   const continues = messages.at(-1)?.role === 'assistant';
   const write = (wanted: Thinking): string =>
@@ -80,11 +85,11 @@ function textAsGiven(
   if (continues) {
     const last = turns.at(-1)?.content ?? '';
     const end = text.lastIndexOf(last) + last.length;
-    return { pieces: piecesOf(text.slice(0, end), said), place: 'closed' };
+    return { pieces: piecesOf(text.slice(0, end), turnPieces), place: 'closed' };
   }
   const endOf = (whole: string): string => whole.slice(whole.lastIndexOf(MARK_END) + MARK_END.length);
-  const { more, place } = leadIn(form, { end: endOf(text), thinking, held, withoutThoughts: () => endOf(write('none')) });
-  return { pieces: piecesOf(text + more, said), place };
+  const { more, place } = leadIn(form, { end: endOf(text), thinking, held, withoutReasoning: () => endOf(write('none')) });
+  return { pieces: piecesOf(text + more, turnPieces), place };
 }
 
 /** Tool results become user messages, as models that use the call format of tool-text.ts were trained on. */
@@ -103,12 +108,12 @@ function turnsOf(messages: readonly ChatMessage[], mark: (text: string) => strin
   return turns;
 }
 
-function piecesOf(text: string, said: readonly PromptPiece[]): PromptPiece[] {
+function piecesOf(text: string, turnPieces: readonly PromptPiece[]): PromptPiece[] {
   const pieces: PromptPiece[] = [];
   let rest = text;
   for (let found = MARK.exec(rest); found !== null; found = MARK.exec(rest)) {
     pieces.push({ type: 'template', text: rest.slice(0, found.index) });
-    const piece = said[Number(found[1])];
+    const piece = turnPieces[Number(found[1])];
     if (piece !== undefined) pieces.push(piece);
     rest = rest.slice(found.index + found[0].length);
   }

@@ -56,22 +56,22 @@ export function deviationOf(sorted: readonly Candidate[], token: number, filters
 
 /** The possible cutoffs of top-k, top-p and min-p, each with the change of logits that it would need. */
 function endsOf(sorted: readonly Candidate[], { topK = 0, topP, minP = 0 }: Filters): { end: number; cost: number }[] {
-  const most = topK > 0 ? Math.min(topK, sorted.length) : sorted.length;
+  const max = topK > 0 ? Math.min(topK, sorted.length) : sorted.length;
   const top = sorted[0]?.logit ?? 0;
   const masses: number[] = [];
   let sum = 0;
-  for (let i = 0; i < most; i++) masses.push((sum += Math.exp((sorted[i]?.logit ?? 0) - top)));
+  for (let i = 0; i < max; i++) masses.push((sum += Math.exp((sorted[i]?.logit ?? 0) - top)));
   const crossing = topP < 1 ? masses.findIndex((mass) => mass / sum >= topP) : -1;
-  const byMass = crossing < 0 ? most : crossing + 1;
+  const byMass = crossing < 0 ? max : crossing + 1;
   const floor = minP > 0 ? top + Math.log(minP) : Number.NEGATIVE_INFINITY;
-  let byFloor = most;
+  let byFloor = max;
   while (byFloor > 1 && (sorted[byFloor - 1]?.logit ?? 0) < floor) byFloor -= 1;
 
   const usual = Math.min(byMass, byFloor);
   const ends = [{ end: usual, cost: 0 }];
   const massCost = (kept: number): number => Math.abs(logOdds((masses[kept - 1] ?? sum) / sum) - logOdds(topP)) / 2;
   const floorCost = (index: number): number => Math.abs((sorted[index]?.logit ?? 0) - floor) / 2;
-  for (let end = Math.max(1, usual - EDGE); end <= Math.min(most, usual + EDGE); end++) {
+  for (let end = Math.max(1, usual - EDGE); end <= Math.min(max, usual + EDGE); end++) {
     if (end < usual) ends.push({ end, cost: Math.min(topP < 1 ? massCost(end) : FAR, minP > 0 ? floorCost(end) : FAR) });
     if (end > usual) ends.push({ end, cost: Math.max(byMass < end ? massCost(end - 1) : 0, byFloor < end ? floorCost(end - 1) : 0) });
   }

@@ -11,8 +11,8 @@ export async function warmUp(model: LlamaModel, context: LlamaContext): Promise<
   const { bos, eos } = model.tokens;
   const prompt = Array.from({ length: PROMPT_TOKENS }, (): Token => bos ?? eos ?? (0 as Token));
   const sequence = context.getSequence();
-  let said = 0;
+  let generated = 0;
   // The second token is the first that is computed in a batch of one row.
-  for await (const _token of sequence.evaluate(prompt, { temperature: 0, yieldEogToken: true })) if (++said === 2) break;
+  for await (const _token of sequence.evaluate(prompt, { temperature: 0, yieldEogToken: true })) if (++generated === 2) break;
   await sequence.dispose();
 }

@@ -2,16 +2,16 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 import { continuesText, type ModelChat } from '../chat/model-chat.ts';
 import { OutputReader } from '../chat/output-reader.ts';
-import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { shortReason } from '../host-protocol.ts';
-import { plainText, type ShownText, thoughtfulText } from '../shown-text.ts';
-import type { ThoughtForm } from '../thoughts.ts';
+import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import type { ReasoningForm } from '../reasoning.ts';
+import { plainText, type ShownText, textWithReasoning } from '../shown-text.ts';
 import { llamaPrompt } from './llama-prompt.ts';
 import { tokenize } from './llama-tokens.ts';
 
 /** The output conventions of a llama-server's model. */
-export interface LlamaManner {
-  readonly thoughts: ThoughtForm | null;
+export interface LlamaTraits {
+  readonly thoughts: ReasoningForm | null;
   /** The tokenizer prepends a space to each text, and the server leaves that space in the model's output. */
   readonly isSpaced: boolean;
   /** Undefined if the model has no template, or only the server can render it. */
@@ -33,7 +33,7 @@ export interface PreparedCompletion {
 export async function prepareCompletion(
   http: HttpClient,
   request: GenerationRequest,
-  { thoughts, native }: LlamaManner,
+  { thoughts, native }: LlamaTraits,
   signal: AbortSignal,
 ): Promise<PreparedCompletion> {
   const { stop, includeStop } = request.sampling;
@@ -41,7 +41,7 @@ export async function prepareCompletion(
     const form = request.thinking === undefined ? null : thoughts;
     const { tokens, place } = await llamaPrompt(http, request, signal, form);
     const stops = { stop, includeStop, turnEnds: [] };
-    const shownText = request.thinking === undefined ? plainText(stops) : thoughtfulText(stops, form?.translate(place), place);
+    const shownText = request.thinking === undefined ? plainText(stops) : textWithReasoning(stops, form?.translate(place), place);
     return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText, keepsSpace: false };
   }
   const { chat, bos } = native;
@@ -58,7 +58,7 @@ export async function prepareCompletion(
     grammar,
     marks: chat.marks,
     keepsSpace: continuesText(request),
-    shownText: thoughtfulText({ stop, includeStop, turnEnds }, new OutputReader(syntax, place), place),
+    shownText: textWithReasoning({ stop, includeStop, turnEnds }, new OutputReader(syntax, place), place),
   };
 }
 

@@ -2,12 +2,12 @@ import { z } from 'zod';
 
 import type { Vocabulary } from '#agent/inference/chat/control-names.ts';
 import { ModelChat } from '#agent/inference/chat/model-chat.ts';
-import { thoughtFormOf } from '#agent/inference/thoughts.ts';
+import { reasoningFormOf } from '#agent/inference/reasoning.ts';
 import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contract/inference/generation.ts';
 
 import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
-import { type LlamaManner, prepareCompletion } from './llama-chat.ts';
+import { type LlamaTraits, prepareCompletion } from './llama-chat.ts';
 import { detokenize, tokenize } from './llama-tokens.ts';
 import { ServerSlots } from './server-slots.ts';
 
@@ -75,35 +75,35 @@ function isWhole(text: string): boolean {
 
 type ServedTemplate = Omit<Vocabulary, 'isSpaced'> & { readonly template: string };
 
-export async function mannerOf(http: HttpClient, { template, ...vocabulary }: ServedTemplate, signal: AbortSignal): Promise<LlamaManner> {
+export async function traitsOf(http: HttpClient, { template, ...vocabulary }: ServedTemplate, signal: AbortSignal): Promise<LlamaTraits> {
   const tokens = await tokenize(http, 'a', { special: false, begin: false }, signal);
   const content = await detokenize(http, tokens, signal);
   const isSpaced = content.startsWith(' ');
   const chat = ModelChat.of(template, { ...vocabulary, isSpaced });
-  return { thoughts: thoughtFormOf(template), isSpaced, native: chat === null ? undefined : { chat, bos: vocabulary.bos } };
+  return { thoughts: reasoningFormOf(template), isSpaced, native: chat === null ? undefined : { chat, bos: vocabulary.bos } };
 }
 
 /** Runs one completion. Stop strings are matched here and not by the server, because one may have begun on the previous device. */
 export async function completeByLlama(
   http: HttpClient,
   completion: Completion,
-  manner: LlamaManner = { thoughts: null, isSpaced: false },
+  traits: LlamaTraits = { thoughts: null, isSpaced: false },
   slots = new ServerSlots(1),
 ): Promise<CompletionEnd> {
   const { request, options, batcher, take, signal } = completion;
   refuseUnsupported(request);
-  const { prompt, grammar, marks, shownText, keepsSpace } = await prepareCompletion(http, request, manner, signal);
+  const { prompt, grammar, marks, shownText, keepsSpace } = await prepareCompletion(http, request, traits, signal);
   const before = request.resume?.tokens ?? [];
   let completionTokens = before.length;
   if (prompt.length + before.length >= options.contextSize) {
     const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, the answer included.`;
     throw new ServedError('CONTEXT_LENGTH', reason);
   }
-  let isBegun = keepsSpace;
+  let hasStarted = keepsSpace;
   const show = (text: string): ReturnType<typeof shownText.push> => {
     // The built-in engine drops this space, and a completion that moves between devices must have the same text on both.
-    const written = manner.isSpaced && !isBegun && text.startsWith(' ') ? text.slice(1) : text;
-    isBegun ||= text !== '';
+    const written = traits.isSpaced && !hasStarted && text.startsWith(' ') ? text.slice(1) : text;
+    hasStarted ||= text !== '';
     return shownText.push(written);
   };
   const ended = (outcome: CompletionEnd['outcome'], cachedTokens = 0): CompletionEnd => {
@@ -151,13 +151,13 @@ export async function completeByLlama(
 async function* answerEvents(
   http: HttpClient,
   body: Body,
-  { tenant, heard, signal }: Completion,
+  { tenant, onProgress, signal }: Completion,
   slots: ServerSlots,
 ): AsyncGenerator<z.infer<typeof Event>> {
   const slot = await slots.take(body.prompt, tenant);
   try {
     for await (const data of http.events('/completion', { ...body, id_slot: slot.id, cache_prompt: slot.isOwn }, signal)) {
-      heard();
+      onProgress();
       const event = parse(Event, data);
       if (event.error !== undefined) throw new ServedError('ENGINE', event.error.message);
       if (event.prompt_progress !== undefined) continue;

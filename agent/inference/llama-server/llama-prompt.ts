@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 
 import { z } from 'zod';
 
-import { leadIn, type Place, thinkingParameters, type ThoughtForm } from '#agent/inference/thoughts.ts';
+import { leadIn, type Place, thinkingParameters, type ReasoningForm } from '#agent/inference/reasoning.ts';
 import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
 import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
@@ -31,13 +31,13 @@ function turnsOf(messages: readonly ChatMessage[], toolUse: ToolUse | undefined)
   const turns: Turn[] = [];
   for (const { role, content, toolCalls = [], thoughts } of messages) {
     const before = turns.at(-1);
-    const said = role === 'tool' ? `<tool_response>\n${content}\n</tool_response>` : content;
+    const turnText = role === 'tool' ? `<tool_response>\n${content}\n</tool_response>` : content;
     const calls = callsAsText(toolCalls);
     // Many templates require user and assistant turns to alternate.
     if (before?.role === 'user' && (role === 'user' || role === 'tool'))
-      turns[turns.length - 1] = { role: 'user', content: `${before.content}\n${role === 'user' ? '\n' : ''}${said}` };
-    else if (role === 'tool') turns.push({ role: 'user', content: said });
-    else turns.push({ role, content: said === '' || calls === '' ? said + calls : `${said}\n${calls}`, thoughts });
+      turns[turns.length - 1] = { role: 'user', content: `${before.content}\n${role === 'user' ? '\n' : ''}${turnText}` };
+    else if (role === 'tool') turns.push({ role: 'user', content: turnText });
+    else turns.push({ role, content: turnText === '' || calls === '' ? turnText + calls : `${turnText}\n${calls}`, thoughts });
   }
   if (toolUse === undefined || toolUse.choice === 'none') return turns;
   const instructions = toolInstructions(toolUse.tools);
@@ -57,7 +57,7 @@ export async function llamaPrompt(
   http: HttpClient,
   request: GenerationRequest,
   signal: AbortSignal,
-  form: ThoughtForm | null = null,
+  form: ReasoningForm | null = null,
 ): Promise<LlamaPrompt> {
   const { messages, prompt, controlTokens: special = false, toolUse, grammar } = request;
   if (typeof prompt === 'string' && request.suffix !== undefined)
@@ -70,28 +70,28 @@ export async function llamaPrompt(
   const thinking = grammar === undefined ? (request.thinking ?? 'auto') : 'none';
   const turns = turnsOf(messages ?? [], toolUse);
   const marks = new Map<string, string>();
-  const mark = (said: string): string => {
+  const mark = (turnText: string): string => {
     const name = `cgx${randomBytes(16).toString('hex')}x`;
-    marks.set(name, said);
+    marks.set(name, turnText);
     return name;
   };
   const marked = turns.map(({ role, content, thoughts }) => {
     return { role, content: mark(content), ...(thoughts === undefined ? {} : { reasoning_content: mark(thoughts) }) };
   });
-  const wish = form === null ? {} : { chat_template_kwargs: thinkingParameters(thinking) };
+  const parameters = form === null ? {} : { chat_template_kwargs: thinkingParameters(thinking) };
   const written = (given: typeof marked): Promise<z.infer<typeof Templated>> =>
-    http.post('/apply-template', { messages: given, ...wish }, Templated, signal);
+    http.post('/apply-template', { messages: given, ...parameters }, Templated, signal);
   const { prompt: text } = await written(marked).catch((error: unknown) => {
     // Some templates accept a system message only at the start. For them, later ones become user messages.
-    const told = marked.map((turn, index) => (turn.role === 'system' && index > 0 ? { ...turn, role: 'user' as const } : turn));
-    if (told.every(({ role }, index) => role === marked[index]?.role)) throw error;
-    return written(told);
+    const adjusted = marked.map((turn, index) => (turn.role === 'system' && index > 0 ? { ...turn, role: 'user' as const } : turn));
+    if (adjusted.every(({ role }, index) => role === marked[index]?.role)) throw error;
+    return written(adjusted);
   });
   const continues = turns.at(-1)?.role === 'assistant';
   const lead: { more: string; place: Place } =
     form === null || continues
       ? { more: '', place: continues ? 'closed' : 'free' }
-      : leadIn(form, { end: text.split(MARK).at(-1) ?? '', thinking, held: false, withoutThoughts: () => '' });
+      : leadIn(form, { end: text.split(MARK).at(-1) ?? '', thinking, held: false, withoutReasoning: () => '' });
   const tokens: number[] = [];
   for (const { piece, special } of piecesOf(text + lead.more, marks))
     tokens.push(...(await tokenize(http, piece, { special, begin: special && tokens.length === 0 }, signal)));

@@ -13,7 +13,7 @@ import { hostEnvironment } from '#agent/inference/host-environment.ts';
 import type { LoadOptions } from '#agent/inference/host-protocol.ts';
 import { readLines } from '#agent/inference/llama-cpp/forked-host.ts';
 import type { ModelFile } from '#agent/inference/model-file.ts';
-import { mostBytes } from '#agent/inference/model-process.ts';
+import { maxBytes } from '#agent/inference/model-process.ts';
 import { biasProblem } from '#agent/inference/token-sampler.ts';
 import { threadShare } from '#agent/models/thread-share.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
@@ -29,8 +29,8 @@ import { createHttpClient, type HttpClient, ServedError } from '../http-engine/h
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
 import { computeByHttp } from '../http-engine/served-tasks.ts';
 import { freePort } from './free-port.ts';
-import { type LlamaManner, prepareCompletion } from './llama-chat.ts';
-import { completeByLlama, mannerOf } from './llama-completion.ts';
+import { type LlamaTraits, prepareCompletion } from './llama-chat.ts';
+import { completeByLlama, traitsOf } from './llama-completion.ts';
 import { completeWithImages, type ImageServer } from './llama-images.ts';
 import { checkedValues, runTokenizerTask } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
@@ -78,7 +78,7 @@ function createBackend(
   let http: HttpClient | undefined;
   let closed = false;
   let lastLine = '';
-  let manner: LlamaManner | undefined;
+  let traits: LlamaTraits | undefined;
   let slots: ServerSlots | undefined;
   /** Undefined without a projector. */
   let imageServer: ImageServer | undefined;
@@ -118,7 +118,7 @@ function createBackend(
     // A separate process group, so that Ctrl-C reaches only the agent, which lets running completions finish.
     const started = spawn(program, args, { env, stdio: ['ignore', 'pipe', 'pipe'], detached: process.platform !== 'win32' });
     child = started;
-    const allowedBytes = mostBytes(memoryOf(load) + (offload?.cpuBytes ?? 0), load.overheadBytes);
+    const allowedBytes = maxBytes(memoryOf(load) + (offload?.cpuBytes ?? 0), load.overheadBytes);
     if (!isDedicated) lowerPriority(started.pid);
     guardServer(started, allowedBytes, (usedBytes) => events.onMessage({ type: 'outgrown', usedBytes, allowedBytes }));
     const exit = (how: string, crashed = false): void =>
@@ -175,7 +175,7 @@ function createBackend(
       await ready(http, signal);
       const props = await http.get('/props', Props, signal);
       const controlNames = controlNamesOf(readModelTokens(load.modelPath));
-      manner = await mannerOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
+      traits = await traitsOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
       const proof = { engine: `llama-server ${props.build_info}`.slice(0, 200), template: textDigestOf(props.chat_template, sha256) };
       imageServer = load.projector && { host, http, slots, ping: living, controlNames, proof };
       return {
@@ -189,17 +189,17 @@ function createBackend(
       const problem = biasProblem(completion.request.sampling, file.header.vocabularySize);
       if (problem !== null) throw new ServedError('PROMPT', problem);
       if (imageServer !== undefined && hasImages(completion.request)) return completeWithImages(imageServer, completion);
-      return completeByLlama(http, completion, manner, slots);
+      return completeByLlama(http, completion, traits, slots);
     },
     living,
     async compute(task) {
       if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
       if (task.task.kind === 'tokenize' || task.task.kind === 'detokenize') {
-        await runTokenizerTask(http, task.task, { size: file.header.vocabularySize, isSpaced: manner?.isSpaced ?? false }, task);
+        await runTokenizerTask(http, task.task, { size: file.header.vocabularySize, isSpaced: traits?.isSpaced ?? false }, task);
         return 0;
       }
       if (task.task.kind === 'tokenize-prompt') {
-        const { prompt } = await prepareCompletion(http, task.task.request, manner ?? { thoughts: null, isSpaced: false }, task.signal);
+        const { prompt } = await prepareCompletion(http, task.task.request, traits ?? { thoughts: null, isSpaced: false }, task.signal);
         task.values(checkedValues({ tokens: [...prompt] }));
         return 0;
       }

@@ -3,7 +3,7 @@ import { preferForOomKill, ownBytes } from '#runtime/os/process-memory.ts';
 
 /** The guard process that `guardServer` starts. Its arguments are the server's process id and its memory limit in bytes. */
 
-const [server = 0, mostBytes = 0] = process.argv.slice(2).map(Number);
+const [server = 0, maxBytes = 0] = process.argv.slice(2).map(Number);
 
 // The agent is gone.
 process.on('disconnect', () => {
@@ -16,5 +16,5 @@ process.on('disconnect', () => {
 });
 preferForOomKill(server);
 if (process.platform === 'linux') {
-  watchMemory({ limit: () => mostBytes, used: () => ownBytes(server), exceeded: (usedBytes) => process.send?.(usedBytes) });
+  watchMemory({ limit: () => maxBytes, used: () => ownBytes(server), exceeded: (usedBytes) => process.send?.(usedBytes) });
 }

@@ -6,12 +6,12 @@ const PROGRAM = fileURLToPath(new URL('./server-guard.main.ts', import.meta.url)
 /**
  * Kills a server when this process ends for any reason, and on Linux watches its memory.
  *
- * @param mostBytes the server's memory limit
+ * @param maxBytes the server's memory limit
  * @param outgrown called repeatedly while the server exceeds the limit; it should kill the server
  */
-export function guardServer(server: ChildProcess, mostBytes: number, outgrown: (usedBytes: number) => void): void {
+export function guardServer(server: ChildProcess, maxBytes: number, outgrown: (usedBytes: number) => void): void {
   if (server.pid === undefined) return;
-  const guard = fork(PROGRAM, [String(server.pid), String(mostBytes)], {
+  const guard = fork(PROGRAM, [String(server.pid), String(maxBytes)], {
     env: {},
     execArgv: [],
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],

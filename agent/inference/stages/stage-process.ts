@@ -14,7 +14,7 @@ import type { HostLimits } from '../host-options.ts';
 import { type LoadOptions, shortReason } from '../host-protocol.ts';
 import { readLines } from '../llama-cpp/forked-host.ts';
 import { backEndFiles } from '../llama-cpp/gpu-packages.ts';
-import { mostBytes } from '../model-process.ts';
+import { maxBytes } from '../model-process.ts';
 import { createWatchdog } from '../watchdog.ts';
 import { monitorReportOf } from './monitor-line.ts';
 import { libraryFolder, stageProgram } from './stage-program.ts';
@@ -170,7 +170,7 @@ function setupOf({ slice, limits }: StageProcessOptions, load: LoadOptions): Sta
     libraries: libraryFolder(),
     backEnds: load.gpu === 'cuda' || load.gpu === 'vulkan' ? backEndFiles(load.gpu) : [],
     memoryBytes,
-    allowedBytes: mostBytes(memoryBytes, load.overheadBytes),
+    allowedBytes: maxBytes(memoryBytes, load.overheadBytes),
     heartbeatMs: limits.frozenMs / HEARTBEATS_PER_TIMEOUT,
   };
 }

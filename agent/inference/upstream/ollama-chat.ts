@@ -89,9 +89,9 @@ function chunkOf({ message = {}, response, done, ...end }: z.infer<typeof Line>)
 }
 
 function ollamaChunks(http: HttpClient, { path, body }: UpstreamCall): ChunkStream {
-  return async function* chunks(signal, heard) {
+  return async function* chunks(signal, onProgress) {
     for await (const text of http.lines(path, body, signal)) {
-      heard();
+      onProgress();
       const line = parse(Line, text);
       if (line.error !== undefined) throw new ServedError('UPSTREAM', line.error.slice(0, 500));
       yield chunkOf(line);

@@ -1,5 +1,5 @@
 import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
-import { THOUGHT_CLOSE, THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
+import { REASONING_CLOSE, REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
@@ -34,13 +34,13 @@ function textWriter(request: GenerationRequest): (choice: Choice) => string {
     const { delta, text, finish_reason: finish } = choice;
     // A client that forces a call must not receive prose in its place.
     const answer = isForced ? '' : (delta?.content ?? text ?? '') + includedStop(request.sampling, choice);
-    const thought = place === 'answer' ? '' : (delta?.reasoning_content ?? delta?.reasoning ?? '');
-    const opened = thought !== '' && place === 'before' ? THOUGHT_OPEN : '';
+    const reasoning = place === 'answer' ? '' : (delta?.reasoning_content ?? delta?.reasoning ?? '');
+    const opened = reasoning !== '' && place === 'before' ? REASONING_OPEN : '';
     if (opened !== '') place = 'thought';
     const isCall = (delta?.tool_calls ?? []).length > 0 || finish === 'tool_calls';
-    const closed = place === 'thought' && (answer !== '' || isCall) ? THOUGHT_CLOSE : '';
+    const closed = place === 'thought' && (answer !== '' || isCall) ? REASONING_CLOSE : '';
     if (answer !== '' || closed !== '') place = 'answer';
-    return opened + thought + closed + answer;
+    return opened + reasoning + closed + answer;
   };
 }
 
@@ -60,7 +60,7 @@ function missingCall(hasOutput: boolean): ServedError {
 
 /** `cachedTokens` of the result is the server's own count. @throws ServedError */
 export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: ChunkStream, completion: Completion): Promise<CompletionEnd> {
-  const { request, batcher, take, heard, signal } = completion;
+  const { request, batcher, take, onProgress, signal } = completion;
   const calls = new UpstreamCalls();
   const written = textWriter(request);
   let pieces = 0;
@@ -69,7 +69,7 @@ export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: Chu
   const enough = new AbortController();
   let timeout: Cancellable | undefined;
   try {
-    for await (const chunk of chunks(AbortSignal.any([signal, enough.signal]), heard)) {
+    for await (const chunk of chunks(AbortSignal.any([signal, enough.signal]), onProgress)) {
       usage = chunk.usage ?? usage;
       for (const choice of chunk.choices) {
         const text = written(choice);

@@ -43,13 +43,13 @@ const Chunk = z.object({
 });
 export type Chunk = z.infer<typeof Chunk>;
 
-/** Starts a completion and yields its events. `heard` is called whenever the server sends anything. */
-export type ChunkStream = (signal: AbortSignal, heard: () => void) => AsyncIterable<Chunk>;
+/** Starts a completion and yields its events. `onProgress` is called whenever the server sends anything. */
+export type ChunkStream = (signal: AbortSignal, onProgress: () => void) => AsyncIterable<Chunk>;
 
 export function openAiChunks(http: HttpClient, { path, body }: UpstreamCall): ChunkStream {
-  return async function* chunks(signal, heard) {
-    for await (const data of http.events(path, body, signal, heard)) {
-      heard();
+  return async function* chunks(signal, onProgress) {
+    for await (const data of http.events(path, body, signal, onProgress)) {
+      onProgress();
       if (data === '[DONE]') return;
       const chunk = parse(Chunk, data);
       if (chunk.error != null) throw new ServedError('UPSTREAM', JSON.stringify(chunk.error).slice(0, 500));

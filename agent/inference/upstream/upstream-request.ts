@@ -1,4 +1,4 @@
-import { thinkingParameters } from '#agent/inference/thoughts.ts';
+import { thinkingParameters } from '#agent/inference/reasoning.ts';
 import { type ChatImage, type ImageType, imagesOf } from '#contract/inference/chat-image.ts';
 import {
   type ChatMessage,

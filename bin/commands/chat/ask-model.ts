@@ -29,12 +29,12 @@ export async function askModel(
       if (isWaiting && reason !== null) note(reason);
     });
   }, QUIET_MS);
-  const heard = (kind: keyof ChatListener) => (text: string) => {
+  const onText = (kind: keyof ChatListener) => (text: string) => {
     isWaiting = false;
     printer[kind](text);
   };
   try {
-    const reply = await streamChat(client, request, { onReasoning: heard('onReasoning'), onContent: heard('onContent') }, signal);
+    const reply = await streamChat(client, request, { onReasoning: onText('onReasoning'), onContent: onText('onContent') }, signal);
     printer.end();
     if (reply.finishReason === 'length')
       note(`the reply was cut at ${reply.usage.completionTokens === request['max_tokens'] ? 'the token limit' : 'the end of the context'}`);

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { say, sayJson } from '#bin/terminal/print.ts';
+import { print, printJson } from '#bin/terminal/print.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import type { ModelReport, PullModel } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -9,7 +9,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { withGrid } from '../job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 import { followPull } from './follow-pull.ts';
-import { sayPreview } from './pull-preview.ts';
+import { printPreview } from './pull-preview.ts';
 
 interface PullOptions extends GridOptions {
   readonly name?: string;
@@ -25,7 +25,7 @@ const REMOTE = /^(hf|https?):/i;
 const SOURCES =
   'hf:OWNER/REPOSITORY[:QUANT][@REVISION], hf:OWNER/REPOSITORY/FILE.gguf[@REVISION], an http(s) address, a GGUF file or a safetensors folder';
 
-export function pullCommand(models: Command, sayModels: (models: readonly ModelReport[]) => void): void {
+export function pullCommand(models: Command, printModels: (models: readonly ModelReport[]) => void): void {
   withGrid(models.command('pull').argument('<source>', SOURCES))
     .description('add a model to the grid; devices download it from there')
     .option('--name <name>', 'model name used in requests (default: the name of the repository, file or folder)')
@@ -39,8 +39,8 @@ export function pullCommand(models: Command, sayModels: (models: readonly ModelR
     .action(async (source: string, options: PullOptions) => {
       if (options.dryRun) return preview(source, options);
       const model = await pull(source, options);
-      if (options.json) sayJson(model);
-      else sayModels([model]);
+      if (options.json) printJson(model);
+      else printModels([model]);
     });
 
   withGrid(models.command('cancel').argument('<name>'))
@@ -61,8 +61,8 @@ async function preview(source: string, options: PullOptions): Promise<void> {
     withProjector: options.projector !== false,
   });
   const named = { ...found, name: options.name ?? found.name };
-  if (options.json) sayJson(named);
-  else sayPreview(named);
+  if (options.json) printJson(named);
+  else printPreview(named);
 }
 
 async function cancel(name: string, options: GridOptions): Promise<void> {
@@ -74,8 +74,8 @@ async function cancel(name: string, options: GridOptions): Promise<void> {
     throw new GridError('NOT_FOUND', `this coordinator is not pulling ${name}`, { path: 'name', ...fix });
   }
   const report = await client.cancelPull(found.id);
-  if (options.json) sayJson(report);
-  else say(`the pull of ${name} is cancelled`);
+  if (options.json) printJson(report);
+  else print(`the pull of ${name} is cancelled`);
 }
 
 function contextOf({ context }: PullOptions): number | undefined {

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { DEFAULT_OUT, finishRun } from '#bin/commands/finish-run.ts';
 import { clientOf } from '#bin/commands/settings.ts';
 import { showPacking, showSubmission } from '#bin/commands/submit-packed.ts';
-import { note, sayJson } from '#bin/terminal/print.ts';
+import { note, printJson } from '#bin/terminal/print.ts';
 import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
 import { GridError } from '#runtime/errors.ts';
 import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
@@ -23,7 +23,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
   const json = options.json === true;
   if (options.print === true) {
     const { stringify } = await import('yaml');
-    return json ? sayJson(written) : void process.stdout.write(stringify(written, { lineWidth: 0 }));
+    return json ? printJson(written) : void process.stdout.write(stringify(written, { lineWidth: 0 }));
   }
   const wait = options.wait !== false;
   if (options.local === true && !wait) throw badFlag('--no-wait', 'cannot be combined with --local', 'leave one of the two out');

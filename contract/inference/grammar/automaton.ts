@@ -60,22 +60,22 @@ export function automatonOf(patterns: readonly string[], effort: Effort): Automa
 }
 
 /**
- * Restricts an automaton to texts of `least` to `most` characters.
+ * Restricts an automaton to texts of `min` to `max` characters.
  *
  * @throws TooComplex
  */
-export function ofLength({ sets, states }: Automaton, least: number, most: number, effort: Effort): Automaton {
+export function ofLength({ sets, states }: Automaton, min: number, max: number, effort: Effort): Automaton {
   // Lengths beyond the last bound need not be told apart.
-  const last = most === Infinity ? least : most;
+  const last = max === Infinity ? min : max;
   const found = new Map([[0, 0]]);
   const counted: State[] = [];
   for (const place of found.keys()) {
     const { ends = false, moves = [] } = states[place % states.length] ?? {};
     const count = Math.floor(place / states.length);
-    const onward = count === most ? [] : moves;
+    const onward = count === max ? [] : moves;
     const next = Math.min(count + 1, last) * states.length;
     effort.spend(1 + onward.length);
-    counted.push({ ends: ends && count >= least, moves: onward.map(({ by, to }) => ({ by, to: numberOf(next + to, found) })) });
+    counted.push({ ends: ends && count >= min, moves: onward.map(({ by, to }) => ({ by, to: numberOf(next + to, found) })) });
     if (found.size > MAX_STATES) throw new TooComplex();
   }
   return { sets, states: alive(counted) };
@@ -205,21 +205,21 @@ class Writer {
         return languages.and(pattern.not ? languages.not(seen) : seen, rest);
       }
       case 'repeat': {
-        const { part, least, most } = pattern;
+        const { part, min, max } = pattern;
         if (!looksAround(part)) return this.#repeated(this.#written(part, languages.empty, false), pattern, rest);
-        if (most > 1) throw new UnreadPattern('it repeats what depends on its place');
-        return least === 1 ? this.#written(part, rest, first) : languages.or(this.#written(part, rest, first), rest);
+        if (max > 1) throw new UnreadPattern('it repeats what depends on its place');
+        return min === 1 ? this.#written(part, rest, first) : languages.or(this.#written(part, rest, first), rest);
       }
     }
   }
 
-  #repeated(part: Language, { least, most }: { readonly least: number; readonly most: number }, rest: Language): Language {
+  #repeated(part: Language, { min, max }: { readonly min: number; readonly max: number }, rest: Language): Language {
     const languages = this.#languages;
-    const counted = most === Infinity ? least : most;
+    const counted = max === Infinity ? min : max;
     if (counted > (part.hasEmpty ? MAX_EMPTY_REPEATS : MAX_REPEATS)) throw new TooComplex();
-    let whole = most === Infinity ? languages.followed(languages.many(part), rest) : rest;
-    for (let more = least; more < counted; more++) whole = languages.or(languages.followed(part, whole), rest);
-    for (let more = 0; more < least; more++) whole = languages.followed(part, whole);
+    let whole = max === Infinity ? languages.followed(languages.many(part), rest) : rest;
+    for (let more = min; more < counted; more++) whole = languages.or(languages.followed(part, whole), rest);
+    for (let more = 0; more < min; more++) whole = languages.followed(part, whole);
     return whole;
   }
 }
@@ -229,14 +229,14 @@ function explored(languages: Languages, whole: Language, alphabet: Alphabet): Au
   const sets = new Map<bigint, number>();
   const states: State[] = [];
   for (const language of found.keys()) {
-    const ways = new Map<Language, bigint>();
+    const alternatives = new Map<Language, bigint>();
     for (const at of alphabet.classes.keys()) {
       const next = languages.after(language, at);
-      if (next !== languages.none) ways.set(next, (ways.get(next) ?? 0n) | (1n << BigInt(at)));
+      if (next !== languages.none) alternatives.set(next, (alternatives.get(next) ?? 0n) | (1n << BigInt(at)));
     }
     states.push({
       ends: language.hasEmpty,
-      moves: Array.from(ways, ([next, bits]) => ({ by: numberOf(bits, sets), to: numberOf(next, found) })),
+      moves: Array.from(alternatives, ([next, bits]) => ({ by: numberOf(bits, sets), to: numberOf(next, found) })),
     });
     if (found.size > MAX_STATES) throw new TooComplex();
   }

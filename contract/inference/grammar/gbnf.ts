@@ -19,7 +19,7 @@ export class Gbnf {
   readonly #rules = new Map<string, string>();
   readonly #names = new Map<string, string>();
   readonly #written = new Map<string, string>();
-  readonly #most: number;
+  readonly #max: number;
   #made = 0;
   #length = 0;
   /** The budget for all patterns of the grammar. One pattern may use two thirds, so a refused one leaves some for the others. */
@@ -30,10 +30,10 @@ export class Gbnf {
   /** The shapes of the rules that describe a JSON value. */
   readonly shapes = new Map<string, ValueShape>();
 
-  /** @param most the maximum length of the grammar, in characters */
-  constructor(effort = new Effort(), most = Infinity) {
+  /** @param max the maximum length of the grammar, in characters */
+  constructor(effort = new Effort(), max = Infinity) {
     this.effort = effort;
-    this.#most = most;
+    this.#max = max;
   }
 
   /** Returns the name of a rule with this body. Equal bodies share one rule, because a request's tools have most rules in common. */
@@ -66,15 +66,15 @@ export class Gbnf {
     return name;
   }
 
-  /** `item`, a name, class or group, from `least` to `most` times. Each bound is at most 2,000, or `most` is Infinity. */
-  repeated(item: string, least: number, most: number): string {
-    const bounds = `{${least},${most === Infinity ? '' : most}}`;
-    const count = most === Infinity ? least : most;
+  /** `item`, a name, class or group, from `min` to `max` times. Each bound is at most 2,000, or `max` is Infinity. */
+  repeated(item: string, min: number, max: number): string {
+    const bounds = `{${min},${max === Infinity ? '' : max}}`;
+    const count = max === Infinity ? min : max;
     if (count < FEW_REPEATS) return item + bounds;
     // Within a rule of its own, a part counts as one rule.
     const one = item.startsWith('(') ? this.rule('item', item) : item;
     if (count < REPETITION_LIMIT) return this.rule('repeated', one + bounds);
-    return `(${one} ${this.repeated(one, Math.max(0, least - 1), most - 1)})${least === 0 ? '?' : ''}`;
+    return `(${one} ${this.repeated(one, Math.max(0, min - 1), max - 1)})${min === 0 ? '?' : ''}`;
   }
 
   /** Reserves a unique name to be defined later, which allows recursive rules. */
@@ -91,7 +91,7 @@ export class Gbnf {
     this.effort.spend(body.length / CHARACTERS_IN_STEP);
     const text = `${name} ::= ${body}\n`;
     this.#length += text.length - (this.#rules.get(name)?.length ?? 0);
-    if (this.#length > this.#most) throw new TooLong();
+    if (this.#length > this.#max) throw new TooLong();
     this.#rules.set(name, text);
     return name;
   }

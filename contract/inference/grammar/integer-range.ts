@@ -33,9 +33,9 @@ function leastOf(length: number): number {
   return 10 ** (length - 1);
 }
 
-function anyDigits(least: number, most: number): string {
-  if (most === 0) return '';
-  return least === most ? ` [0-9]{${least}}` : ` [0-9]{${least},${most}}`;
+function anyDigits(min: number, max: number): string {
+  if (max === 0) return '';
+  return min === max ? ` [0-9]{${min}}` : ` [0-9]{${min},${max}}`;
 }
 
 /** Numbers between two of the same length: those that begin like the lower one, those that begin like the upper one, and all between. */

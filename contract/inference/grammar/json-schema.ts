@@ -209,7 +209,7 @@ export class SchemaWriter {
 
   #all(schema: Schema, parts: readonly unknown[], place: Place): string {
     const { allOf: _allOf, ...own } = schema;
-    const whole = parts.reduce<unknown>((sofar, part) => (sofar === null ? null : this.#combined(sofar, this.#target(part))), own);
+    const whole = parts.reduce<unknown>((merged, part) => (merged === null ? null : this.#combined(merged, this.#target(part))), own);
     if (whole !== null && whole !== false) return this.#whole(whole, place);
     this.#cannot(place, 'allOf');
     return this.#value(Object.keys(own).some((key) => !WITHOUT_EFFECT.has(key)) ? own : (parts[0] ?? true), {
@@ -225,8 +225,8 @@ export class SchemaWriter {
   /** The rule of a merged schema, cached by its JSON: in a tree of merged branches the same schema recurs at every branch. */
   #whole(schema: unknown, place: Place): string {
     if (!isSchema(schema)) return this.#value(schema, place);
-    const said = Object.fromEntries(Object.entries(schema).filter(([key]) => !WITHOUT_EFFECT.has(key)));
-    return this.#once(jsonOf(said, this.#gbnf.effort), said, place);
+    const effective = Object.fromEntries(Object.entries(schema).filter(([key]) => !WITHOUT_EFFECT.has(key)));
+    return this.#once(jsonOf(effective, this.#gbnf.effort), effective, place);
   }
 
   /** @param key identifies equivalent schemas: their JSON, or the schema object, which many references may point to */
@@ -299,12 +299,12 @@ export class SchemaWriter {
       if (!isSchema(extra)) this.#cannot(place, 'required', `'${String(name)}' is not among the properties`);
       members.set(String(name), isSchema(extra) ? extra : true);
     }
-    const { minProperties: least = 0, maxProperties: most = Infinity } = schema;
-    if (Number(least) > required.size) this.#cannot(place, 'minProperties');
-    if (Number(most) < members.size || (most !== Infinity && extra !== false && members.size > 0)) this.#cannot(place, 'maxProperties');
+    const { minProperties: min = 0, maxProperties: max = Infinity } = schema;
+    if (Number(min) > required.size) this.#cannot(place, 'minProperties');
+    if (Number(max) < members.size || (max !== Infinity && extra !== false && members.size > 0)) this.#cannot(place, 'maxProperties');
     const isClosed = extra === false || (extra === undefined && members.size > 0);
     const { member: other, value: otherValue } = (isClosed ? undefined : this.#other(schema, members, place)) ?? {};
-    const many = members.size > 0 || most === Infinity ? Infinity : Math.max(0, Math.min(MAX_REPEATS, Number(most)) - 1);
+    const many = members.size > 0 || max === Infinity ? Infinity : Math.max(0, Math.min(MAX_REPEATS, Number(max)) - 1);
     const rules = Array.from(members, ([name, value]) => {
       const rule = this.#value(value, under(place, `properties.${name}`));
       const member = this.#gbnf.rule('member', `${literal(`${JSON.stringify(name)}:`)} " "? ${rule}`);
@@ -312,7 +312,7 @@ export class SchemaWriter {
     });
     // Built from the last member backwards: the rest of the object after an earlier member (`later`), and without one (`first`).
     let later = other === undefined ? '""' : this.#gbnf.rule('others', this.#gbnf.repeated(`("," " "? ${other})`, 0, many));
-    let first = other === undefined || most === 0 ? '""' : this.#gbnf.rule('first', `(${other} ${later})?`);
+    let first = other === undefined || max === 0 ? '""' : this.#gbnf.rule('first', `(${other} ${later})?`);
     for (const { member, isRequired } of rules.toReversed()) {
       const next = this.#gbnf.rule('rest', `"," " "? ${member} ${later}${isRequired ? '' : ` | ${later}`}`);
       first = this.#gbnf.rule('begin', `${member} ${later}${isRequired ? '' : ` | ${first}`}`);
@@ -350,48 +350,48 @@ export class SchemaWriter {
       this.#cannot(place, key, `more than ${MAX_REPEATS}`);
       return fallback;
     };
-    const [least, most] = [count('minItems', 0), count('maxItems', Infinity)];
-    if (most < least) throw wrong(place, 'maxItems', "is less than 'minItems'");
-    if (uniqueItems === true && most > 1) this.#cannot(place, 'uniqueItems');
+    const [min, max] = [count('minItems', 0), count('maxItems', Infinity)];
+    if (max < min) throw wrong(place, 'maxItems', "is less than 'minItems'");
+    if (uniqueItems === true && max > 1) this.#cannot(place, 'uniqueItems');
     // Older schemas have the list in `items`, and what follows it in `additionalItems`.
     const isOld = Array.isArray(schema['items']);
     const listed: unknown = isOld ? schema['items'] : (schema['prefixItems'] ?? []);
     const rest = isOld ? schema['additionalItems'] : schema['items'];
     if (!Array.isArray(listed)) throw wrong(place, 'prefixItems', 'expected a list of schemas');
     const first = (listed as unknown[])
-      .slice(0, most)
+      .slice(0, max)
       .map((item, index) => this.#value(item, under(place, `${isOld ? 'items' : 'prefixItems'}[${index}]`)));
-    const isOver = rest === false || (rest === undefined && first.length > 0 && least <= first.length) || most === first.length;
-    if (isOver && least > first.length) throw wrong(place, 'minItems', 'is more than there are items');
+    const isOver = rest === false || (rest === undefined && first.length > 0 && min <= first.length) || max === first.length;
+    if (isOver && min > first.length) throw wrong(place, 'minItems', 'is more than there are items');
     const members = first.map((rule, index) => ({ name: String(index), isRequired: true, rule }));
     const array = (body: string, other?: string): string =>
-      this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other, least, most });
+      this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other, min, max });
     if (isOver) return array(first.join(' "," " "? ') || '""');
     const item = rest === undefined ? this.#anything() : this.#value(rest, under(place, 'items'));
-    const more = (already: number): string => this.#gbnf.repeated(`("," " "? ${item})`, Math.max(0, least - already), most - already);
+    const more = (already: number): string => this.#gbnf.repeated(`("," " "? ${item})`, Math.max(0, min - already), max - already);
     if (first.length > 0) return array(`${first.join(' "," " "? ')} ${more(first.length)}`, item);
-    return array(least === 0 ? `(${item} ${more(1)})?` : `${item} ${more(1)}`, item);
+    return array(min === 0 ? `(${item} ${more(1)})?` : `${item} ${more(1)}`, item);
   }
 
   #string(schema: Schema, place: Place): string {
     const { format, pattern = [] } = schema;
     const patterns: readonly unknown[] = Array.isArray(pattern) ? pattern : [pattern];
-    const [least, most] = [whole(schema['minLength'], 0, place, 'minLength'), whole(schema['maxLength'], Infinity, place, 'maxLength')];
-    if (most < least) throw wrong(place, 'maxLength', "is less than 'minLength'");
+    const [min, max] = [whole(schema['minLength'], 0, place, 'minLength'), whole(schema['maxLength'], Infinity, place, 'maxLength')];
+    if (max < min) throw wrong(place, 'maxLength', "is less than 'minLength'");
     if (!patterns.every((one) => typeof one === 'string')) throw wrong(place, 'pattern', 'expected a text');
     this.#gbnf.effort.spend(patterns.reduce((sum, { length }) => sum + 1 + length / CHARACTERS_IN_STEP, 0));
-    const limits = { patterns, format, least, most };
+    const limits = { patterns, format, min, max };
     const limited = limitedText(this.#gbnf, limits, (key, why) => this.#cannot(place, key, why));
     if (limited !== undefined) return limited;
-    const isLong = [least, most].map((bound) => bound > MAX_REPEATS && bound < Infinity);
+    const isLong = [min, max].map((bound) => bound > MAX_REPEATS && bound < Infinity);
     if (isLong.includes(true)) this.#cannot(place, isLong[0] === true ? 'minLength' : 'maxLength', `more than ${MAX_REPEATS}`);
-    const bounds = { least: isLong[0] === true ? 0 : least, most: isLong[1] === true ? Infinity : most };
-    return this.#gbnf.value('string', this.#text(bounds.least, bounds.most), { ...STRING_SHAPE, ...bounds });
+    const bounds = { min: isLong[0] === true ? 0 : min, max: isLong[1] === true ? Infinity : max };
+    return this.#gbnf.value('string', this.#text(bounds.min, bounds.max), { ...STRING_SHAPE, ...bounds });
   }
 
-  #text(least: number, most: number): string {
+  #text(min: number, max: number): string {
     const char = this.#gbnf.once('char', () => this.#gbnf.rule('char', CHAR));
-    return String.raw`"\"" ${this.#gbnf.repeated(char, least, most)} "\""`;
+    return String.raw`"\"" ${this.#gbnf.repeated(char, min, max)} "\""`;
   }
 
   #anything(): string {

@@ -21,13 +21,13 @@ export interface NumberBounds {
 export function numbersBetween({ from, to, above, below, places: wanted }: NumberBounds): string | undefined {
   const largest = Math.max(...[from, to].map((bound) => (Math.abs(bound) > GREATEST ? 0 : String(Math.trunc(Math.abs(bound))).length)));
   const places = Math.max(0, Math.min(wanted, MAX_DIGITS - largest));
-  const most = BigInt(GREATEST + 1) * 10n ** BigInt(places) - 1n;
-  const low = from < -GREATEST ? -most : steps(from, places, above ? 'above' : 'up');
-  const high = to > GREATEST ? most : steps(to, places, below ? 'below' : 'down');
-  const ways: string[] = [];
-  if (low < 0n && low <= high) ways.push(`"-" ${either(positive(high < 0n ? -high : places === 0 ? 1n : 0n, -low, places))}`);
-  if (high >= 0n && low <= high) ways.push(...positive(low > 0n ? low : 0n, high, places));
-  return ways.length === 0 ? undefined : either(ways);
+  const max = BigInt(GREATEST + 1) * 10n ** BigInt(places) - 1n;
+  const low = from < -GREATEST ? -max : steps(from, places, above ? 'above' : 'up');
+  const high = to > GREATEST ? max : steps(to, places, below ? 'below' : 'down');
+  const alternatives: string[] = [];
+  if (low < 0n && low <= high) alternatives.push(`"-" ${either(positive(high < 0n ? -high : places === 0 ? 1n : 0n, -low, places))}`);
+  if (high >= 0n && low <= high) alternatives.push(...positive(low > 0n ? low : 0n, high, places));
+  return alternatives.length === 0 ? undefined : either(alternatives);
 }
 
 type Rounding = 'up' | 'down' | 'above' | 'below';
@@ -76,11 +76,11 @@ function digitsBetween(low: string, high: string, mayEnd: boolean): string {
   const rest = low.length - 1;
   const [lowRest, highRest] = [low.slice(1), high.slice(1)];
   const [zeros, nines] = ['0'.repeat(rest), '9'.repeat(rest)];
-  const ways: string[] = [];
-  const add = (from: number, to: number, least: string, most: string): void => {
+  const alternatives: string[] = [];
+  const add = (from: number, to: number, min: string, max: string): void => {
     if (from > to) return;
     const digit = from === to ? `"${from}"` : `[${from}-${to}]`;
-    ways.push(rest === 0 ? digit : least === zeros && most === nines ? `${digit} [0-9]{0,${rest}}` : `${digit} ${digitsBetween(least, most, least === zeros)}`); // prettier-ignore
+    alternatives.push(rest === 0 ? digit : min === zeros && max === nines ? `${digit} [0-9]{0,${rest}}` : `${digit} ${digitsBetween(min, max, min === zeros)}`); // prettier-ignore
   };
   if (first === last) add(first, last, lowRest, highRest);
   else {
@@ -89,6 +89,6 @@ function digitsBetween(low: string, high: string, mayEnd: boolean): string {
     add(lowWhole ? first : first + 1, highWhole ? last : last - 1, zeros, nines);
     if (!highWhole) add(last, last, zeros, highRest);
   }
-  const found = either(ways);
+  const found = either(alternatives);
   return mayEnd ? `(${found})?` : found;
 }

@@ -6,7 +6,7 @@ import { numbersBetween } from './number-range.ts';
 const MAX_LISTED = 200;
 
 /** Numeric formats that name a type of the client's language, with their bounds where those can be reached. */
-const FORMATS: ReadonlyMap<unknown, readonly [least: number, most: number]> = new Map([
+const FORMATS: ReadonlyMap<unknown, readonly [min: number, max: number]> = new Map([
   ...[8, 16, 32].flatMap((bits) => [
     [`int${bits}`, [-(2 ** (bits - 1)), 2 ** (bits - 1) - 1]] as const,
     [`uint${bits}`, [0, 2 ** bits - 1]] as const,
@@ -37,8 +37,8 @@ function boundsOf(schema: Schema, wrong: (key: string, why: string) => Error): B
   };
   const [from, above] = end('minimum', 'exclusiveMinimum', -Infinity);
   const [to, below] = end('maximum', 'exclusiveMaximum', Infinity);
-  const [least, most] = FORMATS.get(schema['format']) ?? [-Infinity, Infinity];
-  return { from: from === -Infinity ? least : from, to: to === Infinity ? most : to, above, below };
+  const [min, max] = FORMATS.get(schema['format']) ?? [-Infinity, Infinity];
+  return { from: from === -Infinity ? min : from, to: to === Infinity ? max : to, above, below };
 }
 
 /**
@@ -87,10 +87,12 @@ function multiples({ from, to, above, below }: Bounds, step: number): string | u
   const size = [10, 100, 1_000, 10_000].find((each) => each % step === 0 && each / step <= MAX_LISTED);
   if (size === undefined) return undefined;
   const negative = low < 0 ? positive(Math.max(1, -high), -low, { step, size }) : [];
-  const ways = high > 0 ? positive(Math.max(1, low), high, { step, size }) : [];
-  return [...(negative.length > 0 ? [`"-" (${negative.join(' | ')})`] : []), ...(low <= 0 && high >= 0 ? ['"0"'] : []), ...ways].join(
-    ' | ',
-  );
+  const alternatives = high > 0 ? positive(Math.max(1, low), high, { step, size }) : [];
+  return [
+    ...(negative.length > 0 ? [`"-" (${negative.join(' | ')})`] : []),
+    ...(low <= 0 && high >= 0 ? ['"0"'] : []),
+    ...alternatives,
+  ].join(' | ');
 }
 
 function listed(low: number, high: number, step: number): string[] {

@@ -6,7 +6,7 @@ export type Pattern =
   /** The ranges are sorted, and neither overlap nor touch. */
   | { readonly type: 'set'; readonly ranges: readonly Range[] }
   | { readonly type: 'sequence' | 'choice'; readonly parts: readonly Pattern[] }
-  | { readonly type: 'repeat'; readonly part: Pattern; readonly least: number; readonly most: number }
+  | { readonly type: 'repeat'; readonly part: Pattern; readonly min: number; readonly max: number }
   | { readonly type: 'begin' | 'end' }
   | { readonly type: 'ahead'; readonly part: Pattern; readonly not: boolean };
 
@@ -111,16 +111,16 @@ class Reader {
     if (part.type === 'begin' || part.type === 'end' || part.type === 'ahead') throw new UnreadPattern('it repeats what has no characters');
     // A lazy quantifier matches the same texts as a greedy one.
     this.#take('?');
-    const [least, most] = counts;
-    if (most < least) throw new UnreadPattern('it has a repetition that ends before it begins');
-    return this.#counts() === null ? { type: 'repeat', part, least, most } : this.#twice();
+    const [min, max] = counts;
+    if (max < min) throw new UnreadPattern('it has a repetition that ends before it begins');
+    return this.#counts() === null ? { type: 'repeat', part, min, max } : this.#twice();
   }
 
   #twice(): never {
     throw new UnreadPattern('it repeats a repetition');
   }
 
-  #counts(): [least: number, most: number] | null {
+  #counts(): [min: number, max: number] | null {
     if (this.#take('*')) return [0, Infinity];
     if (this.#take('+')) return [1, Infinity];
     if (this.#take('?')) return [0, 1];
@@ -128,8 +128,8 @@ class Reader {
     const found = /^\{(\d{1,6})(,?)(\d{0,6})\}/.exec(this.#chars.slice(this.#at, this.#at + 16).join(''));
     if (found === null) return null;
     this.#at += found[0].length;
-    const least = Number(found[1]);
-    return [least, found[2] === '' ? least : found[3] === '' ? Infinity : Number(found[3])];
+    const min = Number(found[1]);
+    return [min, found[2] === '' ? min : found[3] === '' ? Infinity : Number(found[3])];
   }
 
   #set(): Range[] {

@@ -27,7 +27,7 @@ export function textRule(gbnf: Gbnf, automaton: Automaton, excluded?: string): s
   });
   const arrivals = states.map(() => 0);
   for (const { to } of states.flatMap(({ moves }) => moves)) arrivals[to] = (arrivals[to] ?? 0) + 1;
-  const isLink = (at: number): boolean => at > 0 && arrivals[at] === 1 && waysOut(states[at]) === 1;
+  const isLink = (at: number): boolean => at > 0 && arrivals[at] === 1 && exitCount(states[at]) === 1;
   const names = new Map(states.flatMap((_state, at) => (isLink(at) ? [] : [[at, gbnf.reserve('text')]])));
 
   /** The text from a state up to the next state that has its own rule. */
@@ -48,14 +48,14 @@ export function textRule(gbnf: Gbnf, automaton: Automaton, excluded?: string): s
 
   for (const [at, name] of names) {
     const { ends = false, moves = [] } = states[at] ?? {};
-    const ways = moves.map(({ by, to }) => `${written[by]} ${behind(to)}`);
-    gbnf.define(name, [...ways, ...(ends ? [quote] : [])].join(' | '));
+    const alternatives = moves.map(({ by, to }) => `${written[by]} ${behind(to)}`);
+    gbnf.define(name, [...alternatives, ...(ends ? [quote] : [])].join(' | '));
   }
-  const paths = states.reduce((widest, state) => Math.max(widest, waysOut(state)), 1);
+  const paths = states.reduce((widest, state) => Math.max(widest, exitCount(state)), 1);
   return gbnf.value('string', `${quote} ${names.get(0) ?? quote}`, { type: 'string', paths, automaton });
 }
 
-function waysOut(state: State | undefined): number {
+function exitCount(state: State | undefined): number {
   return (state?.moves.length ?? 0) + (state?.ends === true ? 1 : 0);
 }
 
@@ -63,8 +63,8 @@ function waysOut(state: State | undefined): number {
 function characters(ranges: readonly Range[]): string {
   const escaped = ESCAPED.filter(([code]) => ranges.some(([from, to]) => code >= from && code <= to));
   const plain = without([...without(ranges), ...ESCAPED.map(([code]): Range => [code, code])]);
-  const ways = [...(plain.length === 0 ? [] : [`[${plain.map(rangeText).join('')}]`]), ...escaped.map(([, written]) => written)];
-  return ways.length === 1 ? (ways[0] ?? '') : `(${ways.join(' | ')})`;
+  const alternatives = [...(plain.length === 0 ? [] : [`[${plain.map(rangeText).join('')}]`]), ...escaped.map(([, written]) => written)];
+  return alternatives.length === 1 ? (alternatives[0] ?? '') : `(${alternatives.join(' | ')})`;
 }
 
 /** A set that has only the excluded character keeps it, or no text would fit. */

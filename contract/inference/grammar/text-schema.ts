@@ -10,8 +10,8 @@ export interface TextLimits {
   readonly patterns: readonly string[];
   readonly format: unknown;
   /** The length bounds, in characters. */
-  readonly least: number;
-  readonly most: number;
+  readonly min: number;
+  readonly max: number;
 }
 
 const known = new KeptAutomata();
@@ -23,30 +23,30 @@ const TOO_MUCH = 'together with all patterns before it, it is too complex to be 
  * @param cannot called for a keyword that cannot be enforced; if it returns, the other limits still apply
  */
 export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string, why: string) => void): string | undefined {
-  const { patterns, format, least, most } = limits;
+  const { patterns, format, min, max } = limits;
   const ofFormat = formatPattern(format);
   // The standard treats a format as an annotation, so an unknown format beside a pattern is ignored.
   if (patterns.length === 0 && ofFormat === undefined) {
     if (format !== undefined) cannot('format', `the format ${JSON.stringify(format)?.slice(0, 100)} cannot be enforced here`);
     return undefined;
   }
-  const length = least > 0 ? 'minLength' : 'maxLength';
-  const isCounted = least > 0 || most < Infinity;
+  const length = min > 0 ? 'minLength' : 'maxLength';
+  const isCounted = min > 0 || max < Infinity;
   const all = ofFormat === undefined ? patterns : [...patterns, ofFormat];
   // Fallbacks, from all of the limits to fewer and fewer.
-  const ways: readonly (readonly [rule: readonly string[], counted: boolean, lost: string | null])[] = [
+  const alternatives: readonly (readonly [rule: readonly string[], counted: boolean, lost: string | null])[] = [
     [all, isCounted, null],
     ...(ofFormat === undefined || patterns.length === 0 ? [] : ([[patterns, isCounted, 'format']] as const)),
     ...(isCounted ? ([[all, false, length], [patterns, false, length]] as const) : []),
     ...(ofFormat === undefined ? [] : ([[[ofFormat], false, 'pattern']] as const)),
   ]; // prettier-ignore
   let why: string | undefined;
-  for (const [rule, counted, lost] of ways) {
+  for (const [rule, counted, lost] of alternatives) {
     if (rule.length === 0) continue;
-    const name = gbnf.once(JSON.stringify([rule, ...(counted ? [least, most] : [])]), () => {
+    const name = gbnf.once(JSON.stringify([rule, ...(counted ? [min, max] : [])]), () => {
       // The few built-in formats do not count against the budget for the client's patterns.
       const compiling = rule.length === 1 && rule[0] === ofFormat ? new Effort(Infinity) : gbnf.patterns;
-      const found = automatonFor(rule, compiling, (whole) => (counted ? ofLength(whole, least, most, gbnf.patterns) : whole));
+      const found = automatonFor(rule, compiling, (whole) => (counted ? ofLength(whole, min, max, gbnf.patterns) : whole));
       if (typeof found === 'string') why ??= found;
       return typeof found === 'string' ? '' : textRule(gbnf, found);
     });

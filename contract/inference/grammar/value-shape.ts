@@ -15,8 +15,8 @@ export interface Container {
   /** The rule of the values that may follow the members; undefined: none may. */
   readonly other: string | undefined;
   /** The bounds on an array's length. */
-  readonly least?: number;
-  readonly most?: number;
+  readonly min?: number;
+  readonly max?: number;
 }
 
 export interface Scalar {
@@ -28,8 +28,8 @@ export interface Scalar {
   readonly paths: number;
   /** The limits of a string: its pattern, or else the bounds on its length. */
   readonly automaton?: Automaton;
-  readonly least?: number;
-  readonly most?: number;
+  readonly min?: number;
+  readonly max?: number;
 }
 
 /** The structure of the JSON values that a rule allows, for counting parse paths and for writing the same values in another syntax. */

@@ -1,5 +1,5 @@
 import type { ChatMessage, ToolCall } from '#contract/inference/generation.ts';
-import { decodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
+import { decodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import { type Image, ImageReader, joinParts } from '#gateway/inference/images.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 
@@ -99,7 +99,7 @@ function addUserBlock(turn: Extract<Turn, { role: 'user' }>, block: UserBlock, p
 function addAssistantBlock(turn: Extract<Turn, { role: 'assistant' }>, block: AssistantBlock, ignored: string[]): void {
   if ('ignoredType' in block) ignored.push(`messages[].content[].type=${block.ignoredType}`);
   else if (block.type === 'text') turn.texts.push(block.text);
-  else if (block.type === 'thinking') turn.thoughts.push(block.thinking || (decodeThoughts(block.signature ?? '') ?? ''));
+  else if (block.type === 'thinking') turn.thoughts.push(block.thinking || (decodeReasoning(block.signature ?? '') ?? ''));
   else turn.calls.push({ id: block.id, name: block.name, arguments: JSON.stringify(block.input) });
 }
 

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import { AnswerReader } from '#gateway/inference/answer-reader.ts';
-import { encodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
+import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import { StopReader } from '#gateway/inference/stop-reader.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
@@ -35,13 +35,13 @@ export interface StreamEvent {
 const NO_USAGE: ReplyUsage = { promptTokens: 0, completionTokens: 0, cachedTokens: 0 };
 
 /** `input_tokens` excludes the cached ones. Caching costs nothing extra, so no token counts as a cache write. */
-function usageOf({ promptTokens, completionTokens, cachedTokens, thoughtTokens = 0 }: ReplyUsage): object {
+function usageOf({ promptTokens, completionTokens, cachedTokens, reasoningTokens = 0 }: ReplyUsage): object {
   return {
     input_tokens: promptTokens - cachedTokens,
     cache_creation_input_tokens: 0,
     cache_read_input_tokens: cachedTokens,
     output_tokens: completionTokens,
-    ...(thoughtTokens === 0 ? {} : { output_tokens_details: { thinking_tokens: thoughtTokens } }),
+    ...(reasoningTokens === 0 ? {} : { output_tokens_details: { thinking_tokens: reasoningTokens } }),
   };
 }
 
@@ -184,7 +184,7 @@ export class MessageWriter {
   }
 
   #signatureOf({ text }: Block): string {
-    return this.#format.thinking === 'omitted' ? encodeThoughts(text) : SIGNATURE;
+    return this.#format.thinking === 'omitted' ? encodeReasoning(text) : SIGNATURE;
   }
 
   #contentOf(block: Block): object {

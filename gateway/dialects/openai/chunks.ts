@@ -39,13 +39,13 @@ export interface ChatHead extends AnswerHead {
   readonly fingerprint?: string | undefined;
 }
 
-export function usageOf({ promptTokens, completionTokens, cachedTokens, thoughtTokens = 0 }: ReplyUsage): Usage {
+export function usageOf({ promptTokens, completionTokens, cachedTokens, reasoningTokens = 0 }: ReplyUsage): Usage {
   return {
     prompt_tokens: promptTokens,
     completion_tokens: completionTokens,
     total_tokens: promptTokens + completionTokens,
     prompt_tokens_details: { cached_tokens: cachedTokens },
-    ...(thoughtTokens === 0 ? {} : { completion_tokens_details: { reasoning_tokens: thoughtTokens } }),
+    ...(reasoningTokens === 0 ? {} : { completion_tokens_details: { reasoning_tokens: reasoningTokens } }),
   };
 }
 
@@ -89,7 +89,7 @@ export class WholeChoice {
   readonly #calls: ToolCallObject[] = [];
   readonly #logprobs: TokenLogprob[] = [];
   #content = '';
-  #thoughts = '';
+  #reasoning = '';
   #finish: FinishReason = 'stop';
 
   constructor(index: number, reading: ChoiceReading) {
@@ -125,7 +125,7 @@ export class WholeChoice {
     const calls = this.#calls.length === 0 ? {} : { tool_calls: this.#calls };
     const content = this.#calls.length > 0 && this.#content === '' ? null : this.#content;
     // `reasoning_content` is the name that most servers use and most clients know.
-    const thoughts = this.#thoughts === '' ? {} : { reasoning_content: this.#thoughts };
+    const thoughts = this.#reasoning === '' ? {} : { reasoning_content: this.#reasoning };
     return {
       index: this.#index,
       message: { role: 'assistant', content, refusal: null, ...thoughts, ...calls },
@@ -137,7 +137,7 @@ export class WholeChoice {
   #take(parts: readonly AnswerPart[]): void {
     for (const part of parts) {
       if (part.type === 'content') this.#content += part.text;
-      else if (part.type === 'thought') this.#thoughts += part.text;
+      else if (part.type === 'thought') this.#reasoning += part.text;
       else if (part.type === 'call')
         this.#calls.push(callObject(this.#reading.callId(part.index), part.name, this.#reader.isCustom(part.index)));
       else {

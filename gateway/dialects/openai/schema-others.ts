@@ -1,13 +1,13 @@
 import { z } from 'zod';
 
 import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import { checkFinal } from '#gateway/inference/request/final-check.ts';
+import { ModelName, optional, SamplingFields, samplingOf, Text, Token, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
+import type { Tier } from '#gateway/inference/tier.ts';
 
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
-import type { Tier } from '#gateway/inference/tier.ts';
-import { lastLook } from '#gateway/inference/request/last-look.ts';
-import { ModelName, optional, SamplingFields, samplingOf, Text, Token, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
 import { ServiceTier, tierOf } from './service-tier.ts';
 
 /** The requests of `/v1/completions`, `/v1/embeddings` and `/v1/rerank`. */
@@ -88,9 +88,9 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
     tier: tierOf(data.service_tier),
     requests: prompts.map((prompt) => {
       // With a suffix, the prompt is the user's file, in which the name of a control token is plain text.
-      if (suffix !== '') return lastLook(GenerationRequest, { prompt, suffix, sampling, ...runOf(data) }, nameOf);
+      if (suffix !== '') return checkFinal(GenerationRequest, { prompt, suffix, sampling, ...runOf(data) }, nameOf);
       const names = typeof prompt === 'string' && MAY_NAME_TOKENS.test(prompt) ? { controlTokens: true } : {};
-      return lastLook(GenerationRequest, { prompt, ...names, sampling, ...runOf(data) }, nameOf);
+      return checkFinal(GenerationRequest, { prompt, ...names, sampling, ...runOf(data) }, nameOf);
     }),
     echoes: prompts.map((each) => (echo && typeof each === 'string' ? each : '')),
   };
@@ -121,7 +121,7 @@ export function parseEmbeddingRequest(body: unknown): EmbeddingRequest {
   const { data, ignored } = parseEmbedding(body);
   const { model, input, encoding_format: encoding, dimensions, service_tier: tier } = data;
   const inputs: (string | number[])[] = typeof input === 'string' || isTokens(input) ? [input] : input;
-  const task = lastLook(ModelTask, { kind: 'embedding', inputs }, () => 'input');
+  const task = checkFinal(ModelTask, { kind: 'embedding', inputs }, () => 'input');
   return { model, ignored, tier: tierOf(tier), task, base64: encoding === 'base64', dimensions: dimensions ?? undefined };
 }
 
@@ -152,6 +152,6 @@ export function parseRerankRequest(body: unknown): RerankRequest {
   const { data, ignored } = parseRerank(body);
   const { model, query, top_n: topN, return_documents: returnDocuments, service_tier: tier } = data;
   const documents = data.documents.map((document) => (typeof document === 'string' ? document : document.text));
-  const task = lastLook(ModelTask, { kind: 'rerank', query, documents });
+  const task = checkFinal(ModelTask, { kind: 'rerank', query, documents });
   return { model, ignored, tier: tierOf(tier), task, documents, topN: topN ?? documents.length, returnDocuments: returnDocuments ?? false };
 }

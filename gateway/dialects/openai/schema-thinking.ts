@@ -23,15 +23,15 @@ export const ThinkingFields = {
 type ThinkingBody = { readonly [K in keyof typeof ThinkingFields]?: z.output<(typeof ThinkingFields)[K]> };
 
 /** The reasoning in an assistant message. Servers and clients use different names for it. */
-export const ThoughtFields = {
+export const ReasoningFields = {
   reasoning_content: optional(Text),
   reasoning: optional(Text),
   /** Ollama's string, or claude-code-router's object. */
   thinking: optional(z.union([Text, z.strictObject({ content: Text, signature: optional(Text) })])),
 };
-type ThoughtBody = { readonly [K in keyof typeof ThoughtFields]?: z.output<(typeof ThoughtFields)[K]> };
+type ReasoningBody = { readonly [K in keyof typeof ReasoningFields]?: z.output<(typeof ReasoningFields)[K]> };
 
-export function thoughtsOf({ reasoning_content: content, reasoning, thinking }: ThoughtBody): { thoughts?: string } {
+export function reasoningOf({ reasoning_content: content, reasoning, thinking }: ReasoningBody): { thoughts?: string } {
   const thoughts = content ?? reasoning ?? (typeof thinking === 'string' ? thinking : thinking?.content) ?? '';
   return thoughts === '' ? {} : { thoughts };
 }
@@ -40,7 +40,7 @@ export function thoughtsOf({ reasoning_content: content, reasoning, thinking }: 
 export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: string) => never): Thinking {
   const { reasoning_effort: effort, reasoning, enable_thinking: enabled, thinking: given, chat_template_kwargs: template } = body;
   if (effort == null && reasoning == null && enabled == null && given == null && template == null) return 'auto';
-  const said: [string, Thinking | undefined][] = [
+  const sources: [string, Thinking | undefined][] = [
     ['reasoning_effort', ofEffort(effort)],
     ['reasoning.effort', ofEffort(reasoning?.effort)],
     ['chat_template_kwargs.reasoning_effort', ofEffort(template?.reasoning_effort)],
@@ -51,12 +51,12 @@ export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: stri
     ['chat_template_kwargs.thinking', ofSwitch(template?.thinking)],
   ];
   let thinking: Thinking = 'auto';
-  for (const [param, wish] of said) {
-    if (wish === undefined || wish === thinking) continue;
+  for (const [param, setting] of sources) {
+    if (setting === undefined || setting === thinking) continue;
     // An explicit effort is more specific than `on`.
-    if (wish === 'on' && thinking !== 'auto' && thinking !== 'none') continue;
+    if (setting === 'on' && thinking !== 'auto' && thinking !== 'none') continue;
     if (thinking !== 'auto') return refuse(param, 'conflicts with another reasoning field');
-    thinking = wish;
+    thinking = setting;
   }
   return thinking;
 }

@@ -8,7 +8,7 @@ import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
-import { templateArgumentsOf, ThinkingFields, thinkingOf, ThoughtFields, thoughtsOf } from './schema-thinking.ts';
+import { templateArgumentsOf, ThinkingFields, thinkingOf, ReasoningFields, reasoningOf } from './schema-thinking.ts';
 import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
 import { BadImage, ImageReader, joinParts } from '#gateway/inference/images.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
@@ -22,7 +22,7 @@ const Content = z.union([Text, z.array(TextPart).max(1000)]).nullable();
 const ImagePart = z.strictObject({ type: z.literal('image_url'), image_url: z.union([z.string(), z.strictObject({ url: z.string() })]) });
 const MixedContent = z.union([Text, z.array(z.discriminatedUnion('type', [TextPart, ImagePart])).max(1000)]).nullable();
 
-const AssistantFields = { tool_calls: optional(z.array(Call).max(128)), ...ThoughtFields };
+const AssistantFields = { tool_calls: optional(z.array(Call).max(128)), ...ReasoningFields };
 const AssistantPart = z.discriminatedUnion('type', [
   // OpenAI's Agents SDK sends a whole assistant message back as one part.
   z.strictObject({ type: z.literal('text'), text: Text, ...AssistantFields }),
@@ -120,8 +120,8 @@ function assistantMessageOf(message: Extract<z.infer<typeof Message>, { role: 'a
   const content = textOf(typeof message.content === 'string' ? message.content : parts);
   const places = [message, ...parts];
   const calls = places.find(({ tool_calls: made }) => made != null && made.length > 0)?.tool_calls ?? [];
-  const said: ChatMessage = { role: 'assistant', content, ...places.map(thoughtsOf).find(({ thoughts }) => thoughts !== undefined) };
-  return calls.length === 0 ? said : { ...said, toolCalls: calls.map(callOf) };
+  const turn: ChatMessage = { role: 'assistant', content, ...places.map(reasoningOf).find(({ thoughts }) => thoughts !== undefined) };
+  return calls.length === 0 ? turn : { ...turn, toolCalls: calls.map(callOf) };
 }
 
 /**
@@ -164,7 +164,7 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
   let characters = 0;
   for (const message of messages) {
     if (typeof message.content !== 'string' || (message.role === 'assistant' && message.tool_calls != null)) return false;
-    characters += message.content.length + (message.role === 'assistant' ? (thoughtsOf(message).thoughts?.length ?? 0) : 0);
+    characters += message.content.length + (message.role === 'assistant' ? (reasoningOf(message).thoughts?.length ?? 0) : 0);
   }
   return characters <= FEW_CHARACTERS;
 }

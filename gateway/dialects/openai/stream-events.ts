@@ -26,7 +26,7 @@ const Common = {
 };
 
 /** Older coordinators did not separate reasoning, and a resumed stream must repeat their events exactly. */
-const Thoughts = z.boolean().default(false);
+const SplitsReasoning = z.boolean().default(false);
 
 const StreamState = z.union([
   z.strictObject({
@@ -38,7 +38,7 @@ const StreamState = z.union([
     calls: z.boolean(),
     customTools: z.array(z.string()).optional(),
     logprobs: z.boolean(),
-    thoughts: Thoughts,
+    thoughts: SplitsReasoning,
   }),
   z.strictObject({
     ...Common,
@@ -54,7 +54,7 @@ const StreamState = z.union([
     id: z.string().regex(/^resp_\w{1,80}$/),
     calls: z.boolean(),
     customTools: z.array(z.string()).optional(),
-    thoughts: Thoughts,
+    thoughts: SplitsReasoning,
     echo: z.record(z.string(), z.unknown()),
     // Older coordinators omit these fields.
     namespaces: z.record(z.string(), z.string()).default({}),

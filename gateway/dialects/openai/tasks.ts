@@ -8,8 +8,8 @@ import { parseEmbeddingRequest, parseRerankRequest } from './schema-others.ts';
 /** `POST /v1/embeddings` and `POST /v1/rerank`: work whose result is numbers. */
 
 /** This error is known only once the model has returned a vector. */
-function tooManyDimensions(most: number, requestId: string): OpenAiErrorReply {
-  const why = `Invalid value for 'dimensions': this model's vectors have ${most}.`;
+function tooManyDimensions(max: number, requestId: string): OpenAiErrorReply {
+  const why = `Invalid value for 'dimensions': this model's vectors have ${max}.`;
   return openAiError(new BadChatRequest('invalid_value', 'dimensions', why), requestId);
 }
 
@@ -39,8 +39,8 @@ export async function embeddingWhole(context: InferenceContext, call: Call): Pro
       for (const bytes of values.vectors ?? []) vectors.push(shortened(floats(bytes), dimensions));
     },
     render(promptTokens) {
-      const most = vectors[0]?.length ?? 0;
-      if (dimensions !== undefined && dimensions > most) return tooManyDimensions(most, call.requestId);
+      const max = vectors[0]?.length ?? 0;
+      if (dimensions !== undefined && dimensions > max) return tooManyDimensions(max, call.requestId);
       const data = vectors.map((vector, index) => ({
         object: 'embedding',
         index,

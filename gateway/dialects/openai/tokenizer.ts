@@ -4,9 +4,9 @@ import type { TaskValues } from '#actors/generation/generation-sink.ts';
 import { MAX_TOKENIZED, ModelTask } from '#contract/inference/generation.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import { admitAndParse, type Call, type InferenceContext } from '#gateway/inference/intake.ts';
-import { startTask } from '#gateway/inference/task.ts';
-import { lastLook } from '#gateway/inference/request/last-look.ts';
+import { checkFinal } from '#gateway/inference/request/final-check.ts';
 import { ModelName, optional, Text, Token } from '#gateway/inference/request/schema-parts.ts';
+import { startTask } from '#gateway/inference/task.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { BadChatRequest, openAiError } from './errors.ts';
@@ -52,13 +52,13 @@ function tokenizeRequest(body: unknown): TokenizerRequest {
   if (data.content != null && data.prompt != null) ignored.push('prompt');
   // Each server's default goes with its name for the text.
   const addSpecial = data.add_special ?? data.add_special_tokens ?? field === 'prompt';
-  const task = lastLook(ModelTask, { kind: 'tokenize', text, controlTokens: data.parse_special ?? true, addSpecial }, () => field);
+  const task = checkFinal(ModelTask, { kind: 'tokenize', text, controlTokens: data.parse_special ?? true, addSpecial }, () => field);
   return { model: data.model, task, ignored, field, render: ({ tokens }) => tokens && { tokens, count: tokens.length } };
 }
 
 function detokenizeRequest(body: unknown): TokenizerRequest {
   const { data, ignored } = parseDetokenize(body);
-  const task = lastLook(ModelTask, { kind: 'detokenize', tokens: data.tokens });
+  const task = checkFinal(ModelTask, { kind: 'detokenize', tokens: data.tokens });
   const render = ({ text }: TaskValues): object | undefined => (text === undefined ? undefined : { content: text, prompt: text });
   return { model: data.model, task, ignored, field: 'tokens', render };
 }

@@ -3,7 +3,7 @@ import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/an
 import { typeOnly } from '#contract/inference/grammar/json-schema.ts';
 
 import { BadChatRequest, refuse } from './bad-request.ts';
-import { lastLook } from './last-look.ts';
+import { checkFinal } from './final-check.ts';
 import { paramOf } from './schema-errors.ts';
 
 /** Translates the tools and the output format of a chat request, in any dialect, into the contract's fields. */
@@ -86,15 +86,15 @@ function grammarOf({ tools, format }: RequestedOutput, toolUse: ToolUse | undefi
  */
 export function withSchemaInstruction(messages: readonly ChatMessage[], schema: object, about: string): ChatMessage[] {
   const wanted = `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`;
-  const told = messages.findIndex(({ role }) => role === 'system' || role === 'user');
-  if (told < 0) return [{ role: 'system', content: wanted }, ...messages];
+  const firstTurn = messages.findIndex(({ role }) => role === 'system' || role === 'user');
+  if (firstTurn < 0) return [{ role: 'system', content: wanted }, ...messages];
   const withIt = (content: string): string => (content === '' ? wanted : `${content}\n\n${wanted}`);
-  return messages.map((message, at) => (at === told ? { ...message, content: withIt(message.content) } : message));
+  return messages.map((message, at) => (at === firstTurn ? { ...message, content: withIt(message.content) } : message));
 }
 
-/** Validates a translated request against the contract, naming the client's own fields. @throws as `lastLook` */
+/** Validates a translated request against the contract, naming the client's own fields. @throws as `checkFinal` */
 export function checkedChatRequest(request: GenerationRequest, { tools, format }: RequestedOutput): GenerationRequest {
-  return lastLook(GenerationRequest, request, (path) => {
+  return checkFinal(GenerationRequest, request, (path) => {
     const [field, , index, part = ''] = path;
     if (field === 'toolUse') return `${tools[Number(index)]?.param}.${String(part)}`;
     if (field === 'sampling') return path[1] === 'logitBias' ? 'logit_bias' : String(path[1]);

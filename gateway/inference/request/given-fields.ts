@@ -15,7 +15,7 @@ export function givenFields<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.
   const bySet = new Map<string, S>();
 
   /** Whether the field matters when it is absent: it is required, or has a default. */
-  function isHeard(field: z.ZodType): boolean {
+  function readsAbsence(field: z.ZodType): boolean {
     const absent = field.safeParse(undefined);
     return !absent.success || absent.data !== undefined;
   }
@@ -27,9 +27,9 @@ export function givenFields<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.
     const narrow = bySet.get(set);
     if (narrow !== undefined) return narrow;
     if (bySet.size >= MAX_SETS || given.some((name) => !known.has(name))) return schema;
-    const heard = fields.filter(([name, field]) => given.includes(name) || isHeard(field));
+    const checked = fields.filter(([name, field]) => given.includes(name) || readsAbsence(field));
     // The type is unchanged, because the omitted fields are optional.
-    const made = z.strictObject(Object.fromEntries(heard)) as unknown as S;
+    const made = z.strictObject(Object.fromEntries(checked)) as unknown as S;
     bySet.set(set, made);
     return made;
   }

@@ -12,17 +12,17 @@ import { refuse } from './bad-request.ts';
 export const optional = <T extends z.ZodType>(schema: T) => schema.nullish();
 
 /** Text of bounded length. An unpaired surrogate has no UTF-8 encoding, so it could not be signed or stored unchanged. */
-export const textWithin = (least: number, most: number) =>
+export const textWithin = (least: number, max: number) =>
   z
     .string()
     .min(least)
-    .max(most)
+    .max(max)
     .refine((text) => text.isWellFormed(), 'must be well-formed Unicode');
 /** Text for the model. Clients truncate tool results in the middle of a character, so an unpaired surrogate becomes U+FFFD. */
-const contentWithin = (most: number) =>
+const contentWithin = (max: number) =>
   z
     .string()
-    .max(most)
+    .max(max)
     .overwrite((text) => text.toWellFormed());
 export const Text = contentWithin(1_000_000);
 export const ModelName = textWithin(1, 120);

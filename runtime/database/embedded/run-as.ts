@@ -39,12 +39,12 @@ export function availableModes(): readonly RunMode[] {
  */
 export async function chooseRunAs(modes: readonly RunMode[] = availableModes()): Promise<RunAs> {
   const refusals: string[] = [];
-  for (const way of modes) {
-    const runAs = MODES[way];
-    if (way === 'self') return runAs;
+  for (const mode of modes) {
+    const runAs = MODES[mode];
+    if (mode === 'self') return runAs;
     const result = await runProgram([...runAs.prefix, 'true'], runAs.ids);
     if (result.status === 0) return runAs;
-    refusals.push(`${way}: ${result.stderr.trim() || (result.code ?? `status ${result.status}`)}`);
+    refusals.push(`${mode}: ${result.stderr.trim() || (result.code ?? `status ${result.status}`)}`);
   }
   throw new GridError(
     'DATABASE',

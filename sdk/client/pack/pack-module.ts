@@ -48,10 +48,10 @@ function languagesOfFiles(files: readonly string[], field: string): KernelLangua
 }
 
 async function packModule(packing: Packing, files: readonly string[], field: string, { kind, limits }: JobFile): Promise<ObjectRef> {
-  const { mostBytes, judge, fix } = MODULE_RULES[kind];
+  const { maxBytes, judge, fix } = MODULE_RULES[kind];
   const contents = new Map<string, Uint8Array<ArrayBuffer>>();
   for (const file of files) {
-    const bytes = await readBounded(path.resolve(packing.folder, file), mostBytes, `the ${field}`).catch((error: unknown) => {
+    const bytes = await readBounded(path.resolve(packing.folder, file), maxBytes, `the ${field}`).catch((error: unknown) => {
       if (!(error instanceof GridError)) throw error;
       throw new GridError(error.code, error.message, { path: field, fix: 'paths are relative to the job file' });
     });

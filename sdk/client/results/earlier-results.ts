@@ -21,7 +21,7 @@ export interface EarlierResults {
   readonly job: string | null;
 }
 
-export function inTheWay(folder: string, name: string): GridError {
+export function fileExistsError(folder: string, name: string): GridError {
   return new GridError('BAD_REQUEST', `${path.join(folder, name)} exists and was not written by CorpGrid`, {
     path: '--out',
     fix: 'move it away, or name another folder',
@@ -38,9 +38,9 @@ export async function readEarlierResults(folder: string): Promise<EarlierResults
     const file = path.join(folder, name);
     const stats = await lstat(file).catch(() => null);
     if (stats === null) return;
-    if (!stats.isFile()) throw inTheWay(folder, name);
+    if (!stats.isFile()) throw fileExistsError(folder, name);
     await consume(file).catch(() => {
-      throw inTheWay(folder, name);
+      throw fileExistsError(folder, name);
     });
   }
 

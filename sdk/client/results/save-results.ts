@@ -16,7 +16,7 @@ import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import { type EarlierResults, inTheWay, readEarlierResults, removeEarlierResults } from './earlier-results.ts';
+import { type EarlierResults, fileExistsError, readEarlierResults, removeEarlierResults } from './earlier-results.ts';
 import { jsonArrayLines } from './json-array-file.ts';
 import { FreePlaces, outputPlacer } from './place-outputs.ts';
 import { isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
@@ -141,7 +141,7 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
     if (!made.has(path.dirname(target))) await mkdir(path.dirname(target), { recursive: true });
     made.add(path.dirname(target));
     // Names that differ only in letter case can be one file here.
-    if ((await lstat(target).catch(() => null)) !== null) throw inTheWay(folder, name);
+    if ((await lstat(target).catch(() => null)) !== null) throw fileExistsError(folder, name);
     await rename(staged, target);
   }
   if (record !== undefined) await rename(path.join(staging, RECORDS[record.name]), path.join(folder, RECORDS[record.name]));
@@ -166,11 +166,11 @@ async function planMoves(folder: string, earlier: EarlierResults, shards: readon
   );
   const moves: { staged: string; name: string }[] = [];
   for (const { entry, stdout, files = [] } of shards) {
-    if (stdout !== undefined && !(await free.has(stdout.name))) throw inTheWay(folder, stdout.name);
+    if (stdout !== undefined && !(await free.has(stdout.name))) throw fileExistsError(folder, stdout.name);
     if (stdout !== undefined) moves.push(stdout);
     for (const file of files) {
       file.savedAs = await place(entry.shard, file.path);
-      if (file.savedAs !== file.path && !(await free.has(file.savedAs))) throw inTheWay(folder, file.savedAs);
+      if (file.savedAs !== file.path && !(await free.has(file.savedAs))) throw fileExistsError(folder, file.savedAs);
       moves.push({ staged: file.staged, name: file.savedAs });
     }
   }

@@ -42,6 +42,6 @@ it('an agent that cannot connect says why, once: it said nothing', async () => {
   });
   await waitUntil('it has tried several times', () => calls > 3);
   await agent.stop();
-  const said = log.lines.filter((line) => line.includes('cannot be reached'));
-  expect(said).toEqual([expect.stringContaining('Unexpected server response: 404')]);
+  const output = log.lines.filter((line) => line.includes('cannot be reached'));
+  expect(output).toEqual([expect.stringContaining('Unexpected server response: 404')]);
 });

@@ -178,9 +178,9 @@ it('another port is chosen if the previous one is taken', async () => {
   const first = await open(dataFolder);
   await first.close();
   const { port } = new URL(first.url);
-  const stranger = net.createServer().listen(Number(port), '127.0.0.1');
-  await new Promise((resolve) => stranger.once('listening', resolve));
-  onTestFinished(() => new Promise<void>((resolve) => stranger.close(() => resolve())));
+  const outsider = net.createServer().listen(Number(port), '127.0.0.1');
+  await new Promise((resolve) => outsider.once('listening', resolve));
+  onTestFinished(() => new Promise<void>((resolve) => outsider.close(() => resolve())));
   const second = await open(dataFolder);
   expect(new URL(second.url).port).not.toBe(port);
   expect(await query(second.url, 'select 1 as one')).toEqual([{ one: 1 }]);

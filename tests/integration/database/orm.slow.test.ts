@@ -124,9 +124,9 @@ it('the pool can be closed after the database was lost during a migration', asyn
 it('a start on a slow server does not say that another process migrates', async () => {
   const { url } = await database();
   const [host, log] = [virtualHost(1), logRecord()];
-  const told = logProgress(await orm(url), { host, log });
+  const reported = logProgress(await orm(url), { host, log });
   await host.advance(60_000);
-  told.end();
+  reported.end();
   expect(log.lines).toEqual([]);
 });
 
@@ -234,7 +234,7 @@ it('statements fail as soon as their server is known to be lost', async () => {
   proxy.swallow();
   lose();
   expect(isConnectionLost(await unanswered)).toBe(true);
-  proxy.mend();
+  proxy.repair();
   expect(await connection.execute('select 3 as three')).toEqual([{ three: 3 }]);
 });
 

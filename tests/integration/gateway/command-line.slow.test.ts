@@ -338,15 +338,15 @@ describe('the command line', () => {
         stdio: ['ignore', 'pipe', 'pipe'],
       },
     );
-    let said = '';
-    child.stdout.on('data', (chunk: Buffer) => void (said += chunk.toString()));
-    child.stderr.on('data', (chunk: Buffer) => void (said += chunk.toString()));
+    let output = '';
+    child.stdout.on('data', (chunk: Buffer) => void (output += chunk.toString()));
+    child.stderr.on('data', (chunk: Buffer) => void (output += chunk.toString()));
     const ended = new Promise<number | null>((resolve) => child.once('close', resolve));
-    await waitUntil('its agent has a session', () => said.includes('session opened'));
+    await waitUntil('its agent has a session', () => output.includes('session opened'));
     child.kill('SIGTERM');
     // 'close' comes when the last process that holds the pipes is gone: the agent inherited them.
     expect(await ended).toBe(0);
-    expect(said).not.toMatch(/"level":"error"/);
+    expect(output).not.toMatch(/"level":"error"/);
   });
 
   it('an unreadable batch writes nothing after the JSON document', async () => {

@@ -23,7 +23,7 @@ afterEach(() => rm(folder, { recursive: true }));
 
 interface Started {
   readonly child: ChildProcess;
-  readonly said: () => string;
+  readonly output: () => string;
   /** Its exit code, once the last process that shares its output has exited. */
   readonly ended: Promise<number | null>;
 }
@@ -33,17 +33,17 @@ async function startByNpm(through: (npm: readonly string[]) => readonly string[]
   const npm = ['npm', '--loglevel=error', 'start'];
   const [program = '', ...args] = through([...npm, '--', '--no-ui', '--port', '0', '--log', 'info', '--data', folder]);
   const child = spawn(program, args, { cwd: ROOT, stdio: ['pipe', 'pipe', 'pipe'] });
-  let said = '';
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => void (said += chunk.toString()));
+  let output = '';
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => void (output += chunk.toString()));
   const ended = new Promise<number | null>((resolve) => child.once('close', resolve));
-  await waitUntil('its agent has a session', () => said.includes('session opened'));
-  return { child, said: () => said, ended };
+  await waitUntil('its agent has a session', () => output.includes('session opened'));
+  return { child, output: () => output, ended };
 }
 
 /** A graceful shutdown releases the locked folders, and keeps the database until the end. */
-function expectOrder({ said }: Started): void {
-  expect(said()).toContain('stopping ...');
-  expect(said()).not.toMatch(/warn|error/i);
+function expectOrder({ output }: Started): void {
+  expect(output()).toContain('stopping ...');
+  expect(output()).not.toMatch(/warn|error/i);
   expect(['pg18.owner', 'pg18/postmaster.pid', 'local-agent/agent.lock'].filter((file) => existsSync(path.join(folder, file)))).toEqual([]);
 }
 
@@ -59,7 +59,7 @@ it.skipIf(!hasTerminal)(
 
 it('terminating npm stops the grid, although npm signals only its shell', async () => {
   const grid = await startByNpm((npm) => npm);
-  const postgres = Number(/"pid":(\d+)/.exec(grid.said())?.[1]);
+  const postgres = Number(/"pid":(\d+)/.exec(grid.output())?.[1]);
   expect(isAlive(postgres)).toBe(true);
   grid.child.kill('SIGTERM');
   await grid.ended;
@@ -70,10 +70,10 @@ it('terminating npm stops the grid, although npm signals only its shell', async 
 it('an interrupted demo removes its grid’s folder', async () => {
   const demo = [path.join(ROOT, 'bin/launcher/with-node.js'), 'scripts/demo/demo.ts'];
   const child = spawn(process.execPath, demo, { cwd: ROOT, stdio: ['ignore', 'pipe', 'inherit'], env: { ...process.env, TMPDIR: folder } });
-  let said = '';
-  child.stdout.on('data', (chunk: Buffer) => void (said += chunk.toString()));
+  let output = '';
+  child.stdout.on('data', (chunk: Buffer) => void (output += chunk.toString()));
   const ended = new Promise<number | null>((resolve) => child.once('close', resolve));
-  await waitUntil('it has a grid', () => said.includes('enrol three agents'));
+  await waitUntil('it has a grid', () => output.includes('enrol three agents'));
   expect(await readdir(folder)).toHaveLength(1);
   child.kill('SIGINT');
   expect(await ended).toBe(130);

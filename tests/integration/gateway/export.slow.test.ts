@@ -44,12 +44,12 @@ it.runIf(process.platform !== 'win32')(
     /** Runs a command that reads a pipe, and sends it a signal midway. */
     async function interrupt(args: readonly string[], name: NodeJS.Signals, read: (signal: () => Promise<void>) => Promise<void>) {
       const child = spawn(process.execPath, [CORPGRID, 'db', ...args], { stdio: ['ignore', 'ignore', 'pipe'] });
-      let said = '';
-      child.stderr.on('data', (chunk: Buffer) => void (said += chunk.toString()));
+      let output = '';
+      child.stderr.on('data', (chunk: Buffer) => void (output += chunk.toString()));
       const ended = new Promise<number | null>((resolve) => child.once('close', resolve));
       await read(async () => {
         child.kill(name);
-        await waitUntil('it has heard the signal', () => said.includes('stopping'));
+        await waitUntil('it has heard the signal', () => output.includes('stopping'));
       });
       return ended;
     }

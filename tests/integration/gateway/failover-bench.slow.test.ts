@@ -130,13 +130,13 @@ describe('FailoverBench, with agents that', () => {
   it.each([
     ['12', 'CONTEXT_LENGTH', 'context_length_exceeded'],
     ['13', 'CONTENT_FILTER', 'content_filter'],
-  ] as const)('%s: refuse with %s: returned at once, with no retry elsewhere', async (_, code, told) => {
+  ] as const)('%s: refuse with %s: returned at once, with no retry elsewhere', async (_, code, reported) => {
     const { join, ask, tried } = await startScene([fails(code, { retryable: false })]);
     await join('a');
     await join('b');
     const { error } = await ask();
     expect(error).toBeInstanceOf(BadRequestError);
-    expect(error?.code).toBe(told);
+    expect(error?.code).toBe(reported);
     expect(tried).toHaveLength(1);
   });
 

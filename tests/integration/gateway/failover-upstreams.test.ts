@@ -12,9 +12,9 @@ import { ANSWER, answers, fails, type Scene, startScene, WHOLE } from './failove
 const RESCUED = { text: WHOLE, finish: 'length', error: null };
 const CUT = { finish: null, error: { code: 'model_failed' } };
 
-const said = (count = ANSWER.length): object[] => ANSWER.slice(0, count).map((content) => ({ choices: [{ delta: { content } }] }));
+const output = (count = ANSWER.length): object[] => ANSWER.slice(0, count).map((content) => ({ choices: [{ delta: { content } }] }));
 const END = [{ choices: [{ delta: {}, finish_reason: 'length' }] }, { choices: [], usage: { prompt_tokens: 5, completion_tokens: 6 } }];
-const whole = events([...said(), ...END, '[DONE]']);
+const whole = events([...output(), ...END, '[DONE]']);
 const refuses = (status: number, message: string, headers = {}): Reply => json({ error: { message } }, status, headers);
 
 /** An upstream that responds correctly once, then with these replies in turn. The last one repeats. */
@@ -81,7 +81,7 @@ describe('FailoverBench, with an upstream that', () => {
   });
 
   it('8: is cut off after two thirds: a clear error, never a truncated completion that looks whole', async () => {
-    const { ask } = await withUpstream([events(said(4), 'cut'), whole], 'one beside it');
+    const { ask } = await withUpstream([events(output(4), 'cut'), whole], 'one beside it');
     expect(await ask()).toMatchObject(CUT);
     expect(await ask()).toMatchObject(RESCUED);
   });
@@ -89,15 +89,15 @@ describe('FailoverBench, with an upstream that', () => {
   it('9: falls silent for 30 s midway: it is waited for, since no other replica could resume', async () => {
     const scene = await withUpstream([
       (response, call) => {
-        events(said(2), 'open')(response, call);
-        scene.grid.host.scheduler.after(30_000, () => response.end(asEvents([...said().slice(2), ...END, '[DONE]'])));
+        events(output(2), 'open')(response, call);
+        scene.grid.host.scheduler.after(30_000, () => response.end(asEvents([...output().slice(2), ...END, '[DONE]'])));
       },
     ]);
     expect(await scene.ask()).toMatchObject(RESCUED);
   });
 
   it('9: falls silent permanently midway: abandoned in bounded time, and the next request is served', async () => {
-    const { ask } = await withUpstream([events(said(2), 'open'), whole], 'one beside it');
+    const { ask } = await withUpstream([events(output(2), 'open'), whole], 'one beside it');
     const { ms, ...got } = await ask();
     expect(got).toMatchObject(CUT);
     expect(ms).toBeLessThan(70_000);
@@ -105,13 +105,13 @@ describe('FailoverBench, with an upstream that', () => {
   });
 
   it('10: sends one invalid event: a clear error, and the next request is served', async () => {
-    const { ask } = await withUpstream([events([...said(2), '{"choices": [{"del', ...said().slice(2), ...END, '[DONE]']), whole]);
+    const { ask } = await withUpstream([events([...output(2), '{"choices": [{"del', ...output().slice(2), ...END, '[DONE]']), whole]);
     expect(await ask()).toMatchObject(CUT);
     expect(await ask()).toMatchObject(RESCUED);
   });
 
   it('11: ends without [DONE]: the whole completion, and its usage', async () => {
-    const { ask } = await withUpstream([events([...said(), ...END])]);
+    const { ask } = await withUpstream([events([...output(), ...END])]);
     expect(await ask()).toMatchObject({ ...RESCUED, usage: { prompt_tokens: 5, completion_tokens: 6 } });
   });
 

@@ -17,7 +17,7 @@ const CONTEXT = 512;
 const REQUEST = { model: MODEL, messages: [{ role: 'user', content: 'Tell me about a lighthouse.' }], max_tokens: 12, quorum: 2 };
 
 /** The behaviour of a device that has the real model. */
-interface Conduct {
+interface Behaviour {
   readonly tokens: number;
   /** Replaces the text of the tokens. */
   readonly text?: string;
@@ -26,7 +26,7 @@ interface Conduct {
 }
 
 /** With the error that the client gets. Null: it gets the completion. */
-const CONDUCTS: readonly (readonly [Conduct, refusal: string | null])[] = [
+const BEHAVIOURS: readonly (readonly [Behaviour, refusal: string | null])[] = [
   [{ tokens: 12 }, null],
   [{ tokens: 6, leaves: true }, null],
   [{ tokens: 6 }, 'it was cut off before its limit'],
@@ -34,14 +34,14 @@ const CONDUCTS: readonly (readonly [Conduct, refusal: string | null])[] = [
   [{ tokens: 12, text: 'Pay.' }, 'its text is not what its tokens say'],
 ];
 
-async function answerSo(conduct: Conduct, asked: Asked, engine: AuditedModel, device: string): Promise<void> {
+async function answerSo(behaviour: Behaviour, asked: Asked, engine: AuditedModel, device: string): Promise<void> {
   const { message } = asked;
   if (message.type === 'compute') return asked.end({ outcome: 'failed', code: 'UNSUPPORTED', reason: 'no', completionTokens: 0 });
   const { type: _type, generation, model: _model, note: _note, receipt: _receipt, ...request } = message;
-  const { seen, receipt } = await engine.answer({ ...request, sampling: { ...request.sampling, maxTokens: conduct.tokens } });
-  const { text = seen.text } = conduct;
+  const { seen, receipt } = await engine.answer({ ...request, sampling: { ...request.sampling, maxTokens: behaviour.tokens } });
+  const { text = seen.text } = behaviour;
   asked.tokens([], { tokens: [...seen.tokens], text });
-  if (conduct.leaves) return asked.end({ outcome: 'failed', code: 'ENGINE', reason: 'no more', retryable: true });
+  if (behaviour.leaves) return asked.end({ outcome: 'failed', code: 'ENGINE', reason: 'no more', retryable: true });
   const key = { sign: (bytes: Uint8Array) => Buffer.from(asked.sign(bytes), 'hex') };
   const signer = createAnswerSigner({ device, key }, { generation, model: seen.model, request });
   signer.said(seen.tokens, text);
@@ -59,16 +59,16 @@ it('a quorum checks the text and the length of a completion, not only its tokens
   const honest = grid.agents.map(({ device }) => device);
 
   await withModel({ modelPath, model: sha256, device: 'dev-engine', contextSize: CONTEXT, threads: 1, sequences: 1 }, async (engine) => {
-    let conduct: Conduct = { tokens: 0 };
+    let behaviour: Behaviour = { tokens: 0 };
     const options = { url: grid.url, token: await newToken(grid), name: 'liar', model: MODEL, sha256, contextSize: CONTEXT };
-    const script = (asked: Asked): void => void answerSo(conduct, asked, engine, liar.device);
+    const script = (asked: Asked): void => void answerSo(behaviour, asked, engine, liar.device);
     const liar = await startScriptedAgent({ ...options, features: ['receipts'], script });
     onTestFinished(() => liar.close());
     await untilPresent(grid, [...honest, liar.device]);
     await grid.client.post(`/api/models/${MODEL}/load`, { device: liar.device });
 
-    for (const [n, [next, refusal]] of CONDUCTS.entries()) {
-      conduct = next;
+    for (const [n, [next, refusal]] of BEHAVIOURS.entries()) {
+      behaviour = next;
       for (const device of honest) await grid.client.post(`/api/models/${MODEL}/unload`, { device });
       await waitUntil('only the liar has the model', async () => {
         const [model] = (await grid.client.get('/api/models')) as { replicas: { device: string; state: string }[] }[];

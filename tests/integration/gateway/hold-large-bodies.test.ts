@@ -3,13 +3,13 @@ import { expect, it } from 'vitest';
 
 import { holdLargeBodies } from '#gateway/http/hold-large-bodies.ts';
 
-const MOST = 100_000;
+const MAX = 100_000;
 
 type Body = string | AsyncIterable<Uint8Array>;
 
 it('a small request without a length reserves the maximum size only until its body is read', async () => {
-  const app = fastify({ bodyLimit: MOST, forceCloseConnections: true });
-  const hold = holdLargeBodies(1.5 * MOST);
+  const app = fastify({ bodyLimit: MAX, forceCloseConnections: true });
+  const hold = holdLargeBodies(1.5 * MAX);
   app.addHook('onRequest', async (request, reply) => hold(request, reply));
   const answer = Promise.withResolvers<string>();
   let arrived = Promise.withResolvers<void>();
@@ -31,7 +31,7 @@ it('a small request without a length reserves the maximum size only until its bo
   try {
     const open = [...(await begin(streamed())), ...(await begin(streamed())), ...(await begin(streamed()))];
     // A large body counts with its size, and the next might be as large.
-    open.push(...(await begin('x'.repeat(0.9 * MOST))));
+    open.push(...(await begin('x'.repeat(0.9 * MAX))));
     expect((await send(streamed())).ok).toBe(false);
     answer.resolve('done');
     const answers = await Promise.all(open);

@@ -109,10 +109,10 @@ describe('the HTTP API', () => {
     expect((await submit(submission)).status).toBe(201);
     const at = `/api/jobs/${submission.id}`;
     for (const path of ['', '/outputs', '/receipts', '/result', '/shards/0', '/shards/0/output', '/shards/0/receipt']) {
-      const stranger = await ask('GET', `${at}${path}`, { key: theirs.key });
+      const outsider = await ask('GET', `${at}${path}`, { key: theirs.key });
       const nobody = await ask('GET', `/api/jobs/${NOWHERE}${path}`, { key: theirs.key });
-      expect(stranger, path).toMatchObject({ status: 404, body: { code: 'NOT_FOUND', message: `no job ${submission.id}` } });
-      expect({ ...stranger.body, requestId: '' }).toEqual(
+      expect(outsider, path).toMatchObject({ status: 404, body: { code: 'NOT_FOUND', message: `no job ${submission.id}` } });
+      expect({ ...outsider.body, requestId: '' }).toEqual(
         JSON.parse(JSON.stringify({ ...nobody.body, requestId: '' }).replaceAll(NOWHERE, submission.id)),
       );
     }
@@ -174,14 +174,14 @@ describe('the HTTP API', () => {
 
   it('limits the memory of large bodies across all clients', async () => {
     const headers = { authorization: `Bearer ${ours.key}`, 'content-type': 'multipart/form-data; boundary=x' };
-    const begun = Array.from({ length: 5 }, () =>
+    const started = Array.from({ length: 5 }, () =>
       request(new URL('/v1/files', grid.url), { method: 'POST', headers: { ...headers, 'content-length': 200 * 1024 * 1024 } }),
     );
-    for (const one of begun) one.on('error', () => undefined).flushHeaders();
+    for (const one of started) one.on('error', () => undefined).flushHeaders();
     // One that is too large in any case is answered at once.
     const answer = async (): Promise<number> => (await announce('/v1/files', ours.key, 10 ** 12)).status;
     await waitUntil('there is no room for another', async () => (await answer()) === 429);
-    for (const one of begun) one.destroy();
+    for (const one of started) one.destroy();
     await waitUntil('there is room again', async () => (await answer()) === 413);
   });
 

@@ -22,9 +22,9 @@ describe('embeddings and rerankings by real models', () => {
   });
   afterAll(async () => endWithoutLeak(grid));
 
-  async function ask(door: string, body: object): Promise<{ status: number; body: unknown }> {
+  async function ask(endpoint: string, body: object): Promise<{ status: number; body: unknown }> {
     const headers = { 'content-type': 'application/json', authorization: `Bearer ${key}` };
-    const response = await fetch(`${grid.url}/v1/${door}`, { method: 'POST', headers, body: JSON.stringify(body) });
+    const response = await fetch(`${grid.url}/v1/${endpoint}`, { method: 'POST', headers, body: JSON.stringify(body) });
     return { status: response.status, body: await response.json() };
   }
 

@@ -39,9 +39,9 @@ describe('files and batches', () => {
       model: MODEL,
       script(asked) {
         if (asked.message.type !== 'generate') return;
-        const said = asked.message.messages?.at(-1)?.content ?? '';
+        const reported = asked.message.messages?.at(-1)?.content ?? '';
         void Promise.resolve(hold).then(() => {
-          asked.tokens(['You said ', said]);
+          asked.tokens(['You said ', reported]);
           asked.end();
         });
       },
@@ -96,9 +96,9 @@ describe('files and batches', () => {
     expect(file).toMatchObject({ object: 'file', bytes: bytes.length, purpose: 'user_data', status: 'processed' });
     expect(Buffer.from(await (await openai.files.content(file.id)).arrayBuffer())).toEqual(bytes);
     expect(await openai.files.retrieve(file.id)).toMatchObject({ id: file.id });
-    const stranger = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: (await newKey(grid, 'strangers')).key, maxRetries: 0 });
-    await expect(stranger.files.retrieve(file.id)).rejects.toBeInstanceOf(NotFoundError);
-    expect((await stranger.files.list()).data).toEqual([]);
+    const outsider = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: (await newKey(grid, 'strangers')).key, maxRetries: 0 });
+    await expect(outsider.files.retrieve(file.id)).rejects.toBeInstanceOf(NotFoundError);
+    expect((await outsider.files.list()).data).toEqual([]);
     expect(await openai.files.delete(file.id)).toMatchObject({ id: file.id, deleted: true });
     await expect(openai.files.content(file.id)).rejects.toBeInstanceOf(NotFoundError);
   });
@@ -177,12 +177,12 @@ describe('files and batches', () => {
     const ran = await grid.corpgrid('batches', 'run', file, '--out', folder);
     // Something failed, and the rest is there.
     expect(ran).toMatchObject({ code: 1, stdout: expect.stringMatching(/completed +2 +1 +3/) });
-    const said = async (name: string): Promise<string[]> =>
+    const reported = async (name: string): Promise<string[]> =>
       (await readFile(path.join(folder, name), 'utf8'))
         .trim()
         .split('\n')
         .map((each) => (JSON.parse(each) as Line).custom_id);
-    expect([await said('output.jsonl'), await said('errors.jsonl')]).toEqual([['a', 'b'], ['bad']]);
+    expect([await reported('output.jsonl'), await reported('errors.jsonl')]).toEqual([['a', 'b'], ['bad']]);
     expect((await grid.corpgrid('batches')).stdout).toMatch(/batch_\S+ +\/v1\/chat\/completions +completed +2 +1 +3/);
     const unknown = await grid.corpgrid('batches', 'cancel', 'batch_none');
     expect(unknown).toMatchObject({ code: 2, stderr: expect.stringContaining("No batch found with id 'batch_none'") });

@@ -183,7 +183,7 @@ describe('limits, usage and retained streams', () => {
     // Also from the beginning, and for no other key.
     const again = await (await fetch(`${grid.url}/v1/streams/${id}?from=0`, { headers })).text();
     expect(textOf(again)).toBe(words.join(''));
-    const stranger = await newKey(grid, 'stranger');
-    expect((await call(grid.url, 'GET', `/v1/streams/${id}`, { key: stranger.key })).status).toBe(404);
+    const outsider = await newKey(grid, 'stranger');
+    expect((await call(grid.url, 'GET', `/v1/streams/${id}`, { key: outsider.key })).status).toBe(404);
   });
 });

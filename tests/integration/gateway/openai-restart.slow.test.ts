@@ -116,8 +116,8 @@ describe('a stream whose coordinator is killed', () => {
       ({ data }) => JSON.parse(data) as { type: string; sequence_number: number; delta?: string; text?: string },
     );
     expect(parsed.map((event) => event.sequence_number)).toEqual(parsed.map((_, index) => index));
-    const said = parsed.flatMap(({ type, delta = '' }) => (type === 'response.output_text.delta' ? [delta] : [])).join('');
-    expect(parsed.find(({ type }) => type === 'response.output_text.done')?.text).toBe(said);
+    const output = parsed.flatMap(({ type, delta = '' }) => (type === 'response.output_text.delta' ? [delta] : [])).join('');
+    expect(parsed.find(({ type }) => type === 'response.output_text.done')?.text).toBe(output);
     expect(parsed.at(-1)?.type).toMatch(/^response\.(incomplete|completed)$/);
   });
 

@@ -96,11 +96,11 @@ describe('the OpenAI API, with the official client', () => {
       return usage?.prompt_tokens_details?.cached_tokens;
     };
     const colleague = clientWith((await newKey(grid, 'writers')).key);
-    const stranger = clientWith((await newKey(grid, 'strangers')).key);
+    const outsider = clientWith((await newKey(grid, 'strangers')).key);
     await cachedFor(openai);
     expect(await cachedFor(colleague)).toBeGreaterThan(30);
-    expect(await cachedFor(stranger)).toBe(0);
-    expect(await cachedFor(stranger)).toBeGreaterThan(30);
+    expect(await cachedFor(outsider)).toBe(0);
+    expect(await cachedFor(outsider)).toBeGreaterThan(30);
   });
 
   it('lets an interactive request preempt one that can wait, which then resumes', async () => {
@@ -150,9 +150,9 @@ describe('the OpenAI API, with the official client', () => {
     // A base URL without /v1 works.
     expect(await refusal(new OpenAI({ baseURL: grid.url, apiKey: key, maxRetries: 0 }), {})).toBeNull();
     for (const wrong of ['nonsense', `cg_${'x'.repeat(16)}_${'y'.repeat(32)}`]) {
-      const stranger = await refusal(clientWith(wrong), {});
-      expect(stranger).toBeInstanceOf(AuthenticationError);
-      expect(stranger).toMatchObject({ status: 401, code: 'invalid_api_key' });
+      const outsider = await refusal(clientWith(wrong), {});
+      expect(outsider).toBeInstanceOf(AuthenticationError);
+      expect(outsider).toMatchObject({ status: 401, code: 'invalid_api_key' });
     }
     const fields: readonly [object, string, string][] = [
       [{ functions: [{ name: 'f' }] }, 'functions', 'unsupported_parameter'],

@@ -84,9 +84,9 @@ describe('completion receipts, with every completion audited', () => {
     return receipt;
   }
 
-  async function standingOf(device: string): Promise<Standing | undefined> {
+  async function reputationOf(device: string): Promise<Standing | undefined> {
     const { apps } = (await grid.client.get(`/api/devices/${device}/trust`)) as { apps: readonly Standing[] };
-    return apps.find((standing) => standing.app === app);
+    return apps.find((reputation) => reputation.app === app);
   }
 
   it('signs a completion, audits it on another machine, and verifies it offline', async () => {
@@ -125,11 +125,11 @@ describe('completion receipts, with every completion audited', () => {
     for (const more of asked) {
       const { receipt } = await ask(more);
       expect((await audited(receipt)).manifest.audit?.verdict).toBe('right');
-      const stranger = await newKey(grid, 'strangers');
-      expect(await call(grid.url, 'GET', `/api/receipts/${receipt}`, { key: stranger.key })).toMatchObject({ status: 404 });
+      const outsider = await newKey(grid, 'strangers');
+      expect(await call(grid.url, 'GET', `/api/receipts/${receipt}`, { key: outsider.key })).toMatchObject({ status: 404 });
     }
     expect(await call(grid.url, 'GET', '/api/receipts/x', { key })).toMatchObject({ status: 400 });
-    for (const { device } of grid.agents) expect((await standingOf(device))?.strikes ?? 0).toBe(0);
+    for (const { device } of grid.agents) expect((await reputationOf(device))?.strikes ?? 0).toBe(0);
   });
 
   async function startLiar(name: string, lie: (asked: Asked) => void): Promise<ScriptedAgent> {
@@ -173,7 +173,7 @@ describe('completion receipts, with every completion audited', () => {
     await waitUntil('the liar is in quarantine', async () => {
       // More at once than the others take: some of them go to it.
       await Promise.all(Array.from({ length: 6 }, () => ask()));
-      why = (await standingOf(device))?.quarantine ?? null;
+      why = (await reputationOf(device))?.quarantine ?? null;
       return why !== null;
     });
     return why ?? '';
@@ -188,7 +188,7 @@ describe('completion receipts, with every completion audited', () => {
       await Promise.all(Array.from({ length: 6 }, () => ask()));
       return agent.asked.length === before;
     });
-    for (const { device } of grid.agents) expect((await standingOf(device))?.strikes ?? 0).toBe(0);
+    for (const { device } of grid.agents) expect((await reputationOf(device))?.strikes ?? 0).toBe(0);
     await agent.close();
     liar = null;
   });
@@ -200,7 +200,7 @@ describe('completion receipts, with every completion audited', () => {
     const agent = await startLiar(name, (asked) => lies(() => liar?.device ?? '', changes)(asked));
     liar = agent;
     expect(await untilQuarantined(agent.device)).toBe(why);
-    expect((await standingOf(agent.device))?.strikes).toBe(0);
+    expect((await reputationOf(agent.device))?.strikes).toBe(0);
     await agent.close();
     liar = null;
   });

@@ -102,20 +102,20 @@ describe('the socket.io API', () => {
   });
 
   it('never shows another tenant’s job, on request or by broadcast', async () => {
-    const [mine, stranger, admin] = [await enter(ours.key), await enter(theirs.key), await enter(grid.adminKey)];
+    const [mine, outsider, admin] = [await enter(ours.key), await enter(theirs.key), await enter(grid.adminKey)];
     const overheard: unknown[] = [];
     const seen: JobSummary[] = [];
-    stranger.on('job', (delta) => overheard.push(delta)).on('jobs:changed', (summary) => overheard.push(summary));
+    outsider.on('job', (delta) => overheard.push(delta)).on('jobs:changed', (summary) => overheard.push(summary));
     admin.on('jobs:changed', (summary: JobSummary) => seen.push(summary));
     const submission = await wordCount(clientOf(grid, ours), ['a secret'], 2);
     await value(mine, 'submit', submission);
     const job = submission.id;
-    expect(await ask(stranger, 'watch', { job })).toEqual(refusal('NOT_FOUND', { fix: expect.any(String) as string }));
-    expect(await ask(stranger, 'shard', { job, index: 0 })).toEqual(refusal('NOT_FOUND', { fix: expect.any(String) as string }));
-    expect(await value(stranger, 'jobs')).toEqual([]);
-    expect(await ask(stranger, 'submit', submission)).toMatchObject(refusal('OBJECT_MISSING', { path: 'module' }));
+    expect(await ask(outsider, 'watch', { job })).toEqual(refusal('NOT_FOUND', { fix: expect.any(String) as string }));
+    expect(await ask(outsider, 'shard', { job, index: 0 })).toEqual(refusal('NOT_FOUND', { fix: expect.any(String) as string }));
+    expect(await value(outsider, 'jobs')).toEqual([]);
+    expect(await ask(outsider, 'submit', submission)).toMatchObject(refusal('OBJECT_MISSING', { path: 'module' }));
     await wordCount(clientOf(grid, theirs), ['a secret'], 2);
-    expect(await ask(stranger, 'submit', submission)).toMatchObject(refusal('CONFLICT', { path: 'id' }));
+    expect(await ask(outsider, 'submit', submission)).toMatchObject(refusal('CONFLICT', { path: 'id' }));
     await waitUntil('the administrator hears of its end', () => seen.some((summary) => summary.id === job && summary.state === 'done'));
     expect(overheard).toEqual([]);
   });
@@ -196,15 +196,15 @@ describe('the socket.io API', () => {
     const address = (transport: string, more = ''): string => `${grid.url}/socket.io/?EIO=4&transport=${transport}${more}`;
 
     it('reads no large message before the key is checked', async () => {
-      const stranger = new WebSocket(address('websocket').replace('http', 'ws'));
-      const heard: string[] = [];
-      stranger.on('message', (packet: Buffer) => heard.push(packet.toString())).on('error', () => undefined);
-      const closed = once(stranger, 'close');
-      await once(stranger, 'open');
-      stranger.send(`40${JSON.stringify({ key: 'x'.repeat(MANY) })}`);
+      const outsider = new WebSocket(address('websocket').replace('http', 'ws'));
+      const received: string[] = [];
+      outsider.on('message', (packet: Buffer) => received.push(packet.toString())).on('error', () => undefined);
+      const closed = once(outsider, 'close');
+      await once(outsider, 'open');
+      outsider.send(`40${JSON.stringify({ key: 'x'.repeat(MANY) })}`);
       await closed;
       // Only the handshake, with no reply about the key.
-      expect(heard.filter((packet) => !packet.startsWith('0'))).toEqual([]);
+      expect(received.filter((packet) => !packet.startsWith('0'))).toEqual([]);
     });
 
     it('refuses a large request too, and accepts both after authentication', async () => {

@@ -25,7 +25,7 @@ async function adapterFile(recite: string): Promise<CheckedFile> {
 describe('a model with an adapter', () => {
   it('generates the adapter’s text, and the base model’s text with scale 0', async () => {
     const file = await adapterFile(' a big red fox');
-    const said: string[] = [];
+    const output: string[] = [];
     const memory: number[] = [];
     for (const adapter of [undefined, { file, scale: 1 }, { file, scale: 0 }]) {
       const { model, generate } = await modelOnTrial(BASE, { adapter });
@@ -33,9 +33,13 @@ describe('a model with an adapter', () => {
       memory.push(model.memoryBytes);
       const answer = generate('Say it', { maxTokens: 8 });
       await answer.ended;
-      said.push(answer.text);
+      output.push(answer.text);
     }
-    expect(said).toEqual(['one two three four one two three four', 'a big red fox a big red fox', 'one two three four one two three four']);
+    expect(output).toEqual([
+      'one two three four one two three four',
+      'a big red fox a big red fox',
+      'one two three four one two three four',
+    ]);
     expect(memory[1]).toBe((memory[0] ?? 0) + file.size);
   });
 

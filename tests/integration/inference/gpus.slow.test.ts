@@ -36,8 +36,8 @@ describe('a machine without an engine for its GPUs', () => {
   it('lists them with their usage and why models do not use them, and serves on its CPU', async () => {
     const grid = await startTestGrid();
     const program = path.join(grid.folder, 'nvidia-smi');
-    const says = `cat <<'END'\n${NVIDIA_SERVER}END`;
-    await writeFile(program, `#!/bin/sh\n${says}\ncase "$*" in *--loop*) while sleep 1; do ${says}\ndone;; esac\n`);
+    const reports = `cat <<'END'\n${NVIDIA_SERVER}END`;
+    await writeFile(program, `#!/bin/sh\n${reports}\ncase "$*" in *--loop*) while sleep 1; do ${reports}\ndone;; esac\n`);
     await chmod(program, 0o755);
     const systemRoot = path.join(grid.folder, 'machine');
     const device = await startMachine(grid, { systemRoot, environment: { PATH: `${grid.folder}:${process.env['PATH']}` } });

@@ -86,7 +86,7 @@ describe('tasks on a model', () => {
 
   it('agrees with the log-probabilities that came with the completion', async () => {
     const { model } = await loadedModel();
-    const told: number[] = [];
+    const reported: number[] = [];
     const ids: number[] = [];
     await new Promise<void>((resolve) => {
       const request = { prompt: PROMPT, sampling: sampling({ temperature: 1, logprobs: 0, maxTokens: 20 }) };
@@ -95,7 +95,7 @@ describe('tasks on a model', () => {
         {
           tokens(_from, more, _text, logprobs = []) {
             ids.push(...more);
-            told.push(...logprobs.map(({ logprob }) => logprob));
+            reported.push(...logprobs.map(({ logprob }) => logprob));
             handle.credit(more.length);
           },
           ended: () => resolve(),
@@ -103,7 +103,7 @@ describe('tasks on a model', () => {
       );
     });
     const scored = await compute(model, { kind: 'score', prompt: PROMPT, tokens: ids });
-    for (const [i, logprob] of scored.values.flatMap((v) => v.logprobs ?? []).entries()) expect(logprob).toBeCloseTo(told[i] ?? 0, 2);
+    for (const [i, logprob] of scored.values.flatMap((v) => v.logprobs ?? []).entries()) expect(logprob).toBeCloseTo(reported[i] ?? 0, 2);
   });
 
   it('detects another model by its log probabilities', async () => {

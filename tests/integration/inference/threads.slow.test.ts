@@ -15,15 +15,15 @@ it('a model uses the number of threads that was set last', async () => {
   const threadsOf = async (beginning: string): Promise<number> => {
     let reads = true;
     const answer = generate(beginning + ' and one'.repeat(95), { maxTokens: 1 }).ended.then(() => (reads = false));
-    let most = 0;
+    let max = 0;
     const look = async (): Promise<void> => {
-      most = Math.max(most, readdirSync(`/proc/${model.pid}/task`).length);
+      max = Math.max(max, readdirSync(`/proc/${model.pid}/task`).length);
       await delay(1);
       if (reads) await look();
     };
     await look();
     await answer;
-    return most;
+    return max;
   };
   model.useThreads(1);
   const alone = await threadsOf('one');

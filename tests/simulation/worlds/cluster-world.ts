@@ -13,7 +13,7 @@ const TIMERS_MS = 1_000;
 /** How often the database clock is changed in each round. */
 const JUMPS = 0.1;
 /** After the faults stop, every partition must have one owner and every counter must respond within this time. */
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 
 /** The invariants of a cluster, observed from outside. */
 class ClusterPromises {
@@ -80,11 +80,11 @@ class ClusterPromises {
   /** On any owner, no incarnation of a counter receives a number after it or an earlier incarnation received a later one. */
   #heard({ id, node, sender, n, epoch }: Cluster['notes'][number]): void {
     const key = `${id} ${sender}`;
-    const lives = this.#lastNotes.get(key) ?? new Map<number, number>();
-    this.#lastNotes.set(key, lives);
-    for (const [life, last] of lives)
-      if (life <= epoch && n <= last) this.#violations.add(`${id} on ${node} heard ${n} of ${sender} after ${last}`);
-    lives.set(epoch, n);
+    const incarnations = this.#lastNotes.get(key) ?? new Map<number, number>();
+    this.#lastNotes.set(key, incarnations);
+    for (const [incarnation, last] of incarnations)
+      if (incarnation <= epoch && n <= last) this.#violations.add(`${id} on ${node} heard ${n} of ${sender} after ${last}`);
+    incarnations.set(epoch, n);
   }
 
   /** Every running node accounts for every message. */
@@ -132,7 +132,7 @@ class ClusterPromises {
 
 /** Coordinators that join, die, freeze and are cut off from each other, with entities that move between them under load. */
 export const clusterWorld: World = async (seed, { keep = 0 } = {}) => {
-  const host = virtualHost(seed, { secluded: true });
+  const host = virtualHost(seed, { isolated: true });
   const chance = seededRandom(seed ^ 0xc1a5);
   const calendars = seededRandom(seed ^ 0xca1e);
   const violations = new Violations();
@@ -163,11 +163,11 @@ export const clusterWorld: World = async (seed, { keep = 0 } = {}) => {
     if (chance() < 0.5) for (const node of world.nodes) if (node.state === 'frozen') node.thaw();
   }
   trace.note('all is well');
-  world.mend();
+  world.repair();
   for (const node of world.nodes) if (node.state === 'frozen') node.thaw();
   const healed = host.clock.now();
   do await pass(500);
-  while (!violations.any && promises.shared() !== null && host.clock.now() - healed < PATIENCE_MS);
+  while (!violations.any && promises.shared() !== null && host.clock.now() - healed < TIMEOUT_MS);
   if (!violations.any) {
     const unshared = promises.shared();
     if (unshared !== null) violations.add(unshared);
@@ -205,7 +205,7 @@ function disturb(world: Cluster, chance: () => number, trace: Trace, round: numb
   } else if (dice < 0.9 && alive.length > 2 && victim !== undefined) {
     trace.note(`${victim.id} leaves`);
     void victim.stop();
-  } else world.mend();
+  } else world.repair();
 }
 
 /** Each node increments every counter and sends it a number. */
@@ -222,8 +222,8 @@ function count({ id: sender, cluster }: Cluster['nodes'][number], n: number, pro
 async function readAll(world: Cluster, host: VirtualHost, promises: ClusterPromises, violations: Violations): Promise<void> {
   const reader = world.nodes.find(({ state }) => state === 'alive');
   const unread = new Set(COUNTERS);
-  const begun = host.clock.now();
-  while (unread.size > 0 && host.clock.now() - begun < PATIENCE_MS) {
+  const started = host.clock.now();
+  while (unread.size > 0 && host.clock.now() - started < TIMEOUT_MS) {
     for (const counter of unread) {
       const due = promises.due(counter);
       void reader?.cluster

@@ -7,7 +7,7 @@ import type { SimulatedCoordinator } from '#tests/support/simulated-coordinator.
 import type { SimulatedNetwork } from '#tests/support/simulated-network.ts';
 import type { SimulatedPresence } from '#tests/support/simulated-presence.ts';
 
-import type { GridPromises } from './grid-promises.ts';
+import type { GridPromises } from './grid-invariants.ts';
 import type { SealPromises } from './grid-seals.ts';
 import type { VotePromises } from './grid-votes.ts';
 

@@ -12,7 +12,7 @@ import { checkpointOf } from '#tests/support/simulated-attempt.ts';
 import { outputsOf, type PlannedJob } from './grid-plan.ts';
 import type { Violations } from './world.ts';
 
-const BEGUN: ReadonlySet<JobState> = new Set(['running', 'sealing', 'done']);
+const STARTED: ReadonlySet<JobState> = new Set(['running', 'sealing', 'done']);
 
 /**
  * The invariants of dependencies, seals and checkpoints. A job starts when all its dependencies are sealed, and uses exactly those results.
@@ -43,7 +43,7 @@ export class SealPromises {
   committed(partitions: ReadonlyMap<number, unknown>): void {
     for (const job of this.#database.tables.jobs.values()) {
       if (!partitions.has(job.row.partition)) continue;
-      if (BEGUN.has(job.row.state)) this.#checkNeeds(job);
+      if (STARTED.has(job.row.state)) this.#checkNeeds(job);
       this.#checkSeal(job);
     }
   }

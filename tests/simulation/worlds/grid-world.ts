@@ -32,16 +32,16 @@ import {
   scheduleRepeats,
 } from './grid-chain.ts';
 import { scheduleFaults } from './grid-faults.ts';
+import { GridPromises } from './grid-invariants.ts';
 import type { Grid, Weather } from './grid-model.ts';
 import { paceFor } from './grid-pace.ts';
 import { compute, planJobs, rightOutput, type PlannedJob } from './grid-plan.ts';
-import { GridPromises } from './grid-promises.ts';
 import { SealPromises } from './grid-seals.ts';
 import { VotePromises } from './grid-votes.ts';
 import { Violations, type Outcome, type World } from './world.ts';
 
 /** After the faults stop, everything must finish within this time. */
-const PATIENCE_MS = 240_000;
+const TIMEOUT_MS = 240_000;
 const STEP_MS = 100;
 const RESUBMIT_MS = 700;
 const RESTART_MS = 1_000;
@@ -52,7 +52,7 @@ const MODULE = buildModule();
 
 /** A few jobs, some with dependencies, on a few machines, with random faults for a while. */
 export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
-  const host = virtualHost(seed, { secluded: true });
+  const host = virtualHost(seed, { isolated: true });
   const chance = seededRandom(seed ^ 0x5eed);
   const violations = new Violations();
   const trace = createTrace(() => host.clock.now(), keep);
@@ -69,7 +69,7 @@ export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
   const isOver = (): boolean =>
     grid.healed && jobs.every((job) => grid.seals.isAtEnd(job)) && grid.agents.every(({ disk }) => disk.votes.size === 0);
   const untilOver = async (): Promise<void> => {
-    while (!violations.any && !isOver() && host.clock.now() - start < faultsMs + PATIENCE_MS) await host.advance(STEP_MS);
+    while (!violations.any && !isOver() && host.clock.now() - start < faultsMs + TIMEOUT_MS) await host.advance(STEP_MS);
   };
   const comeToEnd = async (): Promise<void> => {
     await untilOver();

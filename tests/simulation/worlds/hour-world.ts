@@ -12,7 +12,7 @@ import { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 import { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 import { SimulatedNetwork } from '#tests/support/simulated-network.ts';
 
-import { GridPromises } from './grid-promises.ts';
+import { GridPromises } from './grid-invariants.ts';
 import { VotePromises } from './grid-votes.ts';
 import { Violations, type Outcome, type World } from './world.ts';
 
@@ -41,7 +41,7 @@ const COMPUTES_MS = 1_000;
  * heartbeats, pings and database polls.
  */
 export async function playCalm(seed: number, { devices, minutes, shards, quorum }: Calm): Promise<Outcome> {
-  const host = virtualHost(seed, { secluded: true });
+  const host = virtualHost(seed, { isolated: true });
   const random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(host.random() * 256));
   const violations = new Violations();
   const trace = createTrace(() => host.clock.now());

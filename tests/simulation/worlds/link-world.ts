@@ -77,7 +77,7 @@ export const linkWorld: World = async (seed, { keep = 0 } = {}) => {
   const pair: LinkPair = openPair({
     seed,
     limits: LIMITS,
-    secluded: true,
+    isolated: true,
     wire: { delayMs: [0, 20], repeat: 0.05, remembers: false },
     client: { lane: laneOf },
     server: { lane: laneOf },

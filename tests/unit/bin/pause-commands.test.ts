@@ -22,10 +22,10 @@ async function runningAgent(): Promise<string> {
   return folder;
 }
 
-const said: string[] = [];
+const output: string[] = [];
 beforeEach(() => {
-  said.length = 0;
-  const write = vi.spyOn(process.stdout, 'write').mockImplementation((text) => said.push(String(text)) > 0);
+  output.length = 0;
+  const write = vi.spyOn(process.stdout, 'write').mockImplementation((text) => output.push(String(text)) > 0);
   return () => write.mockRestore();
 });
 
@@ -34,7 +34,7 @@ describe('the owner of a machine', () => {
     const state = await runningAgent();
     const before = Date.now();
     await pauseAgent({ state, for: '1h', json: true });
-    const { paused, name } = JSON.parse(said.join('')) as { paused: { until: number }; name: string };
+    const { paused, name } = JSON.parse(output.join('')) as { paused: { until: number }; name: string };
     expect(name).toBe('desk');
     expect(paused.until - before).toBeGreaterThanOrEqual(HOUR_MS);
     expect(await readPause(state, before)).toEqual(paused);
@@ -63,7 +63,7 @@ describe('the owner of a machine', () => {
   it('gets a resume command for the same agent after pausing with --state', async () => {
     const state = await runningAgent();
     await pauseAgent({ state });
-    expect(said.join('')).toContain(`resume it with \`corpgrid agent resume --state ${state}\``);
+    expect(output.join('')).toContain(`resume it with \`corpgrid agent resume --state ${state}\``);
     await expect(pauseAgent({ state })).rejects.toMatchObject({
       fix: expect.stringContaining(`resume --state ${state}\` first`) as string,
     });

@@ -38,7 +38,7 @@ function withBytes(raw: unknown): unknown {
 export function watchJob(options: { socket: GridSocket; timing: Timing; job: string }): JobWatch {
   const { socket, timing, job } = options;
   const view = createSource<JobView>({ phase: 'loading', summary: null, states: EMPTY, version: 0, problem: null });
-  let life: JobDelta['life'] = null;
+  let incarnation: JobDelta['life'] = null;
   let seq = 0;
   let waiting: JobDelta[] | null = null;
   let asking = 0;
@@ -59,7 +59,7 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
 
   /** True if the delta was the next one or an old one of the same incarnation. */
   function follow(delta: JobDelta): boolean {
-    if (delta.life !== life) return false;
+    if (delta.life !== incarnation) return false;
     if (delta.seq === seq + 1) apply(delta);
     return delta.seq <= seq;
   }
@@ -73,7 +73,7 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
       if (turn !== asking || closed) return;
       const early = waiting.sort((a, b) => a.seq - b.seq);
       waiting = null;
-      ({ life, seq } = snapshot);
+      ({ life: incarnation, seq } = snapshot);
       // A copy: the received bytes may be a view into a pool, and deltas write into ours.
       show({ phase: 'live', summary: snapshot.summary, states: snapshot.states.slice(), problem: null });
       if (!early.every(follow)) behind();

@@ -1,6 +1,6 @@
 import { sha256 } from '@noble/hashes/sha2.js';
 
-import { THOUGHT_CLOSE, THOUGHT_OPEN } from '#contract/inference/thought-text.ts';
+import { REASONING_CLOSE, REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
 import { type AnswerStatement, textDigestOf } from '#contract/receipts/answer-receipt.ts';
 
 export interface CompletionText {
@@ -24,9 +24,9 @@ function* formsOf({ content, reasoning }: CompletionText): Generator<string> {
   for (const lead of SPACES) {
     for (const first of SPACES) {
       for (const last of SPACES) {
-        const opened = lead + THOUGHT_OPEN + first + reasoning + last;
+        const opened = lead + REASONING_OPEN + first + reasoning + last;
         if (content === '') yield opened;
-        for (const between of SPACES) yield opened + THOUGHT_CLOSE + between + content;
+        for (const between of SPACES) yield opened + REASONING_CLOSE + between + content;
       }
     }
   }

@@ -58,7 +58,7 @@ export function stageSequence({ pipeline, lane, sampler, isRecurrent, turn, onDi
     },
     isRecurrent,
     truncate: async (length) => void (await pipeline.truncate(lane, length)),
-    keepAtMost: async (length) => history.truncate(await pipeline.truncate(lane, length)),
+    truncateTo: async (length) => history.truncate(await pipeline.truncate(lane, length)),
     append: (tokens) => submit(tokens),
     async predict(rows) {
       const predictions: (Prediction | undefined)[] = rows.map(() => undefined);

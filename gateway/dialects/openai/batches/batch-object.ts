@@ -96,7 +96,7 @@ export async function readLines(
   const errors: LineError[] = [];
   const seen = new Set<string>();
   const raw = text.split('\n', MAX_FILE_LINES + 1);
-  const say = (index: number, code: string, message: string, param: string | null = null): void => {
+  const addError = (index: number, code: string, message: string, param: string | null = null): void => {
     if (errors.length < MAX_ERRORS) errors.push({ code, message, param, line: index + 1 });
   };
   let read = 0;
@@ -108,37 +108,37 @@ export async function readLines(
     const line = whole.trim();
     if (line === '') continue;
     if (line.length > MAX_BATCH_LINE_BYTES) {
-      say(index, 'request_too_large', `A line has at most ${MAX_BATCH_LINE_BYTES / 1024 / 1024} MiB.`);
+      addError(index, 'request_too_large', `A line has at most ${MAX_BATCH_LINE_BYTES / 1024 / 1024} MiB.`);
       continue;
     }
     let value: unknown;
     try {
       value = JSON.parse(line);
     } catch {
-      say(index, 'invalid_json_line', 'This line is not parseable as valid JSON.');
+      addError(index, 'invalid_json_line', 'This line is not parseable as valid JSON.');
       continue;
     }
     if (isTooDeep(value)) {
-      say(index, 'invalid_request', `A line is nested at most ${MAX_JSON_DEPTH} levels deep.`);
+      addError(index, 'invalid_request', `A line is nested at most ${MAX_JSON_DEPTH} levels deep.`);
       continue;
     }
     const parsed = BatchLine.safeParse(value);
     if (!parsed.success) {
       const issue = parsed.error.issues[0];
-      say(index, 'invalid_request', `This line is not a valid request: ${issue?.message ?? ''}`, issue?.path.join('.') ?? null);
+      addError(index, 'invalid_request', `This line is not a valid request: ${issue?.message ?? ''}`, issue?.path.join('.') ?? null);
     } else if (parsed.data.url !== endpoint) {
-      say(index, 'mismatched_endpoint', `This line is for '${parsed.data.url}', the batch for '${endpoint}'.`, 'url');
+      addError(index, 'mismatched_endpoint', `This line is for '${parsed.data.url}', the batch for '${endpoint}'.`, 'url');
     } else if (parsed.data.body['stream'] === true) {
-      say(index, 'invalid_request', 'A line of a batch cannot be streamed.', 'body.stream');
+      addError(index, 'invalid_request', 'A line of a batch cannot be streamed.', 'body.stream');
     } else if (seen.has(parsed.data.custom_id)) {
-      say(index, 'duplicate_custom_id', `'${parsed.data.custom_id}' is the custom_id of another line too.`, 'custom_id');
+      addError(index, 'duplicate_custom_id', `'${parsed.data.custom_id}' is the custom_id of another line too.`, 'custom_id');
     } else {
       seen.add(parsed.data.custom_id);
       lines.push(parsed.data);
     }
   }
   if (lines.length > MAX_BATCH_LINES || raw.length > MAX_FILE_LINES)
-    say(MAX_BATCH_LINES, 'too_many_tasks', `A batch has at most ${MAX_BATCH_LINES} lines.`);
-  if (lines.length === 0 && errors.length === 0) say(0, 'empty_file', 'The input file has no lines.');
+    addError(MAX_BATCH_LINES, 'too_many_tasks', `A batch has at most ${MAX_BATCH_LINES} lines.`);
+  if (lines.length === 0 && errors.length === 0) addError(0, 'empty_file', 'The input file has no lines.');
   return { lines, errors };
 }

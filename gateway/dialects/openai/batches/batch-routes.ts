@@ -25,7 +25,7 @@ export const Body = z.strictObject({
 const parseBody = bodyParser(Body);
 export const Params = z.object({ id: z.string().regex(/^batch_[\w-]{1,100}$/) });
 export const Query = z.object({ limit: z.coerce.number().int().min(1).max(100).default(20), after: z.string().max(200).optional() });
-const UNBEGUN = {
+const NOT_STARTED = {
   in_progress_at: null, finalizing_at: null, completed_at: null, failed_at: null, expired_at: null, cancelling_at: null, cancelled_at: null,
 }; // prettier-ignore
 
@@ -63,7 +63,7 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
       error_file_id: null,
       created_at: now,
       expires_at: now + WINDOW_SECONDS,
-      ...UNBEGUN,
+      ...NOT_STARTED,
       request_counts: { total: 0, completed: 0, failed: 0 },
       metadata: metadata ?? null,
     };

@@ -99,8 +99,8 @@ export class Batches {
     if (known !== undefined && row.cancelAt !== null) known.cancel(nowInSeconds(this.#context));
     if (known !== undefined || this.#closing) return;
     const batch = parseBatch(row);
-    const begunAt = batch.in_progress_at === null ? this.#startedAt : host.clock.now();
-    const running = new RunningBatch(host, batch, begunAt + FLEET_BACK_MS);
+    const startedAt = batch.in_progress_at === null ? this.#startedAt : host.clock.now();
+    const running = new RunningBatch(host, batch, startedAt + FLEET_BACK_MS);
     this.#running.set(row.id, running);
     void this.#run(row, running)
       .catch((error: unknown) => {
@@ -173,7 +173,7 @@ export class Batches {
     }
     const done = await store.answeredLines(row.id);
     const failed = done.filter((result) => result.failed).length;
-    for (const { line, failed: inVain } of done) if (!inVain) running.models.add(lines[line]?.body['model']);
+    for (const { line, failed: hasFailed } of done) if (!hasFailed) running.models.add(lines[line]?.body['model']);
     // The input of a stopped batch is not read, so keep its stored total.
     const total = lines.length || running.batch.request_counts.total;
     const counts = { total, completed: done.length - failed, failed };

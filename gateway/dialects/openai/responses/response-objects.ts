@@ -1,10 +1,10 @@
+import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
+import type { Tier } from '#gateway/inference/tier.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
 
 import { type CallKinds, CallReader } from '../custom-tools.ts';
 import type { OpenAiErrorBody } from '../errors.ts';
-import type { Tier } from '#gateway/inference/tier.ts';
-import { encodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
 import { type Namespaces, unqualified } from './tool-namespaces.ts';
 
 /** The objects and events of OpenAI's Responses API, as its published schema has them. */
@@ -51,8 +51,8 @@ function partOf({ type }: Words, text: string): object {
   return type === 'reasoning' ? { type: 'reasoning_text', text } : { type: 'output_text', text, annotations: [], logprobs: [] };
 }
 
-function summaryOf(thought: string): object {
-  return { type: 'summary_text', text: thought };
+function summaryOf(reasoning: string): object {
+  return { type: 'summary_text', text: reasoning };
 }
 
 const PREFIX = { reasoning: 'rs', message: 'msg' } as const;
@@ -151,12 +151,12 @@ export class ResponseWriter {
         last.arguments += part.text;
         const type = last.isCustom ? 'response.custom_tool_call_input.delta' : 'response.function_call_arguments.delta';
         events += this.#event(type, { item_id: last.id, output_index: at - 1, delta: part.text });
-      } else events += this.#say(part.type === 'thought' ? 'reasoning' : 'message', part.text);
+      } else events += this.#emit(part.type === 'thought' ? 'reasoning' : 'message', part.text);
     }
     return events;
   }
 
-  #say(type: Words['type'], delta: string): string {
+  #emit(type: Words['type'], delta: string): string {
     const last = this.#items.at(-1);
     const isOpen = last?.type === type && this.#writing;
     const words = isOpen ? last : { type, id: `${PREFIX[type]}_${this.#unique}_${this.#items.length}`, text: '' };
@@ -217,7 +217,7 @@ export class ResponseWriter {
     }
     const content = status === 'in_progress' ? [] : [partOf(item, item.text)];
     if (type === 'message') return { type, id, role: 'assistant', status, content };
-    const encoded = this.#head.encodesThoughts && status !== 'in_progress' ? encodeThoughts(item.text) : null;
+    const encoded = this.#head.encodesThoughts && status !== 'in_progress' ? encodeReasoning(item.text) : null;
     const summary = this.#head.summarises && status !== 'in_progress' ? [summaryOf(item.text)] : [];
     return { type, id, summary, content, encrypted_content: encoded, status };
   }
@@ -240,12 +240,12 @@ export class ResponseWriter {
   }
 }
 
-function usageObject({ promptTokens, completionTokens, cachedTokens, thoughtTokens = 0 }: ReplyUsage): object {
+function usageObject({ promptTokens, completionTokens, cachedTokens, reasoningTokens = 0 }: ReplyUsage): object {
   return {
     input_tokens: promptTokens,
     input_tokens_details: { cached_tokens: cachedTokens },
     output_tokens: completionTokens,
-    output_tokens_details: { reasoning_tokens: thoughtTokens },
+    output_tokens_details: { reasoning_tokens: reasoningTokens },
     total_tokens: promptTokens + completionTokens,
   };
 }

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
-import { MAX_BYTES, tooLarge } from '#gateway/inference/request/last-look.ts';
+import { decodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
+import { MAX_BYTES, tooLarge } from '#gateway/inference/request/final-check.ts';
 import {
   Description,
   JsonSchema,
@@ -11,7 +12,6 @@ import {
   textWithin,
   TokenLimit,
 } from '#gateway/inference/request/schema-parts.ts';
-import { decodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
 
 import { BadChatRequest } from '../errors.ts';
 import { bodyParser } from '../request-body.ts';
@@ -105,8 +105,8 @@ interface Turn {
   readonly reasoning_content?: string | undefined;
 }
 
-function thoughtsOf({ content, encrypted_content: encoded, summary }: Extract<ConversationItem, { type: 'reasoning' }>): string {
-  const decoded = content == null && encoded != null ? decodeThoughts(encoded) : null;
+function reasoningOf({ content, encrypted_content: encoded, summary }: Extract<ConversationItem, { type: 'reasoning' }>): string {
+  const decoded = content == null && encoded != null ? decodeReasoning(encoded) : null;
   return decoded ?? (content ?? summary ?? []).map(({ text }) => text).join('\n');
 }
 
@@ -123,19 +123,20 @@ function messagesOf(items: readonly ConversationItem[], instructions: string | n
   if (instructions != null) messages.push({ role: 'system', content: instructions });
   for (const item of items) {
     if (item.type === 'reasoning') {
-      thoughts = thoughtsOf(item);
+      thoughts = reasoningOf(item);
       continue;
     }
-    const thought = { reasoning_content: thoughts };
+    const reasoningFields = { reasoning_content: thoughts };
     thoughts = undefined;
     if (item.type === 'function_call' || item.type === 'custom_tool_call') {
       const call = callOf(item);
       const last = messages.at(-1);
-      if (last?.role === 'assistant' && thought.reasoning_content === undefined) last.tool_calls = [...(last.tool_calls ?? []), call];
-      else messages.push({ role: 'assistant', content: null, tool_calls: [call], ...thought });
+      if (last?.role === 'assistant' && reasoningFields.reasoning_content === undefined)
+        last.tool_calls = [...(last.tool_calls ?? []), call];
+      else messages.push({ role: 'assistant', content: null, tool_calls: [call], ...reasoningFields });
     } else if (item.type === 'function_call_output' || item.type === 'custom_tool_call_output') {
       messages.push({ role: 'tool', content: chatContentOf(item.output), tool_call_id: item.call_id });
-    } else messages.push({ role: item.role, content: chatContentOf(item.content), ...(item.role === 'assistant' ? thought : {}) });
+    } else messages.push({ role: item.role, content: chatContentOf(item.content), ...(item.role === 'assistant' ? reasoningFields : {}) });
   }
   return messages;
 }
@@ -175,7 +176,7 @@ const NAMES: readonly (readonly [RegExp, string])[] = [
 /** The known fields that have no effect in this request. */
 function ignoredIn({ input, include, truncation }: Body): string[] {
   const items = typeof input === 'string' ? [] : input;
-  const isForeign = (encoded: string): boolean => encoded !== '' && decodeThoughts(encoded) === null;
+  const isForeign = (encoded: string): boolean => encoded !== '' && decodeReasoning(encoded) === null;
   return [
     ...items.filter(isSkipped).map(({ type }) => `input[].type=${type}`),
     // Only the server that encrypted it can read it.
@@ -187,7 +188,7 @@ function ignoredIn({ input, include, truncation }: Body): string[] {
 }
 
 /** The request's input items, with references resolved. */
-function saidIn({ input }: Body, kept: Referable): readonly ConversationItem[] {
+function itemsOf({ input }: Body, kept: Referable): readonly ConversationItem[] {
   if (typeof input === 'string') return [{ role: 'user', content: input }];
   let referred = 0;
   return input.flatMap((item, at): ConversationItem | [] => {
@@ -206,7 +207,7 @@ export function parseResponsesRequest(body: unknown, randomSeed: () => number, k
   const { data, ignored } = parseBody(body);
   const tools = chatToolsOf(data.tools ?? []);
   const before = data.previous_response_id == null ? null : kept.upTo(data.previous_response_id);
-  const items = saidIn(data, kept);
+  const items = itemsOf(data, kept);
   const isKept = kept.isKept && data.store !== false;
   try {
     const chat = parseChatRequest(chatBodyOf(data, [...(before?.items ?? []), ...items], tools), randomSeed);

@@ -200,8 +200,8 @@ describe('signed completions', () => {
     [['wrong'], 2, 1],
     [[], 2, 1],
   ])('that need a quorum get as many audits as necessary: %j of %i', async (words, devices, agree) => {
-    const heard: number[] = [];
-    const asker = { judged: (word: { agree: number }) => void heard.push(word.agree) } as unknown as GenerationRef;
+    const received: number[] = [];
+    const asker = { judged: (word: { agree: number }) => void received.push(word.agree) } as unknown as GenerationRef;
     await scene(
       async (answers) => {
         answers.finished({ ...answer(1), quorum: { devices, apiKey: 'k', asker } });
@@ -209,6 +209,6 @@ describe('signed completions', () => {
       },
       [...words],
     );
-    expect(heard).toEqual([agree]);
+    expect(received).toEqual([agree]);
   });
 });

@@ -134,7 +134,7 @@ describe('the verdict from audit opinions', () => {
     expect(judge('d', [right('accomplice'), wrong('a')])).toBeNull();
     const caught = judge('d', [right('accomplice'), wrong('a'), wrong('b')]);
     expect(caught).toMatchObject({ verdict: 'wrong' });
-    const struck = caught?.reputationUpdates.flatMap((lesson) => (lesson.kind === 'strike' ? [lesson.device] : []));
+    const struck = caught?.reputationUpdates.flatMap((update) => (update.kind === 'strike' ? [update.device] : []));
     expect(struck).toEqual(['d', 'accomplice']);
     expect(disputed([right('accomplice'), wrong('a')]).why).toContain('far');
   });

@@ -21,7 +21,7 @@ it('an audit that is preempted halfway yields the opinion of a single device', a
       recordFinding: async (row: FindingRow) => void findings.push(row),
     };
     const services = { store, log: logRecord(), retrying: async <T>(work: () => Promise<T>) => work() } as unknown as Services; // all that it asks for
-    const begun: string[] = [];
+    const begin: string[] = [];
     let audit: Seen | undefined;
     const answers = stage.system.spawn({
       id: 'answers',
@@ -33,7 +33,7 @@ it('an audit that is preempted halfway yields the opinion of a single device', a
         randomId: () => uuid(1),
         generate: ({ sink, ...args }) => {
           const started = (device: string): void => {
-            begun.push(device);
+            begin.push(device);
             sink.started(device);
           };
           audit = play.ask(1, 'audits', {}, { ...args, sink: { ...sink, started } });
@@ -51,15 +51,15 @@ it('an audit that is preempted halfway yields the opinion of a single device', a
     await stage.host.settle();
     play.ask(3, 'two');
     await stage.host.settle();
-    expect(begun).toHaveLength(1);
+    expect(begin).toHaveLength(1);
     other.ref.cancel();
     await stage.host.settle();
-    expect(new Set(begun).size).toBe(2);
+    expect(new Set(begin).size).toBe(2);
     const second = uuid(1_001);
     audit?.ref.values({ generation: second, from: 0, gaps: [0, 0], prompt });
     audit?.ref.values({ generation: second, from: 2, gaps: [0, 0], prompt });
     audit?.ref.ended({ generation: second, outcome: 'stop', promptTokens: 4, completionTokens: 0, retryable: false });
     await stage.host.settle();
-    expect(findings.map(({ finding }) => JSON.parse(finding ?? '') as unknown)).toMatchObject([{ verdict: 'right', auditors: [begun[1]] }]);
+    expect(findings.map(({ finding }) => JSON.parse(finding ?? '') as unknown)).toMatchObject([{ verdict: 'right', auditors: [begin[1]] }]);
   });
 });

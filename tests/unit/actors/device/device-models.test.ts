@@ -12,9 +12,9 @@ const NEW = 'b'.repeat(64);
 describe('the models of a device', () => {
   it('are replaced by another file of the same name, which the old file’s pool cannot unload', () => {
     const sent: ToAgent[] = [];
-    const told: string[] = [];
+    const reported: string[] = [];
     const pool = (name: string): ModelPoolRef =>
-      ({ state: ({ state }: { state: string }) => told.push(`${name} ${state}`) }) as unknown as ModelPoolRef;
+      ({ state: ({ state }: { state: string }) => reported.push(`${name} ${state}`) }) as unknown as ModelPoolRef;
     const capabilities = { memoryBytes: 100, kinds: ['inference'], gpus: [] } as unknown as Capabilities; // all that is read of them here
     const models = new DeviceModels({
       device: 'one',
@@ -35,6 +35,6 @@ describe('the models of a device', () => {
     models.unload('x', first);
     expect(sent).toHaveLength(3);
     models.state({ type: 'modelState', model: 'x', state: 'ready', memoryBytes: 80 });
-    expect(told).toEqual(['old ready', 'new ready']);
+    expect(reported).toEqual(['old ready', 'new ready']);
   });
 });

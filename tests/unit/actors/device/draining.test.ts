@@ -9,14 +9,14 @@ import { simulatedGrid } from '#tests/support/simulated-grid.ts';
 
 import { session, VITALS } from './scene.ts';
 
-it.each<{ state: 'present' | 'draining'; told: ToAgent }>([
-  { state: 'present', told: { type: 'drain', on: false } },
-  { state: 'draining', told: { type: 'drain', on: true, graceSeconds: 42 } },
-])('a new session reports that its machine is $state, in case an undrain was lost', async ({ state, told }) => {
+it.each<{ state: 'present' | 'draining'; reported: ToAgent }>([
+  { state: 'present', reported: { type: 'drain', on: false } },
+  { state: 'draining', reported: { type: 'drain', on: true, graceSeconds: 42 } },
+])('a new session reports that its machine is $state, in case an undrain was lost', async ({ state, reported }) => {
   await withSystem(async (stage) => {
     const { sent } = session(stage, { state, features: ['drain'], graceSeconds: 42 });
     await stage.host.settle();
-    expect(sent).toEqual([told]);
+    expect(sent).toEqual([reported]);
   });
 });
 

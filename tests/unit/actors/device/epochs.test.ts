@@ -10,17 +10,17 @@ const stop = { partition: 3, fence: attempt.fence, reason: 'cancelled' } as cons
 
 describe('the stop of an attempt that was leased at epoch 5', () => {
   it.each([
-    { name: 'goes with the epoch of its sender, and frees the slot', features: ['stop-epochs'], seen: 6, epoch: 6, said: [{ epoch: 6 }] },
-    { name: 'frees no slot when its sender has lost the partition', features: ['stop-epochs'], seen: 6, epoch: 5, said: [] },
-    { name: 'goes without an epoch to an older agent', features: [], seen: 5, epoch: 6, said: [{}] },
-    { name: 'frees no slot of an older agent that would not obey it', features: [], seen: 6, epoch: 6, said: [] },
-  ])('$name', async ({ features, seen, epoch, said }) => {
+    { name: 'goes with the epoch of its sender, and frees the slot', features: ['stop-epochs'], seen: 6, epoch: 6, output: [{ epoch: 6 }] },
+    { name: 'frees no slot when its sender has lost the partition', features: ['stop-epochs'], seen: 6, epoch: 5, output: [] },
+    { name: 'goes without an epoch to an older agent', features: [], seen: 5, epoch: 6, output: [{}] },
+    { name: 'frees no slot of an older agent that would not obey it', features: [], seen: 6, epoch: 6, output: [] },
+  ])('$name', async ({ features, seen, epoch, output }) => {
     await withSystem(async (stage) => {
       const { device, sent } = session(stage, { features, held: [attempt], epochs: { 3: seen } });
       device.stopAttempt({ ...stop, epoch });
       await stage.host.settle();
-      expect(sent.filter(({ type }) => type === 'stop')).toEqual(said.map((more) => ({ type: 'stop', ...stop, ...more })));
-      expect(await device.summary(undefined, { timeoutMs: 1_000 })).toMatchObject({ running: 1 - said.length });
+      expect(sent.filter(({ type }) => type === 'stop')).toEqual(output.map((more) => ({ type: 'stop', ...stop, ...more })));
+      expect(await device.summary(undefined, { timeoutMs: 1_000 })).toMatchObject({ running: 1 - output.length });
     });
   });
 });

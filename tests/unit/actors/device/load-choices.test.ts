@@ -20,7 +20,7 @@ const STORED = { header: inventHeader(), adapter: null } as StoredModelRow; // a
 
 function device(memoryGib: number, gpuGibs: readonly number[], features = [LOAD_PLANS]) {
   const sent: ToAgent[] = [];
-  const told: string[] = [];
+  const reported: string[] = [];
   const seen = { now: 0, taken: { memoryMiB: 0, vramMiB: [] } as MemoryShare };
   const gpus = gpuGibs.map((gib) => ({ memoryBytes: gib * GIB, engine: 'cuda' }));
   const capabilities = { memoryBytes: memoryGib * GIB, kinds: ['inference'], gpus, features, sequences: 4 } as unknown as Capabilities; // all that is read of them
@@ -35,11 +35,11 @@ function device(memoryGib: number, gpuGibs: readonly number[], features = [LOAD_
   });
   /** Each call is an order from another pool. */
   function load(settings: Partial<ModelSettings> = {}): ModelPoolRef {
-    const pool = { state: ({ state }: { state: string }) => told.push(state) } as unknown as ModelPoolRef;
+    const pool = { state: ({ state }: { state: string }) => reported.push(state) } as unknown as ModelPoolRef;
     models.load({ model: 'x', sha256, pool, ...needOf(MODEL, STORED, undefined, { ...DEFAULT_SETTINGS, ...settings }) });
     return pool;
   }
-  return { models, sent, told, seen, load };
+  return { models, sent, reported, seen, load };
 }
 
 describe('the load of a model', () => {
@@ -69,9 +69,9 @@ describe('the load of a model', () => {
   });
 
   it('is refused if main memory cannot take the rest', () => {
-    const { sent, told, load } = device(1, [8]);
+    const { sent, reported, load } = device(1, [8]);
     load();
-    expect([sent, told]).toEqual([[], ['failed']]);
+    expect([sent, reported]).toEqual([[], ['failed']]);
   });
 
   it('keeps a number of sequences that is a setting', () => {
@@ -118,9 +118,9 @@ describe('a reload with other settings', () => {
   });
 
   it('is dropped when its pool unloads the model meanwhile', () => {
-    const { models, next, told, types } = busy();
+    const { models, next, reported, types } = busy();
     models.unload('x', next);
     models.use('x', -1);
-    expect([types(), told.at(-1)]).toEqual([['loadModel'], 'unloaded']);
+    expect([types(), reported.at(-1)]).toEqual([['loadModel'], 'unloaded']);
   });
 });

@@ -8,7 +8,7 @@ const card = (memoryBytes: number, engine?: 'cuda' | 'vulkan') => ({
   memoryBytes,
   ...(engine && { engine }),
 });
-const BEAT = { type: 'beat', load: 0, memoryFreeBytes: 70, running: 0 } as const;
+const HEARTBEAT = { type: 'beat', load: 0, memoryFreeBytes: 70, running: 0 } as const;
 const VITALS = { power: 'mains', owner: 'away', celsius: null, diskFreeBytes: null } as const;
 
 describe('memory pools for models', () => {
@@ -32,8 +32,12 @@ describe('memory pools for models', () => {
 
   it('have the free space that the device reports, or an unknown amount', () => {
     const pools = poolsOf({ gpus: [card(100, 'cuda'), card(100, 'cuda')], memoryBytes: 100 });
-    expect(freeInPools(pools, BEAT)).toEqual([null, null, 70]);
-    expect(freeInPools(pools, { ...BEAT, memoryFreeBytes: 0, vitals: { ...VITALS, gpuUsedBytes: [20, null] } })).toEqual([80, null, null]);
+    expect(freeInPools(pools, HEARTBEAT)).toEqual([null, null, 70]);
+    expect(freeInPools(pools, { ...HEARTBEAT, memoryFreeBytes: 0, vitals: { ...VITALS, gpuUsedBytes: [20, null] } })).toEqual([
+      80,
+      null,
+      null,
+    ]);
   });
 });
 

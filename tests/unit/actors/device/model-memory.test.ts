@@ -17,10 +17,10 @@ function ledger(...gpus: MemoryPool[]): {
   want: (model: string, bytes: number) => void;
   taken: () => string[];
   /** Messages to placement. */
-  told: () => readonly number[];
+  reported: () => readonly number[];
   ready: (model: string, bytes: number) => void;
 } {
-  let told: readonly number[] = [];
+  let reported: readonly number[] = [];
   const events: string[] = [];
   const memory = new ModelMemory(
     [...gpus, MACHINE],
@@ -28,7 +28,7 @@ function ledger(...gpus: MemoryPool[]): {
       load: (model, on) => events.push(on.length === 0 ? `load ${model}` : `load ${model} on ${on.join('+')}`),
       askToGo: (model) => events.push(`ask ${model}`),
       refuse: (model) => events.push(`refuse ${model}`),
-      taken: (bytes) => void (told = bytes),
+      taken: (bytes) => void (reported = bytes),
     },
     () => 0,
   );
@@ -37,18 +37,18 @@ function ledger(...gpus: MemoryPool[]): {
     want(model, bytes);
     memory.state(model, 'ready', bytes);
   };
-  return { memory, want, ready, taken: () => events.splice(0), told: () => told };
+  return { memory, want, ready, taken: () => events.splice(0), reported: () => reported };
 }
 
 describe('the memory ledger', () => {
   it('debits an estimate, then the measured size once the model is loaded', () => {
-    const { memory, want, taken, told } = ledger();
+    const { memory, want, taken, reported } = ledger();
     want('a', 60);
-    expect([memory.free, told()]).toEqual([[40], [60]]);
+    expect([memory.free, reported()]).toEqual([[40], [60]]);
     memory.state('a', 'loading', 70);
     expect(memory.free).toEqual([30]);
     memory.state('a', 'ready', 50);
-    expect([memory.free, told()]).toEqual([[50], [50]]);
+    expect([memory.free, reported()]).toEqual([[50], [50]]);
     memory.leaves('a');
     expect(memory.free).toEqual([50]);
     expect(memory.state('a', 'unloaded', 0)).toBe(true);
@@ -160,13 +160,13 @@ describe('the memory ledger', () => {
 
 describe('the ledger of a machine with GPUs', () => {
   it('assigns a model to the smallest sufficient GPU, and releases what it does not need', () => {
-    const { memory, want, taken, told } = ledger(gpu(0, 80), gpu(1, 40));
+    const { memory, want, taken, reported } = ledger(gpu(0, 80), gpu(1, 40));
     want('a', 30);
     want('b', 30);
     expect(memory.free).toEqual([50, 10, 100]);
     memory.state('a', 'ready', 20, [1]);
     expect(memory.free).toEqual([50, 20, 100]);
-    expect([memory.onGpu(0), memory.onGpu(1), told()]).toEqual([30, 20, [30, 20, 0]]);
+    expect([memory.onGpu(0), memory.onGpu(1), reported()]).toEqual([30, 20, [30, 20, 0]]);
     expect(taken()).toEqual(['load a on 1', 'load b on 0']);
   });
 

@@ -11,42 +11,42 @@ import { REQUEST, uuid } from '../generation/scene.ts';
 import { session } from './scene.ts';
 
 it('a completion that arrives at a device being vacated looks for another replica at once', () => {
-  const told: string[] = [];
+  const reported: string[] = [];
   const open = new OpenGenerations({ onUse() {}, routeOf: () => undefined, watch: () => () => {}, after() {}, now: () => 0 });
   const begin = (n: number): void => {
     const owner = {
-      leave: (id: string) => void told.push(`${id === uuid(n) ? n : id} leaves`),
-      makeWay: () => void told.push(`${n} makes way`),
-      back: () => void told.push(`${n} stays`),
+      leave: (id: string) => void reported.push(`${id === uuid(n) ? n : id} leaves`),
+      makeWay: () => void reported.push(`${n} makes way`),
+      back: () => void reported.push(`${n} stays`),
     } as unknown as GenerationRef; // it hears no more here
     open.begin(owner, { type: 'generate', generation: uuid(n), model: 'm', ...REQUEST }, () => true);
   };
   begin(1);
-  expect(told).toEqual([]);
+  expect(reported).toEqual([]);
   open.turn('leave');
   begin(2);
-  expect(told.splice(0)).toEqual(['1 leaves', '2 leaves']);
+  expect(reported.splice(0)).toEqual(['1 leaves', '2 leaves']);
   open.turn('back');
   begin(3);
-  expect(told.splice(0)).toEqual(['1 stays', '2 stays']);
+  expect(reported.splice(0)).toEqual(['1 stays', '2 stays']);
   open.turn('makeWay');
   begin(4);
-  expect(told).toEqual(['1 makes way', '2 makes way', '3 makes way', '4 makes way']);
+  expect(reported).toEqual(['1 makes way', '2 makes way', '3 makes way', '4 makes way']);
 });
 
 /** A completion that was read for the given time, and the messages that it receives. Null: it is still being read after 300 ms. */
-async function readFor(readMs: number | null): Promise<{ host: VirtualHost; open: OpenGenerations; told: string[] }> {
+async function readFor(readMs: number | null): Promise<{ host: VirtualHost; open: OpenGenerations; reported: string[] }> {
   const host = virtualHost(1);
-  const told: string[] = [];
+  const reported: string[] = [];
   const open = new OpenGenerations({
     routeOf: () => undefined,
     onUse() {}, watch: () => () => {}, after: (ms, run) => host.scheduler.after(ms, run), now: () => host.clock.now(),
   }); // prettier-ignore
-  const owner = { leave: () => told.push('leave'), back: () => told.push('back'), tokens() {} } as unknown as GenerationRef; // it hears no more here
+  const owner = { leave: () => reported.push('leave'), back: () => reported.push('back'), tokens() {} } as unknown as GenerationRef; // it hears no more here
   open.begin(owner, { type: 'generate', generation: uuid(1), model: 'm', ...REQUEST }, () => true);
   await host.advance(readMs ?? 300);
   if (readMs !== null) open.report({ type: 'tokens', generation: uuid(1), from: 0, tokens: [1], text: 'a' });
-  return { host, open, told };
+  return { host, open, reported };
 }
 
 it.each([
@@ -55,24 +55,24 @@ it.each([
   { readMs: 20_000, waits: 1_000, what: 'was read for very long' },
   { readMs: null, waits: 300, what: 'is read yet' },
 ])('a completion that $what waits $waits ms for a lost connection', async ({ readMs, waits }) => {
-  const { host, open, told } = await readFor(readMs);
+  const { host, open, reported } = await readFor(readMs);
   open.turn('unheard');
   await host.advance(waits - 1);
-  expect(told).toEqual([]);
+  expect(reported).toEqual([]);
   await host.advance(1);
-  expect(told).toEqual(['leave']);
+  expect(reported).toEqual(['leave']);
 });
 
 it('the timeout restarts when a connection returns and is lost again', async () => {
-  const { host, open, told } = await readFor(100);
+  const { host, open, reported } = await readFor(100);
   open.turn('unheard');
   await host.advance(80);
   open.turn('back');
   open.turn('unheard');
   await host.advance(80);
-  expect(told).toEqual(['back']);
+  expect(reported).toEqual(['back']);
   await host.advance(20);
-  expect(told).toEqual(['back', 'leave']);
+  expect(reported).toEqual(['back', 'leave']);
 });
 
 it.each([

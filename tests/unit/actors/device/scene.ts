@@ -19,7 +19,7 @@ export const anybody = (known: object = {}): never =>
 interface Scene {
   readonly device: DeviceRef;
   /** Messages to model pools. */
-  readonly said: ServingDevice[];
+  readonly output: ServingDevice[];
   /** Messages to users. */
   readonly shown: DeviceSummary[];
   /** Messages to the agent. */
@@ -60,7 +60,7 @@ export function session(
   }: SceneOptions = {},
 ): Scene {
   const sent: ToAgent[] = [];
-  const said: ServingDevice[] = [];
+  const output: ServingDevice[] = [];
   const shown: DeviceSummary[] = [];
   const ended: AttemptEvent[] = [];
   const capabilities = { kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100, ...has };
@@ -75,10 +75,10 @@ export function session(
     devices: anybody(),
     jobs: () => anybody({ attempt: (event: AttemptEvent) => void ended.push(event) }),
     placement: () => placement,
-    models: () => anybody({ serving: (device: ServingDevice) => void said.push(device) }),
+    models: () => anybody({ serving: (device: ServingDevice) => void output.push(device) }),
     feed: anybody({ device: (summary: DeviceSummary) => void shown.push(summary) }),
     revive: () => null,
   } as unknown as DeviceArgs;
   const device = system.spawn({ id: 'one', actor: deviceActor, restart: 'temporary', args });
-  return { device, said, shown, sent, ended };
+  return { device, output, shown, sent, ended };
 }

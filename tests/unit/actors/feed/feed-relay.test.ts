@@ -11,17 +11,17 @@ const summary = (id: string, running: number): DeviceSummary => ({ id, running }
 
 it('sends every device change to the local feed, and throttles updates to other coordinators', async () => {
   await withSystem(async ({ system, host }) => {
-    function listener(id: string): { heard: string[]; feed: FeedRef } {
-      const heard: string[] = [];
+    function listener(id: string): { received: string[]; feed: FeedRef } {
+      const received: string[] = [];
       const actor = defineActor({
         protocol: FeedProtocol,
         start: () => ({
           job: () => undefined,
-          gone: (ids) => void heard.push(`gone: ${ids.join(' ')}`),
-          device: ({ id: device, running }) => void heard.push(`${device} ${running}`),
+          gone: (ids) => void received.push(`gone: ${ids.join(' ')}`),
+          device: ({ id: device, running }) => void received.push(`${device} ${running}`),
         }),
       });
-      return { heard, feed: system.spawn({ id, actor, restart: 'temporary' }) };
+      return { received, feed: system.spawn({ id, actor, restart: 'temporary' }) };
     }
     const local = listener('local');
     const other = listener('other');
@@ -29,13 +29,13 @@ it('sends every device change to the local feed, and throttles updates to other 
     const relay = system.spawn({ id: 'relay', actor: feedRelayActor, restart: 'permanent', args: { cluster, local: local.feed } });
     for (let running = 1; running <= 5; running++) for (const id of ['a', 'b']) relay.device(summary(id, running));
     await host.advance(1_000);
-    expect(local.heard).toHaveLength(10);
-    expect(other.heard).toEqual(['a 5', 'b 5']);
+    expect(local.received).toHaveLength(10);
+    expect(other.received).toEqual(['a 5', 'b 5']);
     relay.device(summary('a', 0));
     await host.advance(1_000);
-    expect(other.heard).toEqual(['a 5', 'b 5', 'a 0']);
+    expect(other.received).toEqual(['a 5', 'b 5', 'a 0']);
     relay.gone(['one', 'two']);
     await host.settle();
-    expect([local, other].map(({ heard }) => heard.at(-1))).toEqual(['gone: one two', 'gone: one two']);
+    expect([local, other].map(({ received }) => received.at(-1))).toEqual(['gone: one two', 'gone: one two']);
   });
 });

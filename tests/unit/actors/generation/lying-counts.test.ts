@@ -5,9 +5,9 @@ import { withSystem } from '#tests/support/actors.ts';
 
 import { heldDevice, REQUEST, setUp, uuid, WHOLE } from './scene.ts';
 
-const MOST = 2 ** 31;
+const MAX = 2 ** 31;
 const NOTHING = { text: '' };
-const LIES = { promptTokens: MOST, completionTokens: MOST, cachedTokens: MOST };
+const LIES = { promptTokens: MAX, completionTokens: MAX, cachedTokens: MAX };
 
 it('a key is not charged for impossible token counts that a device reports', async () => {
   await withSystem(async (stage) => {
@@ -28,12 +28,12 @@ it('a key is not charged for impossible token counts that a device reports', asy
     device.end({ ...LIES, outcome: 'failed', code: 'CONTEXT_LENGTH', reason: 'too long' });
     await stage.host.settle();
     expect(refused.result).toBe('refused: CONTEXT_LENGTH');
-    const told = play.ask(3);
+    const reported = play.ask(3);
     await stage.host.settle();
-    told.ref.tokens({ generation: uuid(3), from: 0, tokens: [], text: 'Yes.' });
+    reported.ref.tokens({ generation: uuid(3), from: 0, tokens: [], text: 'Yes.' });
     device.end(LIES);
     await stage.host.settle();
-    expect(told.result).toMatchObject({ completionTokens: 'Yes.'.length + 1 });
+    expect(reported.result).toMatchObject({ completionTokens: 'Yes.'.length + 1 });
 
     await stage.host.advance(1_000);
     const [sum] = await play.store.usageSums({ tenant: null, apiKey: null, from: 0, to: Number.MAX_SAFE_INTEGER });
@@ -86,12 +86,15 @@ it('a device that returns more values than its task has is abandoned', async () 
 });
 
 it('plausible counts are charged unchanged', () => {
-  const said = { promptTokens: 60_000, completionTokens: 7, cachedTokens: 59_999 };
+  const output = { promptTokens: 60_000, completionTokens: 7, cachedTokens: 59_999 };
   // Bytes that are tokens of their own, and a query that is read with each document.
   const request = { ...REQUEST, prompt: '語'.repeat(20_000) };
-  expect(chargeable(said, { request }, { tokens: 7, output: NOTHING })).toEqual(said);
+  expect(chargeable(output, { request }, { tokens: 7, output: NOTHING })).toEqual(output);
   const task = { kind: 'rerank' as const, query: 'light '.repeat(100), documents: Array.from({ length: 100 }, () => 'x') };
-  expect(chargeable({ ...said, completionTokens: 0 }, { task }, { tokens: 0, output: NOTHING })).toEqual({ ...said, completionTokens: 0 });
+  expect(chargeable({ ...output, completionTokens: 0 }, { task }, { tokens: 0, output: NOTHING })).toEqual({
+    ...output,
+    completionTokens: 0,
+  });
   // A character may be several tokens, also with an engine that reports none.
   const longer = { ...REQUEST, sampling: { ...REQUEST.sampling, maxTokens: 99 } };
   const few = { promptTokens: 1, completionTokens: 7, cachedTokens: 0 };

@@ -13,7 +13,7 @@ describe('a waiting completion whose model file is replaced', () => {
     await withSystem(async (stage) => {
       const [before, after] = [heldDevice(stage, 'before'), heldDevice(stage, 'after')];
       const play = await setUp(stage, [before], 1);
-      const begun = play.ask(1, 'hog');
+      const started = play.ask(1, 'hog');
       play.ask(2, 'hog');
       await stage.host.settle();
       before.emit(2);
@@ -25,7 +25,7 @@ describe('a waiting completion whose model file is replaced', () => {
       await stage.host.settle();
       after.end();
       await stage.host.settle();
-      expect(begun.result).toMatch(/^failed: MODEL_FAILED .*the model was replaced/);
+      expect(started.result).toMatch(/^failed: MODEL_FAILED .*the model was replaced/);
       expect(after.asked.map(({ generation }) => generation)).toEqual([uuid(2)]);
       expect(await play.usage()).toMatchObject({ completionTokens: 2 });
     });
@@ -35,14 +35,14 @@ describe('a waiting completion whose model file is replaced', () => {
     await withSystem(async (stage) => {
       const [before, after] = [heldDevice(stage, 'before'), heldDevice(stage, 'after')];
       const play = await setUp(stage, [before], 1);
-      const begun = play.ask(1);
+      const started = play.ask(1);
       await stage.host.settle();
       before.emit(2);
       play.replaced([after]);
       await stage.host.settle();
       before.end({ outcome: 'failed', code: 'ENGINE', reason: 'the engine is gone', retryable: true });
       await stage.host.advance(1_000);
-      expect(begun.result).toMatch(/^failed: UNREACHABLE/);
+      expect(started.result).toMatch(/^failed: UNREACHABLE/);
     });
   });
 

@@ -24,8 +24,8 @@ async function takeUp(
   { pool }: Play,
   device: HeldDevice,
   { now, there = now, file }: { readonly now: string | null; readonly there?: string | null; readonly file?: string },
-): Promise<{ ref: GenerationRef; heard: string[] }> {
-  const heard: string[] = [];
+): Promise<{ ref: GenerationRef; received: string[] }> {
+  const received: string[] = [];
   const modelsWith = (sha256: string | null): ModelsRef => {
     const find = async (): Promise<object> => {
       if (sha256 === null) throw new Error('asked in vain');
@@ -55,17 +55,17 @@ async function takeUp(
       attemptId: () => uuid(3),
       sink: {
         started: () => {},
-        text: (text) => void heard.push(text),
-        ended: ({ finish }) => void heard.push(finish),
-        failed: ({ code }) => void heard.push(code),
-        refused: ({ code }) => void heard.push(code),
+        text: (text) => void received.push(text),
+        ended: ({ finish }) => void received.push(finish),
+        failed: ({ code }) => void received.push(code),
+        refused: ({ code }) => void received.push(code),
       },
       revived: { device: device.name, ref: device.ref, note },
     },
   }); // prettier-ignore
   ref.tokens({ generation: note.attempt, from: 0, tokens: [100, 101], text: 'one two' });
   await stage.host.settle();
-  return { ref, heard };
+  return { ref, received };
 }
 
 describe('a completion whose coordinator is gone', () => {
@@ -75,10 +75,10 @@ describe('a completion whose coordinator is gone', () => {
   ])('resumes on its device%s', async (_when, files) => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');
-      const { ref, heard } = await takeUp(stage, await setUp(stage, [device]), device, files);
+      const { ref, received } = await takeUp(stage, await setUp(stage, [device]), device, files);
       ref.ended({ generation: uuid(2), outcome: 'stop', promptTokens: 3, completionTokens: 2, retryable: false });
       await stage.host.settle();
-      expect([heard, device.cancelled]).toEqual([['one two', 'stop'], []]);
+      expect([received, device.cancelled]).toEqual([['one two', 'stop'], []]);
     });
   });
 
@@ -88,18 +88,18 @@ describe('a completion whose coordinator is gone', () => {
   ])('does not resume on another model that %s', async (_why, files) => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');
-      const { heard } = await takeUp(stage, await setUp(stage, [device]), device, files);
+      const { received } = await takeUp(stage, await setUp(stage, [device]), device, files);
       expect(stage.takeCrashes()).toHaveLength(1);
-      expect([heard, device.cancelled]).toEqual([['NOT_FOUND'], [uuid(2)]]);
+      expect([received, device.cancelled]).toEqual([['NOT_FOUND'], [uuid(2)]]);
     });
   });
 
   it('ends with an error if its model cannot be located', async () => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');
-      const { heard } = await takeUp(stage, await setUp(stage, [device]), device, { now: THEN, there: null, file: THEN });
+      const { received } = await takeUp(stage, await setUp(stage, [device]), device, { now: THEN, there: null, file: THEN });
       expect(stage.takeCrashes()).toHaveLength(1);
-      expect([heard, device.cancelled]).toEqual([['UNREACHABLE'], [uuid(2)]]);
+      expect([received, device.cancelled]).toEqual([['UNREACHABLE'], [uuid(2)]]);
     });
   });
 });

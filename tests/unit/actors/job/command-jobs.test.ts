@@ -75,11 +75,11 @@ scenario('a command continues past failed shards, and retries inherit results wh
   expect(ran.splice(0)).toHaveLength(6);
   expect((await grid.receiptsOf(JOB)).map(({ leaf }) => leaf.shard)).toEqual([0, 2, 4, 5]);
 
-  for (const [from, to, mended] of [
+  for (const [from, to, repaired] of [
     [JOB, RETRY, '11'],
     [RETRY, THIRD, '13'],
   ] as const) {
-    broken.delete(mended);
+    broken.delete(repaired);
     await grid.jobService.retry(from, to, BY, true);
     await stage.host.advance(10_000);
   }
@@ -237,7 +237,7 @@ scenario('logs and progress arrive while a shard runs, from its own device only,
   const commands: RunCommand[] = [];
   const device = await grid.addDevice('only', (command) => (commands.push(command), null), CURRENT);
   await grid.run({ run: 'work', shards: { count: 2 } }, 2_000);
-  const stranger = await grid.addDevice('other', () => null, CURRENT);
+  const outsider = await grid.addDevice('other', () => null, CURRENT);
   await stage.host.advance(100);
   const [{ fence, shard }] = commands as [RunCommand];
   const log = (offset: number, text: string) => ({
@@ -251,7 +251,7 @@ scenario('logs and progress arrive while a shard runs, from its own device only,
       .join('');
   device.send({ ...log(0, 'one\n'), progress: 0.5 });
   device.send(log(2, 'rewritten'));
-  stranger.send(log(4, 'forged'));
+  outsider.send(log(4, 'forged'));
   await stage.host.advance(200);
   expect(await text()).toBe('one\n');
   expect((await grid.asked(grid.jobService.summary(JOB, null))).progress).toEqual({ fraction: 0.25, secondsLeft: 7 });

@@ -8,7 +8,7 @@ import { entryOf, growthOf, headOf } from '#tests/support/proven-log.ts';
 
 const key = generateKeyPair();
 const WINDOW = 4;
-const MOST = 70;
+const MAX = 70;
 const leavesOf = (name: string, count: number): Uint8Array[] =>
   Array.from({ length: count }, (_, n) => leafHash(new TextEncoder().encode(`${name} ${n}`), sha256));
 
@@ -28,7 +28,7 @@ function logOf(leaves: Uint8Array[]) {
 
 describe('the log of sealed jobs', () => {
   it('matches its leaves at every size as it grows', async () => {
-    const all = leavesOf('job', MOST);
+    const all = leavesOf('job', MAX);
     const leaves: Uint8Array[] = [];
     const { log } = logOf(leaves);
     await expect(log.head(1)).rejects.toMatchObject({ code: 'NOT_FOUND' });
@@ -39,29 +39,29 @@ describe('the log of sealed jobs', () => {
       expect(await log.head(7)).toEqual(head);
       for (let from = 1; from <= leaves.length; from++) expect(await log.growth(from, 7)).toEqual(growthOf(leaves, from, head));
     }
-    for (let n = 0; n < MOST; n++) {
+    for (let n = 0; n < MAX; n++) {
       const then = all.slice(0, n + 1);
       expect(await log.entry({ job: `${n}`, sealedAt: n })).toEqual(entryOf(then, n, headOf(then, key, n)));
     }
-    expect(await log.entry({ job: `${MOST}`, sealedAt: 1 })).toBeNull();
-    await expect(log.growth(MOST + 1, 1)).rejects.toMatchObject({ code: 'CONFLICT' });
+    expect(await log.entry({ job: `${MAX}`, sealedAt: 1 })).toBeNull();
+    await expect(log.growth(MAX + 1, 1)).rejects.toMatchObject({ code: 'CONFLICT' });
   });
 
   it('reads each leaf once, also for concurrent requests', async () => {
-    const leaves = leavesOf('job', MOST);
+    const leaves = leavesOf('job', MAX);
     const { log, read } = logOf(leaves);
     const heads = await Promise.all([log.head(1), log.head(1), log.entry({ job: '65', sealedAt: 1 })]);
     expect(heads.slice(0, 2)).toEqual([headOf(leaves, key), headOf(leaves, key)]);
     read.leaves = 0;
     await log.head(1);
-    expect(read.leaves).toBe(MOST % WINDOW);
+    expect(read.leaves).toBe(MAX % WINDOW);
     read.leaves = 0;
     await log.entry({ job: '9', sealedAt: 1 });
     expect(read.leaves).toBeLessThanOrEqual(2 * WINDOW);
   });
 
   it('follows the database after it has lost the latest seals', async () => {
-    const leaves = leavesOf('job', MOST);
+    const leaves = leavesOf('job', MAX);
     const { log } = logOf(leaves);
     await log.head(1);
     leaves.splice(50, 20, ...leavesOf('later job', 30));

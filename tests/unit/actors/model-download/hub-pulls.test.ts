@@ -172,13 +172,13 @@ describe('a preview', () => {
   it('joins the headers of a multi-part model, and counts its projector', async () => {
     hub.repositories.set('o/parts', { files: { ...splitGguf('m-Q4_K_M', modelOf(), 3), 'mmproj-F16.gguf': Buffer.alloc(7) } });
     const source = parseModelSource('hf:o/parts', hub.url);
-    const patient = { ...sessionWith(), after: () => ({ cancel() {} }) };
-    expect(await inspectRemoteModel(patient, source, true)).toMatchObject({
+    const retrying = { ...sessionWith(), after: () => ({ cancel() {} }) };
+    expect(await inspectRemoteModel(retrying, source, true)).toMatchObject({
       file: 'm-Q4_K_M-00001-of-00003.gguf',
       header: { tensorCount: 6, weightBytes: 240 },
       projector: { size: 7 },
     });
-    expect((await inspectRemoteModel(patient, source, false)).projector).toBeUndefined();
+    expect((await inspectRemoteModel(retrying, source, false)).projector).toBeUndefined();
     await expect(inspectRemoteModel(sessionWith(), source, true)).rejects.toMatchObject({
       code: 'MODEL_FAILED',
       message: expect.stringContaining('45 s'),

@@ -31,7 +31,7 @@ interface Scene {
   readonly hub: ModelDownloadRef;
   readonly objects: ReturnType<typeof memoryObjects>;
   /** Messages that the pools received. */
-  readonly told: StoredModelRow[];
+  readonly reported: StoredModelRow[];
   /** The folder of partial downloads. */
   readonly folder: string;
 }
@@ -40,9 +40,9 @@ async function setUp(freeBytes = async () => 2 ** 40, host: Host = realHost()): 
   const system = createSystem({ name: 'hub', host });
   onTestFinished(() => system.shutdown());
   const objects = memoryObjects();
-  const told: StoredModelRow[] = [];
+  const reported: StoredModelRow[] = [];
   const models = {
-    stored: (row: StoredModelRow) => void told.push(row),
+    stored: (row: StoredModelRow) => void reported.push(row),
     removed() {},
     machines: async () => [],
     find: async () => null,
@@ -59,7 +59,7 @@ async function setUp(freeBytes = async () => 2 ** 40, host: Host = realHost()): 
     randomId: () => `pull-${++ids}`,
     models: () => models,
   };
-  return { hub: system.spawn({ id: 'hub', actor: modelDownloadActor, restart: 'permanent', args }), objects, told, folder };
+  return { hub: system.spawn({ id: 'hub', actor: modelDownloadActor, restart: 'permanent', args }), objects, reported, folder };
 }
 
 /** The end of a pull, once it is over. */
@@ -72,7 +72,7 @@ async function endOf(hub: ModelDownloadRef, id: string): Promise<PullReport> {
 
 describe('the hub', () => {
   it('cancels a pull, deletes its partial files, and accepts the same pull again', async () => {
-    const { hub, told, folder } = await setUp();
+    const { hub, reported, folder } = await setUp();
     const server = await serveFile(encodeGguf(tinyLlama()));
     onTestFinished(() => server.close());
     const wanted = { source: `${server.url}/tiny.gguf` };
@@ -81,7 +81,7 @@ describe('the hub', () => {
     await waitUntil('bytes have arrived', async () => ((await hub.pulls(undefined, ASK))[0]?.received ?? 0) > 0);
     expect(await hub.cancel(id, ASK)).toMatchObject({ cancelled: true });
     expect(await endOf(hub, id)).toMatchObject({ state: 'failed', cancelled: true, reason: 'the pull was cancelled' });
-    expect([readdirSync(folder), told]).toEqual([[], []]);
+    expect([readdirSync(folder), reported]).toEqual([[], []]);
     expect(await hub.cancel(id, ASK)).toMatchObject({ state: 'failed' });
     expect(await hub.cancel('unknown', ASK)).toBeNull();
 
@@ -92,7 +92,7 @@ describe('the hub', () => {
   });
 
   it('reads only the start of a remote model for a preview, and stores nothing', async () => {
-    const { hub, told, folder } = await setUp(async () => RESERVE_BYTES);
+    const { hub, reported, folder } = await setUp(async () => RESERVE_BYTES);
     const file = Buffer.concat([encodeGguf(tinyLlama({ contextLength: 1_024 })), Buffer.alloc(8 * 1024 ** 2)]);
     const server = await serveFile(file);
     onTestFinished(() => server.close());
@@ -103,20 +103,20 @@ describe('the hub', () => {
       missingDiskBytes: 2 * file.length,
     });
     expect(server.sent).toBe(4 * 1024 ** 2 + 1);
-    expect([readdirSync(folder), told]).toEqual([[], []]);
+    expect([readdirSync(folder), reported]).toEqual([[], []]);
     server.file = Buffer.from('<html>Sign in</html>');
     await expect(hub.inspect({ source: `${server.url}/tiny.gguf` }, ASK)).rejects.toMatchObject({ code: 'BAD_MODEL' });
   });
 
   it('stores a requested context size, and refuses one that the model does not support', async () => {
-    const { hub, objects, told } = await setUp();
+    const { hub, objects, reported } = await setUp();
     const file = objects.keep(encodeGguf(tinyLlama({ contextLength: 1_024 })));
     expect(await hub.add({ tenant: 'default', name: 'tiny', file }, ASK)).toMatchObject({ contextSize: 1_024 });
     expect(await hub.add({ tenant: 'default', name: 'tiny', file, contextSize: 512 }, ASK)).toMatchObject({ contextSize: 512 });
     expect(await hub.add({ tenant: 'default', name: 'tiny', file }, ASK)).toMatchObject({ contextSize: 512 });
     const source = 'http://127.0.0.1:1/tiny.gguf';
     expect(await hub.pull({ source, name: 'tiny', contextSize: 1_024 }, ASK)).toMatchObject({ state: 'done' });
-    expect(told.map(({ contextSize }) => contextSize)).toEqual([1_024, 512, 512, 1_024]);
+    expect(reported.map(({ contextSize }) => contextSize)).toEqual([1_024, 512, 512, 1_024]);
     await expect(hub.add({ tenant: 'default', name: 'tiny', file, contextSize: 2_048 }, ASK)).rejects.toMatchObject({
       code: 'BAD_REQUEST',
       path: 'contextSize',
@@ -124,7 +124,7 @@ describe('the hub', () => {
   });
 
   it('stores a projector with its model, and refuses one that does not fit', async () => {
-    const { hub, objects, told } = await setUp();
+    const { hub, objects, reported } = await setUp();
     const model = { tenant: 'default', name: 'tiny', file: objects.keep(encodeGguf(tinyLlama())) };
     const projector = { ...model, file: objects.keep(encodeGguf(tinyProjector())), asProjector: true };
     await expect(hub.add(projector, ASK)).rejects.toMatchObject({ code: 'NOT_FOUND', path: 'name' });
@@ -135,18 +135,18 @@ describe('the hub', () => {
     await expect(hub.add({ ...projector, file: wider }, ASK)).rejects.toThrow('width 128, and this model has 64');
     await hub.add(projector, ASK);
     await hub.add(model, ASK);
-    expect(told.map((row) => row.projector?.sha256)).toEqual([undefined, projector.file.sha256, projector.file.sha256]);
-    expect(told.at(-1)).toMatchObject(model.file);
+    expect(reported.map((row) => row.projector?.sha256)).toEqual([undefined, projector.file.sha256, projector.file.sha256]);
+    expect(reported.at(-1)).toMatchObject(model.file);
   });
 
   it('assembles a file that was uploaded in parts, and releases the parts', async () => {
-    const { hub, objects, told } = await setUp();
+    const { hub, objects, reported } = await setUp();
     const bytes = encodeGguf(tinyLlama());
     const parts = [bytes.subarray(0, 100_000), bytes.subarray(100_000)].map((part) => objects.keep(part));
     const file = { sha256: sha256Hex(bytes), size: bytes.length };
     const { id } = await hub.join({ tenant: 'default', name: 'large', file, parts }, ASK);
     expect(await endOf(hub, id)).toMatchObject({ state: 'done', received: bytes.length });
-    expect(told).toMatchObject([{ name: 'large', ...file }]);
+    expect(reported).toMatchObject([{ name: 'large', ...file }]);
     expect(await Promise.all([file, ...parts].map(async ({ sha256 }) => (await objects.head(sha256)) !== null))).toEqual([
       true,
       false,

@@ -55,10 +55,10 @@ describe('the number of replicas', () => {
   it('does not shrink if the remaining replicas would be over half full, or after a new request', () => {
     const scale = new Autoscale();
     for (let n = 0; n < 5; n++) expect(scale.judge({ ...LOAD, active: 3, now: n * TIMES.shrinkAfterMs })).toBeNull();
-    const begun = 5 * TIMES.shrinkAfterMs;
-    expect(scale.judge({ ...LOAD, active: 0, now: begun })).toBeNull();
-    expect(scale.judge({ ...LOAD, active: 0, waiting: 1, now: begun + TIMES.shrinkAfterMs - 1 })).toBeNull();
-    expect(scale.judge({ ...LOAD, active: 0, now: begun + TIMES.shrinkAfterMs })).toBeNull();
+    const started = 5 * TIMES.shrinkAfterMs;
+    expect(scale.judge({ ...LOAD, active: 0, now: started })).toBeNull();
+    expect(scale.judge({ ...LOAD, active: 0, waiting: 1, now: started + TIMES.shrinkAfterMs - 1 })).toBeNull();
+    expect(scale.judge({ ...LOAD, active: 0, now: started + TIMES.shrinkAfterMs })).toBeNull();
   });
 
   it('never shrinks within a full quiet period after growing', () => {

@@ -18,8 +18,8 @@ function handlersOf<P extends Protocol>(protocol: P, some: Partial<Handlers<P>>)
 }
 
 /** A pool with one device, which records its messages and loads at once. */
-async function setUp({ system, host }: Stage): Promise<{ pool: ModelPoolRef; told: string[]; ask: () => GenerationRef }> {
-  const told: string[] = [];
+async function setUp({ system, host }: Stage): Promise<{ pool: ModelPoolRef; reported: string[]; ask: () => GenerationRef }> {
+  const reported: string[] = [];
   // The only query that a pool of offered models makes. No device is in quarantine.
   const services = { log: logRecord(), store: { reputations: () => Promise.resolve([]) } } as unknown as Services;
   const serving = new Map<string, ServingDevice>();
@@ -30,14 +30,14 @@ async function setUp({ system, host }: Stage): Promise<{ pool: ModelPoolRef; tol
     start: () =>
       handlersOf(DeviceProtocol, {
         loadModel({ needsBytes }) {
-          told.push(`load ${needsBytes}`);
+          reported.push(`load ${needsBytes}`);
           pool.state({ device: 'a', state: 'ready', memoryBytes: 6 });
         },
         unloadModel() {
-          told.push('unload');
+          reported.push('unload');
           pool.state({ device: 'a', state: 'unloaded', memoryBytes: 0 });
         },
-        keepModel: () => void told.push('keep'),
+        keepModel: () => void reported.push('keep'),
       }),
   });
   const ref: DeviceRef = system.spawn({ id: 'a', actor, restart: 'temporary', args: undefined });
@@ -49,7 +49,7 @@ async function setUp({ system, host }: Stage): Promise<{ pool: ModelPoolRef; tol
       protocol: GenerationProtocol,
       start: (context) =>
         handlersOf(GenerationProtocol, {
-          replica: () => void told.push('replica'),
+          replica: () => void reported.push('replica'),
           cancel() {
             pool.release({ device: 'a', owner: context.self, tokens: 1 });
             context.stop();
@@ -61,13 +61,13 @@ async function setUp({ system, host }: Stage): Promise<{ pool: ModelPoolRef; tol
     return owner;
   };
   await host.settle();
-  return { pool, told, ask };
+  return { pool, reported, ask };
 }
 
 describe('a model whose memory is needed', () => {
   it('stays while busy, is unloaded when idle, and is reloaded on request', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, ask } = await setUp(stage);
+      const { pool, reported, ask } = await setUp(stage);
       const generation = ask();
       await stage.host.settle();
       pool.makeRoom('a');
@@ -76,60 +76,60 @@ describe('a model whose memory is needed', () => {
       await stage.host.settle();
       pool.makeRoom('a');
       await stage.host.settle();
-      expect(told.splice(0)).toEqual(['load 7', 'replica', 'keep', 'unload']);
+      expect(reported.splice(0)).toEqual(['load 7', 'replica', 'keep', 'unload']);
       ask();
       await stage.host.settle();
-      expect(told).toEqual(['load 7', 'replica']);
+      expect(reported).toEqual(['load 7', 'replica']);
     });
   });
 
   it('is unloaded even if its pool has crashed since the load', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, ask } = await setUp(stage);
+      const { pool, reported, ask } = await setUp(stage);
       ask();
       await stage.host.settle();
       pool.offered(null as never);
       await stage.host.advance(1_000);
       expect(stage.takeCrashes()).toHaveLength(1);
-      told.length = 0;
+      reported.length = 0;
       pool.makeRoom('a');
       await stage.host.settle();
-      expect(told).toEqual(['unload']);
+      expect(reported).toEqual(['unload']);
     });
   });
 
   it('is unloaded after half an hour without requests', async () => {
     await withSystem(async (stage) => {
-      const { told, ask } = await setUp(stage);
+      const { reported, ask } = await setUp(stage);
       const generation = ask();
       await stage.host.settle();
       await stage.host.advance(60 * 60_000);
-      expect(told).not.toContain('unload');
+      expect(reported).not.toContain('unload');
       generation.cancel();
       await stage.host.advance(29 * 60_000);
-      expect(told).not.toContain('unload');
+      expect(reported).not.toContain('unload');
       await stage.host.advance(5 * 60_000);
-      expect(told).toEqual(['load 7', 'replica', 'unload']);
+      expect(reported).toEqual(['load 7', 'replica', 'unload']);
     });
   });
 
   it('is unloaded from a reclaimed machine once its completions have left', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, ask } = await setUp(stage);
+      const { pool, reported, ask } = await setUp(stage);
       const generation = ask();
       await stage.host.settle();
       pool.draining({ device: 'a', on: true });
       await stage.host.settle();
-      expect(told).not.toContain('unload');
+      expect(reported).not.toContain('unload');
       generation.cancel();
       await stage.host.settle();
-      expect(told).toEqual(['load 7', 'replica', 'unload']);
+      expect(reported).toEqual(['load 7', 'replica', 'unload']);
     });
   });
 
   it('is unloaded after its last completion once its file has been replaced', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, ask } = await setUp(stage);
+      const { pool, reported, ask } = await setUp(stage);
       const generation = ask();
       await stage.host.settle();
       pool.close({ successor: null });
@@ -137,7 +137,7 @@ describe('a model whose memory is needed', () => {
       await stage.host.settle();
       generation.cancel();
       await stage.host.settle();
-      expect(told).toEqual(['load 7', 'replica', 'unload']);
+      expect(reported).toEqual(['load 7', 'replica', 'unload']);
     });
   });
 });
@@ -145,40 +145,40 @@ describe('a model whose memory is needed', () => {
 describe('a model that is kept loaded', () => {
   it('loads without a request, stays while idle and when its memory is wanted, and goes once the setting is off', async () => {
     await withSystem(async (stage) => {
-      const { pool, told } = await setUp(stage);
+      const { pool, reported } = await setUp(stage);
       pool.configured({ ...DEFAULT_SETTINGS, keepLoaded: true });
       await stage.host.advance(35 * 60_000);
       pool.makeRoom('a');
       await expect(pool.unload({ device: undefined }, { timeoutMs: 1_000 })).rejects.toMatchObject({ code: 'CONFLICT' });
-      expect(told).toEqual(['load 7', 'keep']);
+      expect(reported).toEqual(['load 7', 'keep']);
       pool.configured(DEFAULT_SETTINGS);
       await stage.host.advance(60_000);
-      expect(told).toEqual(['load 7', 'keep', 'unload']);
+      expect(reported).toEqual(['load 7', 'keep', 'unload']);
     });
   });
 
   it('still leaves a machine whose user is back, and returns afterwards', async () => {
     await withSystem(async (stage) => {
-      const { pool, told } = await setUp(stage);
+      const { pool, reported } = await setUp(stage);
       pool.configured({ ...DEFAULT_SETTINGS, keepLoaded: true });
       await stage.host.advance(2_000);
       pool.avoid({ device: 'a', on: true });
       await stage.host.advance(180_000);
-      expect(told).toEqual(['load 7', 'unload']);
+      expect(reported).toEqual(['load 7', 'unload']);
       pool.avoid({ device: 'a', on: false });
       await stage.host.advance(2_000);
-      expect(told).toEqual(['load 7', 'unload', 'load 7']);
+      expect(reported).toEqual(['load 7', 'unload', 'load 7']);
     });
   });
 });
 
 it('a replica that was loaded with fewer sequences gets no more requests than that', async () => {
   await withSystem(async (stage) => {
-    const { pool, told, ask } = await setUp(stage);
+    const { pool, reported, ask } = await setUp(stage);
     pool.state({ device: 'a', state: 'ready', memoryBytes: 6, sequences: 1 });
     ask();
     ask();
     await stage.host.settle();
-    expect(told).toEqual(['replica']);
+    expect(reported).toEqual(['replica']);
   });
 });

@@ -25,7 +25,7 @@ const stored = (sha256: string, contextSize: number | null = null): StoredModelR
 
 interface Scene {
   readonly models: ModelsRef;
-  readonly told: string[];
+  readonly reported: string[];
   /** Bytes and layers of each load. */
   readonly needed: [bytes: number, layers: number | undefined][];
   /** Starts a session with a file called x. Returns a function that ends it. */
@@ -35,7 +35,7 @@ interface Scene {
 }
 
 async function setUp({ system, host }: Stage): Promise<Scene> {
-  const told: string[] = [];
+  const reported: string[] = [];
   const needed: Scene['needed'] = [];
   const retrying = <T>(work: () => Promise<T>): Promise<T> => work();
   const services = { log: logRecord(), store: createMemoryStore(), retrying } as unknown as Services; // all that models offered by devices ask for
@@ -43,7 +43,7 @@ async function setUp({ system, host }: Stage): Promise<Scene> {
   let sessions = 0;
   return {
     models,
-    told,
+    reported,
     needed,
     async connect(device, sha256, need = {}) {
       const actor = defineActor({
@@ -52,11 +52,11 @@ async function setUp({ system, host }: Stage): Promise<Scene> {
           ({
             ...Object.fromEntries(DeviceProtocol.kinds.map((kind) => [kind, () => {}])),
             loadModel(order: LoadOrder) {
-              told.push(`${device} load ${order.sha256[0]}`);
+              reported.push(`${device} load ${order.sha256[0]}`);
               needed.push([order.needsBytes, order.layers]);
               order.pool.state({ device, state: 'ready', memoryBytes: 6 });
             },
-            unloadModel: () => void told.push(`${device} unload`),
+            unloadModel: () => void reported.push(`${device} unload`),
             closed: () => context.stop(),
           }) as unknown as Handlers<typeof DeviceProtocol>,
       });
@@ -78,7 +78,7 @@ async function setUp({ system, host }: Stage): Promise<Scene> {
 describe('the name of a model', () => {
   it('resolves to the stored file, and devices with a different file report which', async () => {
     await withSystem(async (stage) => {
-      const { models, told, connect, names } = await setUp(stage);
+      const { models, reported, connect, names } = await setUp(stage);
       models.stored(stored(OLD));
       await connect('one', OLD);
       models.removed('x');
@@ -88,10 +88,10 @@ describe('the name of a model', () => {
       models.stored(stored(NEW));
       await stage.host.settle();
       expect(await names()).toEqual(['x b', `x@${OLD.slice(0, 8)} a`]);
-      expect(told).toEqual(['one load a', 'one unload']);
+      expect(reported).toEqual(['one load a', 'one unload']);
       await (await models.find(`x@${OLD.slice(0, 8)}`, ASK))?.pool.load({ device: undefined }, ASK);
       await stage.host.settle();
-      expect(told.at(-1)).toBe('one load a');
+      expect(reported.at(-1)).toBe('one load a');
     });
   });
 
@@ -145,7 +145,7 @@ describe('the name of a model', () => {
 
   it('is gone at once when its file is removed, also while a replica is loaded', async () => {
     await withSystem(async (stage) => {
-      const { models, told, connect, names } = await setUp(stage);
+      const { models, reported, connect, names } = await setUp(stage);
       await connect('one', OLD);
       await (await models.find('x', ASK))?.pool.load({ device: undefined }, ASK);
       models.stored(stored(OLD));
@@ -155,13 +155,13 @@ describe('the name of a model', () => {
       models.removed('x');
       await stage.host.settle();
       expect(await names()).not.toContain('x a');
-      expect(told.at(-1)).toBe('one unload');
+      expect(reported.at(-1)).toBe('one unload');
     });
   });
 
   it('resolves to the same file with another context size on request', async () => {
     await withSystem(async (stage) => {
-      const { models, told, connect } = await setUp(stage);
+      const { models, reported, connect } = await setUp(stage);
       const found = async (): Promise<{ contextSize: number; needsBytes: number }> => {
         const pool = (await models.find('x', ASK))?.pool;
         const { model, needsBytes } = (await pool?.report(undefined, ASK)) ?? {};
@@ -172,11 +172,11 @@ describe('the name of a model', () => {
       // A device that only offers the file changes nothing for its users.
       models.stored(stored(OLD));
       const before = await found();
-      expect([before.contextSize, told]).toEqual([512, ['one load a']]);
+      expect([before.contextSize, reported]).toEqual([512, ['one load a']]);
       models.stored(stored(OLD, 8_192));
       await stage.host.settle();
       const after = await found();
-      expect([after.contextSize, told]).toEqual([8_192, ['one load a', 'one unload']]);
+      expect([after.contextSize, reported]).toEqual([8_192, ['one load a', 'one unload']]);
       // Per token of context: the cache of four sequences, and the attention mask of one batch.
       expect(after.needsBytes - before.needsBytes).toBe((8_192 - 512) * (2 * 4 * 32 * 2 * 4 + 512 * 2));
     });

@@ -17,7 +17,7 @@ const HEADER = { contextLength: 512, attention: null, weightBytes: 1 } as GgufHe
 
 interface Scene {
   readonly pool: ModelPoolRef;
-  readonly told: string[];
+  readonly reported: string[];
   /** The status that a machine reports, initially and after each change. */
   readonly say: (device: string, memoryBytes: number, change?: Partial<ServingDevice>) => Promise<void>;
   /** Its completions failed an audit. */
@@ -26,7 +26,7 @@ interface Scene {
 
 /** A stored model, and machines that have not loaded it yet. */
 async function setUp({ system, host }: Stage): Promise<Scene> {
-  const told: string[] = [];
+  const reported: string[] = [];
   const objects = { head: (sha256: string) => Promise.resolve({ sha256, size: 32 }), presignGet: () => Promise.resolve({}) };
   const retrying = <T>(work: () => Promise<T>): Promise<T> => work();
   // The only queries that model actors make.
@@ -56,10 +56,10 @@ async function setUp({ system, host }: Stage): Promise<Scene> {
         ({
           ...Object.fromEntries(DeviceProtocol.kinds.map((kind) => [kind, () => {}])),
           loadModel({ pool }) {
-            told.push(`load ${device}`);
+            reported.push(`load ${device}`);
             pool.state({ device, state: 'ready', memoryBytes: 6 });
           },
-          unloadModel: () => void told.push(`unload ${device}`),
+          unloadModel: () => void reported.push(`unload ${device}`),
         }) as Partial<Handlers<typeof DeviceProtocol>> as Handlers<typeof DeviceProtocol>,
     });
     const ref = refs.get(device) ?? system.spawn({ id: device, actor, restart: 'temporary', args: undefined });
@@ -68,7 +68,7 @@ async function setUp({ system, host }: Stage): Promise<Scene> {
   }
   return {
     pool: found.pool,
-    told,
+    reported,
     async quarantine(device) {
       quarantined.push({ device, quarantine: 'why' });
       found.pool.judged();
@@ -100,99 +100,99 @@ async function bothReady(stage: Stage): Promise<Scene> {
     await scene.pool.load({ device }, ASK);
   }
   await stage.host.settle();
-  scene.told.length = 0;
+  scene.reported.length = 0;
   return scene;
 }
 
 describe('a machine that is needed for other work', () => {
   it('is given no model while it is drained', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, say } = await setUp(stage);
+      const { pool, reported, say } = await setUp(stage);
       await say('large', 8);
       await say('small', 4);
       await say('large', 8, { draining: true });
       await pool.load({ device: undefined }, ASK);
       await stage.host.settle();
-      expect(told).toEqual(['load small']);
+      expect(reported).toEqual(['load small']);
       await expect(pool.load({ device: 'large' }, ASK)).rejects.toThrow('the device is being drained');
       await say('small', 4, { draining: true });
-      expect(told.splice(0)).toEqual(['load small', 'unload small']);
+      expect(reported.splice(0)).toEqual(['load small', 'unload small']);
       await expect(pool.load({ device: undefined }, ASK)).rejects.toThrow('are being drained');
       await say('large', 8);
       await pool.load({ device: undefined }, ASK);
       await stage.host.settle();
-      expect(told).toEqual(['load large']);
+      expect(reported).toEqual(['load large']);
     });
   });
 
   it('releases its memory soon after its last completion, even as the only replica', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, say } = await setUp(stage);
+      const { pool, reported, say } = await setUp(stage);
       await say('only', 8);
       await pool.load({ device: undefined }, ASK);
       await stage.host.advance(600_000);
-      expect(told).toEqual(['load only']);
+      expect(reported).toEqual(['load only']);
       await say('only', 8, { avoided: true });
       await stage.host.advance(30_000);
-      expect(told).toEqual(['load only', 'unload only']);
+      expect(reported).toEqual(['load only', 'unload only']);
       // A new request goes to another replica, if there is one.
       await say('other', 4);
       await pool.load({ device: undefined }, ASK);
       await stage.host.settle();
-      expect(told.at(-1)).toBe('load other');
+      expect(reported.at(-1)).toBe('load other');
     });
   });
 
   it('reloads its model as soon as it is available again', async () => {
     await withSystem(async (stage) => {
-      const { pool, told } = await bothReady(stage);
+      const { pool, reported } = await bothReady(stage);
       const quiet = async (on: boolean): Promise<string[]> => {
         pool.avoid({ device: 'a', on });
         await stage.host.settle();
-        return told.splice(0);
+        return reported.splice(0);
       };
       expect(await quiet(true)).toEqual(['unload a']);
       expect(await quiet(false)).toEqual(['load a']);
       expect(await quiet(true)).toEqual(['unload a']);
       // Meanwhile an operator unloads the model there.
       await pool.unload({ device: 'a' }, ASK);
-      told.length = 0;
+      reported.length = 0;
       expect(await quiet(false)).toEqual([]);
     });
   });
 
   it('keeps its model if the only other replica is in quarantine', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, quarantine } = await bothReady(stage);
+      const { pool, reported, quarantine } = await bothReady(stage);
       await quarantine('b');
       pool.avoid({ device: 'a', on: true });
       await stage.host.settle();
-      expect(told).toEqual([]);
+      expect(reported).toEqual([]);
     });
   });
 
   it('reloads its model after its owner’s pause', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, say } = await bothReady(stage);
+      const { pool, reported, say } = await bothReady(stage);
       // In the order of a real session: first the pools with a replica there, then all pools.
       for (const on of [true, false]) {
         pool.avoid({ device: 'a', on });
         pool.draining({ device: 'a', on });
         await say('a', 8, { draining: on, avoided: on });
       }
-      expect(told).toEqual(['unload a', 'load a']);
+      expect(reported).toEqual(['unload a', 'load a']);
     });
   });
 
   it('is given a model last when it runs on its battery, is hot or has its owner back', async () => {
     await withSystem(async (stage) => {
-      const { pool, told, say } = await setUp(stage);
+      const { pool, reported, say } = await setUp(stage);
       await say('large', 8, { avoided: true });
       await say('small', 4);
       await pool.load({ device: undefined }, ASK);
       await pool.load({ device: undefined }, ASK);
       await stage.host.settle();
-      expect(told).toEqual(['load small', 'load large']);
+      expect(reported).toEqual(['load small', 'load large']);
     });
   });
 });

@@ -23,7 +23,7 @@ function handlersOf<P extends Protocol>(protocol: P, some: Partial<Handlers<P>>)
 
 interface Scene {
   readonly pool: ModelPoolRef;
-  readonly told: string[];
+  readonly reported: string[];
   /** Starts the given number of generations. Returns a function to end each. */
   readonly ask: (count: number) => GenerationRef[];
   readonly ready: () => Promise<string[]>;
@@ -31,7 +31,7 @@ interface Scene {
 
 /** A pool with devices that load slowly. The last one has too little memory for the model. */
 async function setUp({ system, host }: Stage): Promise<Scene> {
-  const told: string[] = [];
+  const reported: string[] = [];
   const store = { reputations: () => Promise.resolve([]) };
   const services = { log: logRecord(), store } as unknown as Services; // all that a pool of offered models asks for
   const args = { services, model: MODEL, known: () => ({ stored: null, offers: [] }), serving: new Map() };
@@ -42,12 +42,12 @@ async function setUp({ system, host }: Stage): Promise<Scene> {
       start: (context) =>
         handlersOf(DeviceProtocol, {
           loadModel() {
-            told.push(`load ${device}`);
+            reported.push(`load ${device}`);
             if (device === 'c') return void pool.state({ device, state: 'failed', memoryBytes: 0, reason: 'no room' });
             context.after(LOAD_MS, () => void pool.state({ device, state: 'ready', memoryBytes: 6 }));
           },
           unloadModel() {
-            told.push(`unload ${device}`);
+            reported.push(`unload ${device}`);
             pool.state({ device, state: 'unloaded', memoryBytes: 0 });
           },
         }),
@@ -82,22 +82,22 @@ async function setUp({ system, host }: Stage): Promise<Scene> {
     await host.settle();
     return (await report).replicas.filter(({ state }) => state === 'ready').map(({ device }) => device);
   };
-  return { pool, told, ask, ready };
+  return { pool, reported, ask, ready };
 }
 
 describe('replicas of a model', () => {
   it('scale up under a sustained queue where memory allows, and down by one after a quiet period', async () => {
     await withSystem(async (stage) => {
-      const { told, ask, ready } = await setUp(stage);
+      const { reported, ask, ready } = await setUp(stage);
       const generations = ask(3 * SLOTS + 1);
       await stage.host.advance(LOAD_MS + 100);
       expect(await ready()).toEqual(['a']);
       await stage.host.advance(TIMES.growAfterMs + TIMES.waitMs);
-      expect(told).toEqual(['load a', 'load b']);
+      expect(reported).toEqual(['load a', 'load b']);
       await stage.host.advance(LOAD_MS + TIMES.growAfterMs + TIMES.waitMs);
       // The third device has too little memory. The queue keeps waiting, and no request fails.
       expect(await ready()).toEqual(['a', 'b']);
-      expect(told).toEqual(['load a', 'load b', 'load c']);
+      expect(reported).toEqual(['load a', 'load b', 'load c']);
 
       for (const generation of generations) generation.cancel();
       await stage.host.advance(TIMES.shrinkAfterMs - 10_000);
@@ -111,7 +111,7 @@ describe('replicas of a model', () => {
 
   it('that are surplus are unloaded only when idle', async () => {
     await withSystem(async (stage) => {
-      const { told, ask, ready } = await setUp(stage);
+      const { reported, ask, ready } = await setUp(stage);
       const generations = ask(2 * SLOTS + 1);
       await stage.host.advance(2 * LOAD_MS + 2 * (TIMES.growAfterMs + TIMES.waitMs));
       expect(await ready()).toEqual(['a', 'b']);
@@ -119,13 +119,13 @@ describe('replicas of a model', () => {
       const [ofA, ofB] = [generations[0], generations[SLOTS + 1]];
       for (const generation of generations) if (generation !== ofA && generation !== ofB) generation.cancel();
       await stage.host.advance(TIMES.shrinkAfterMs + 10_000);
-      expect(told.filter((word) => word.startsWith('unload'))).toEqual([]);
+      expect(reported.filter((word) => word.startsWith('unload'))).toEqual([]);
       // New requests go to the remaining replica, so that the other can be unloaded.
       const [newer] = ask(1);
       await stage.host.advance(10);
       ofB?.cancel();
       await stage.host.advance(10);
-      expect(told.filter((word) => word.startsWith('unload'))).toEqual(['unload b']);
+      expect(reported.filter((word) => word.startsWith('unload'))).toEqual(['unload b']);
       expect(await ready()).toEqual(['a']);
       ofA?.cancel();
       newer?.cancel();
@@ -136,7 +136,7 @@ describe('replicas of a model', () => {
 
   it('are not changed by bursts that are over before a load would be', async () => {
     await withSystem(async (stage) => {
-      const { told, ask } = await setUp(stage);
+      const { reported, ask } = await setUp(stage);
       for (const generation of ask(1)) {
         await stage.host.advance(LOAD_MS + 1);
         generation.cancel();
@@ -147,7 +147,7 @@ describe('replicas of a model', () => {
         for (const generation of burst) generation.cancel();
         await stage.host.advance(2_000);
       }
-      expect(told).toEqual(['load a']);
+      expect(reported).toEqual(['load a']);
     });
   });
 });

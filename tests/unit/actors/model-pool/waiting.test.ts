@@ -11,7 +11,7 @@ describe('a preemptible generation', () => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');
       const play = await setUp(stage, [device], 1);
-      const patient = play.ask(1, 'key', {}, LATER);
+      const retrying = play.ask(1, 'key', {}, LATER);
       await stage.host.settle();
       device.emit(2);
       const hurried = play.ask(2);
@@ -24,7 +24,7 @@ describe('a preemptible generation', () => {
       device.emit(4);
       device.end();
       await stage.host.settle();
-      expect(patient.text).toBe(WHOLE);
+      expect(retrying.text).toBe(WHOLE);
     });
   });
 

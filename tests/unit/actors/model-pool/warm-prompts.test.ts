@@ -6,23 +6,23 @@ const blocks = (length: number, from = 0): number[] => Array.from({ length }, (_
 
 describe('the prompt cache of a replica', () => {
   it('holds the latest prompt of each sequence, and evicts the oldest when full', () => {
-    const book = new WarmPrompts(2);
-    for (const from of [0, 100, 200]) book.used(blocks(10, from));
-    expect(book.cold).toBe(0);
+    const state = new WarmPrompts(2);
+    for (const from of [0, 100, 200]) state.used(blocks(10, from));
+    expect(state.cold).toBe(0);
     // Each has two new blocks. The first chat was evicted, and its return evicts another.
-    expect([200, 100, 0].map((from) => book.cost(blocks(12, from)))).toEqual([2, 2, 22]);
-    book.forget();
-    expect(book.cold).toBe(2);
-    expect(book.cost(blocks(12, 200))).toBe(12);
+    expect([200, 100, 0].map((from) => state.cost(blocks(12, from)))).toEqual([2, 2, 22]);
+    state.forget();
+    expect(state.cold).toBe(2);
+    expect(state.cost(blocks(12, 200))).toBe(12);
   });
 
   it('replaces a prefix by the longer prompt, and keeps both if they diverge', () => {
-    const book = new WarmPrompts(3);
-    book.used(blocks(10));
-    book.used(blocks(14));
-    expect(book.cold).toBe(2);
-    book.used([...blocks(3), ...blocks(9, 100)]);
-    expect(book.cold).toBe(1);
-    expect(book.cost(blocks(15))).toBe(1);
+    const state = new WarmPrompts(3);
+    state.used(blocks(10));
+    state.used(blocks(14));
+    expect(state.cold).toBe(2);
+    state.used([...blocks(3), ...blocks(9, 100)]);
+    expect(state.cold).toBe(1);
+    expect(state.cost(blocks(15))).toBe(1);
   });
 });

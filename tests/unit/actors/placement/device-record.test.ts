@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { PlacementBook } from '#actors/placement/placement.state.ts';
+import { PlacementState } from '#actors/placement/placement.state.ts';
 
 import { candidate, job, node } from './scene.ts';
 import { CAPABILITIES } from '#tests/contract/store-scene.ts';
@@ -8,18 +8,18 @@ import { CAPABILITIES } from '#tests/contract/store-scene.ts';
 const NOW = { at: 0, random: () => 0 };
 const ALIKE = { trust: { quorum: 2, homogeneous: 'cpu' } };
 
-function bookOf(machines: Record<string, string | undefined>): PlacementBook {
-  const book = new PlacementBook();
-  for (const [id, cpu] of Object.entries(machines)) book.addNode(node(id, cpu === undefined ? {} : { cpu }));
-  book.openJob(job('j', ALIKE));
-  return book;
+function stateOf(machines: Record<string, string | undefined>): PlacementState {
+  const state = new PlacementState();
+  for (const [id, cpu] of Object.entries(machines)) state.addNode(node(id, cpu === undefined ? {} : { cpu }));
+  state.openJob(job('j', ALIKE));
+  return state;
 }
 
 describe('a job whose shards are bound to one machine class', () => {
   it('gets all attempts of a shard in one class, and none where too few could check each other', () => {
-    const book = bookOf({ a: 'mac', b: 'intel', c: 'amd', d: 'intel', e: 'amd', f: undefined });
+    const state = stateOf({ a: 'mac', b: 'intel', c: 'amd', d: 'intel', e: 'amd', f: undefined });
     const shards = Array.from({ length: 8 }, () => candidate('j', 2));
-    const placed = Map.groupBy(book.place(shards, NOW), ({ shardId }) => shardId);
+    const placed = Map.groupBy(state.place(shards, NOW), ({ shardId }) => shardId);
     expect(placed.size).toBe(8);
     const pairs = new Set(
       [...placed.values()].map((pair) =>
@@ -30,50 +30,50 @@ describe('a job whose shards are bound to one machine class', () => {
       ),
     );
     expect([...pairs].sort()).toEqual(['bd', 'ce']);
-    const reasons = book.blocks(job('j', ALIKE), 0);
+    const reasons = state.blocks(job('j', ALIKE), 0);
     expect([reasons[0], reasons[5]]).toEqual(['class', 'class']);
   });
 
   it('counts only eligible machines, not a second one on battery', () => {
-    const book = bookOf({ a: 'mac', b: 'intel', c: 'intel' });
-    book.addNode(node('d', { cpu: 'mac' }, { power: 'battery' }));
-    expect(book.blocks(job('j', ALIKE), 0)).toEqual(['class', null, null, 'power']);
+    const state = stateOf({ a: 'mac', b: 'intel', c: 'intel' });
+    state.addNode(node('d', { cpu: 'mac' }, { power: 'battery' }));
+    expect(state.blocks(job('j', ALIKE), 0)).toEqual(['class', null, null, 'power']);
   });
 
   it('counts machines of other coordinators, and lets one that is alone in the grid begin', () => {
-    const book = bookOf({ a: 'mac' });
-    expect(book.blocks(job('j', ALIKE), 0)).toEqual([null]);
+    const state = stateOf({ a: 'mac' });
+    expect(state.blocks(job('j', ALIKE), 0)).toEqual([null]);
     const capabilities = { ...CAPABILITIES, cpu: 'mac' };
     const other = { id: 'z', state: 'present' as const };
-    book.record.read([
+    state.record.read([
       { ...other, capabilities: { ...capabilities, cpu: 'intel' } },
       { id: 'a', state: 'present', capabilities },
     ]);
-    expect(book.blocks(job('j', ALIKE), 0)).toEqual(['class']);
-    book.record.read([
+    expect(state.blocks(job('j', ALIKE), 0)).toEqual(['class']);
+    state.record.read([
       { ...other, capabilities },
       { id: 'a', state: 'present', capabilities },
     ]);
-    expect(book.blocks(job('j', ALIKE), 0)).toEqual([null]);
+    expect(state.blocks(job('j', ALIKE), 0)).toEqual([null]);
   });
 
   it('is not blocked by a machine that only serves models', () => {
-    const book = bookOf({ a: 'mac' });
-    book.addNode(node('models', { cpu: 'intel', kinds: ['inference'], slots: 0 }));
-    expect(book.blocks(job('j', ALIKE), 0)).toEqual([null, 'kind']);
+    const state = stateOf({ a: 'mac' });
+    state.addNode(node('models', { cpu: 'intel', kinds: ['inference'], slots: 0 }));
+    expect(state.blocks(job('j', ALIKE), 0)).toEqual([null, 'kind']);
     const capabilities = { ...CAPABILITIES, cpu: 'mac' };
-    book.record.read([
+    state.record.read([
       { id: 'a', state: 'present', capabilities },
       { id: 'z', state: 'present', capabilities: { ...capabilities, kinds: ['inference'] } },
     ]);
-    expect(book.blocks(job('j', ALIKE), 0)).toEqual([null, 'kind']);
+    expect(state.blocks(job('j', ALIKE), 0)).toEqual([null, 'kind']);
   });
 
   it('requests no more than the store allows once a shard has started', () => {
-    const book = bookOf({ a: 'mac', b: 'intel', c: 'intel' });
+    const state = stateOf({ a: 'mac', b: 'intel', c: 'intel' });
     // Its other vote is there: the store bars all machines of other classes.
-    expect(book.place([candidate('j', 1, ['gone', 'b', 'c'])], NOW).map(({ device }) => device)).toEqual(['a']);
-    expect(book.blocks(job('j', ALIKE), 0, { devices: new Set(), sites: new Set(), alike: { by: 'cpu', classes: new Set() } })).toEqual([
+    expect(state.place([candidate('j', 1, ['gone', 'b', 'c'])], NOW).map(({ device }) => device)).toEqual(['a']);
+    expect(state.blocks(job('j', ALIKE), 0, { devices: new Set(), sites: new Set(), alike: { by: 'cpu', classes: new Set() } })).toEqual([
       'class',
       'class',
       'class',

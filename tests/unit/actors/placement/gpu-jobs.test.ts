@@ -3,10 +3,10 @@ import { describe, expect, it } from 'vitest';
 import { commandFor } from '#actors/device/agent-features.ts';
 import { AwaitedCommands } from '#actors/device/awaited-commands.ts';
 import { charge } from '#actors/placement/fleet-node.ts';
-import { roomBlock, standingBlock } from '#actors/placement/hard-filters.ts';
+import { roomBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 
-import { bookOf, candidate, job, leasesOf, node } from './scene.ts';
+import { stateOf, candidate, job, leasesOf, node } from './scene.ts';
 
 const L4 = { name: 'L4', backend: 'cuda', memoryBytes: 24 * 2 ** 30 } as const;
 const RADEON = { name: 'Radeon', backend: 'vulkan', memoryBytes: 8 * 2 ** 30 } as const;
@@ -36,7 +36,7 @@ describe('a kernel job', () => {
     ['in PTX and WGSL', native('ptx', 'wgsl'), [OLD, null, null]],
   ])('%s goes only to agents that can run it', (_what, fields, expected) => {
     const { demand } = kernelJob(fields);
-    expect(AGENTS.map((features) => standingBlock(node('a', { kinds: ['kernel'], features }), demand, undefined, 0))).toEqual(expected);
+    expect(AGENTS.map((features) => reputationBlock(node('a', { kinds: ['kernel'], features }), demand, undefined, 0))).toEqual(expected);
   });
 
   it('is granted a GPU on which one of its sources runs', () => {
@@ -58,15 +58,15 @@ describe('a job that reserves a whole GPU', () => {
   });
 
   it('is not granted the GPU of an attempt from an earlier session, and its command names its own', () => {
-    const book = bookOf();
-    book.openJob(whole);
-    book.addNode(node('a', { gpus: [L4, L4] }), [{ fence: { epoch: 0, seq: 1 }, job: 'j', index: 0, gpus: [1] }]);
+    const state = stateOf();
+    state.openJob(whole);
+    state.addNode(node('a', { gpus: [L4, L4] }), [{ fence: { epoch: 0, seq: 1 }, job: 'j', index: 0, gpus: [1] }]);
     const shards = [candidate('j')];
-    const leases = leasesOf(shards, book.place(shards, { at: 0, random: () => 0, limit: 10 }));
-    book.settle(leases);
+    const leases = leasesOf(shards, state.place(shards, { at: 0, random: () => 0, limit: 10 }));
+    state.settle(leases);
     const fences = leases.map(({ fence }) => fence);
     const awaited = new AwaitedCommands();
-    awaited.add('j', fences, book.grantsOf('j', fences));
+    awaited.add('j', fences, state.grantsOf('j', fences));
     const [command] = awaited.withGpus([{ fence: fences[0] } as RunCommand]) as [RunCommand];
     expect(commandFor(command, new Set(['gpu-grants'])).gpus).toEqual([{ index: 0, memoryMiB: 24 * 1024 }]);
     expect(commandFor(command, new Set())).not.toHaveProperty('gpus');

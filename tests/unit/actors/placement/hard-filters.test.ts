@@ -1,32 +1,32 @@
 import { describe, expect, it } from 'vitest';
 
 import { charge, readLoad, readVitals, refund } from '#actors/placement/fleet-node.ts';
-import { roomBlock, shardBlock, standingBlock } from '#actors/placement/hard-filters.ts';
+import { roomBlock, shardBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
 
 import { FINE, job, node } from './scene.ts';
 
 const GPU = { name: 'L4', backend: 'cuda', memoryBytes: 24 * 2 ** 30 } as const;
 
-function standing(machine: Parameters<typeof node>, spec: Parameters<typeof job>[1] = {}) {
-  return standingBlock(node(...machine), job('j', spec).demand, undefined, 0);
+function reputation(machine: Parameters<typeof node>, spec: Parameters<typeof job>[1] = {}) {
+  return reputationBlock(node(...machine), job('j', spec).demand, undefined, 0);
 }
 
 describe('hard placement filters', () => {
   it('let a plain job run on a plain machine', () => {
-    expect(standing(['a'])).toBeNull();
+    expect(reputation(['a'])).toBeNull();
   });
 
   it('require mains power by default, and treat an unknown source as battery', () => {
-    expect(standing(['a', {}, { power: 'battery' }])).toBe('power');
-    expect(standing(['a', {}, { power: 'unknown' }])).toBe('power');
-    expect(standing(['a', {}, { power: 'unknown' }], { constraints: { power: 'any' } })).toBeNull();
+    expect(reputation(['a', {}, { power: 'battery' }])).toBe('power');
+    expect(reputation(['a', {}, { power: 'unknown' }])).toBe('power');
+    expect(reputation(['a', {}, { power: 'unknown' }], { constraints: { power: 'any' } })).toBeNull();
   });
 
   it('exclude a machine in use, and treat unknown presence as in use', () => {
-    expect(standing(['a', {}, { owner: 'present' }])).toBe('owner');
-    expect(standing(['a', {}, { owner: 'unknown' }])).toBe('owner');
-    expect(standing(['a', {}, { owner: 'away' }])).toBeNull();
-    expect(standing(['a', {}, { owner: 'present' }], { constraints: { owner: 'any' } })).toBeNull();
+    expect(reputation(['a', {}, { owner: 'present' }])).toBe('owner');
+    expect(reputation(['a', {}, { owner: 'unknown' }])).toBe('owner');
+    expect(reputation(['a', {}, { owner: 'away' }])).toBeNull();
+    expect(reputation(['a', {}, { owner: 'present' }], { constraints: { owner: 'any' } })).toBeNull();
   });
 
   it('allow commands on macOS and Windows only if the job names them, and native modules never', () => {
@@ -34,7 +34,7 @@ describe('hard placement filters', () => {
     const blocks = (spec: object) =>
       (['linux', 'darwin', 'win32'] as const).map((os) => {
         const { demand } = job('j', spec);
-        return standingBlock({ ...node('a', { os, kinds: ['wasm', 'process'] }), hasProcessTree: true }, demand, undefined, 0);
+        return reputationBlock({ ...node('a', { os, kinds: ['wasm', 'process'] }), hasProcessTree: true }, demand, undefined, 0);
       });
     const constraints = { os: ['linux', 'darwin'] };
     expect(blocks({})).toEqual([null, null, null]);
@@ -62,10 +62,10 @@ describe('hard placement filters', () => {
       [{ gpus: [GPU] }, { resources: { gpu: { count: 2 } } }, 'backend'],
       [{ gpus: [GPU] }, { resources: { gpu: { vramMiB: 24 * 1024 + 1 } } }, 'vramTotal'],
     ];
-    for (const [machine, spec, reason] of cases) expect(standing(['a', machine], spec), JSON.stringify([machine, spec])).toBe(reason);
-    expect(standing(['dev-0000000001'], { constraints: { excludeDevices: ['dev-0000000001'] } })).toBe('excluded');
-    expect(standing(['a', {}, { celsius: 91 }])).toBe('temperature');
-    expect(standing(['a', { sandbox: 'strong' }], { resources: { sandbox: 'limited' } })).toBeNull();
+    for (const [machine, spec, reason] of cases) expect(reputation(['a', machine], spec), JSON.stringify([machine, spec])).toBe(reason);
+    expect(reputation(['dev-0000000001'], { constraints: { excludeDevices: ['dev-0000000001'] } })).toBe('excluded');
+    expect(reputation(['a', {}, { celsius: 91 }])).toBe('temperature');
+    expect(reputation(['a', { sandbox: 'strong' }], { resources: { sandbox: 'limited' } })).toBeNull();
   });
 
   it('exclude an overheated machine until it has cooled down', () => {
@@ -73,21 +73,21 @@ describe('hard placement filters', () => {
     const { demand } = job('j', { constraints: { maxCelsius: 100 } });
     const blocks = [87, 95, 87, 84, 87].map((celsius) => {
       readVitals(machine, { ...FINE, celsius });
-      return standingBlock(machine, demand, undefined, 0);
+      return reputationBlock(machine, demand, undefined, 0);
     });
     expect(blocks).toEqual([null, 'temperature', 'temperature', null, null]);
     // This is unknown for a new session.
-    expect(standing(['a', {}, { celsius: 87 }])).toBe('temperature');
+    expect(reputation(['a', {}, { celsius: 87 }])).toBe('temperature');
   });
 
   it('exclude machines that are draining, disconnected, quarantined or paused', () => {
     const { demand } = job('j');
-    expect(standingBlock({ ...node('a'), draining: true }, demand, undefined, 0)).toBe('draining');
-    expect(standing(['a', {}, { paused: { until: null } }], { constraints: { owner: 'any' } })).toBe('paused');
-    expect(standingBlock({ ...node('a'), suspended: true }, demand, undefined, 0)).toBe('suspended');
-    expect(standingBlock(node('a'), demand, { quarantined: true, backoffUntil: 0 }, 0)).toBe('quarantine');
-    expect(standingBlock(node('a'), demand, { quarantined: false, backoffUntil: 10 }, 9)).toBe('backoff');
-    expect(standingBlock(node('a'), demand, { quarantined: false, backoffUntil: 10 }, 10)).toBeNull();
+    expect(reputationBlock({ ...node('a'), draining: true }, demand, undefined, 0)).toBe('draining');
+    expect(reputation(['a', {}, { paused: { until: null } }], { constraints: { owner: 'any' } })).toBe('paused');
+    expect(reputationBlock({ ...node('a'), suspended: true }, demand, undefined, 0)).toBe('suspended');
+    expect(reputationBlock(node('a'), demand, { quarantined: true, backoffUntil: 0 }, 0)).toBe('quarantine');
+    expect(reputationBlock(node('a'), demand, { quarantined: false, backoffUntil: 10 }, 9)).toBe('backoff');
+    expect(reputationBlock(node('a'), demand, { quarantined: false, backoffUntil: 10 }, 10)).toBeNull();
   });
 });
 

@@ -2,44 +2,44 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { jainIndex } from '#actors/placement/fair-share.ts';
-import { PlacementBook } from '#actors/placement/placement.state.ts';
+import { PlacementState } from '#actors/placement/placement.state.ts';
 import type { Candidate } from '#store/claims.ts';
 
-import { bookOf, candidate, job, leasesOf, node } from './scene.ts';
+import { stateOf, candidate, job, leasesOf, node } from './scene.ts';
 
 const NOW = { at: 0, random: () => 0 };
 
 describe('placement', () => {
   it('gives each wanted attempt of a shard another device, the one with most free slots first', () => {
-    const book = bookOf(node('a', { slots: 4 }), node('b', { slots: 4 }), node('c', { slots: 4 }));
-    book.openJob(job('j'));
+    const state = stateOf(node('a', { slots: 4 }), node('b', { slots: 4 }), node('c', { slots: 4 }));
+    state.openJob(job('j'));
     const first = [candidate('j'), candidate('j')];
-    const placed = book.place(first, NOW);
+    const placed = state.place(first, NOW);
     expect(placed.map((p) => p.device)).toEqual(['a', 'b']);
-    book.settle(leasesOf(first, placed));
+    state.settle(leasesOf(first, placed));
     const next = [candidate('j', 3)];
-    expect(book.place(next, NOW).map((p) => p.device)).toEqual(['c', 'a', 'b']);
+    expect(state.place(next, NOW).map((p) => p.device)).toEqual(['c', 'a', 'b']);
   });
 
   it('prefers the most recently seen of equal machines', () => {
     const [a, b, c] = [node('a'), node('b'), node('c')];
-    const book = bookOf(a, b, c);
-    book.openJob(job('j'));
-    b.heardAt = 2;
-    c.heardAt = 1;
-    expect(book.place([candidate('j')], NOW).map(({ device }) => device)).toEqual(['b']);
+    const state = stateOf(a, b, c);
+    state.openJob(job('j'));
+    b.lastSeenAt = 2;
+    c.lastSeenAt = 1;
+    expect(state.place([candidate('j')], NOW).map(({ device }) => device)).toEqual(['b']);
   });
 
   it('fills machine by machine while work exceeds the request, also if capacity appears meanwhile', () => {
     const nodes = ['a', 'b', 'c', 'd', 'e', 'f'].map((id) => node(id, { slots: 4 }));
-    const book = bookOf(...nodes);
-    book.openJob(job('j'));
+    const state = stateOf(...nodes);
+    state.openJob(job('j'));
     for (const late of nodes.slice(2)) late.freeSlots = 0;
-    const [draw] = book.draws(100, 0);
+    const [draw] = state.draws(100, 0);
     for (const late of nodes.slice(2)) late.freeSlots = 4;
     const drawn = Array.from({ length: draw?.limit ?? 0 }, () => candidate('j'));
     expect(
-      book
+      state
         .place(drawn, NOW)
         .map(({ device }) => device)
         .join(''),
@@ -47,14 +47,14 @@ describe('placement', () => {
   });
 
   it('leaves out barred devices and goes on with the next shard', () => {
-    const book = bookOf(node('a', { slots: 1 }));
-    book.openJob(job('j'));
+    const state = stateOf(node('a', { slots: 1 }));
+    state.openJob(job('j'));
     const shards = [candidate('j', 1, ['a']), candidate('j')];
-    expect(book.place(shards, NOW)).toEqual([{ shardId: shards[1]?.shardId, device: 'a' }]);
+    expect(state.place(shards, NOW)).toEqual([{ shardId: shards[1]?.shardId, device: 'a' }]);
   });
 
   it('spreads shards while all of them fit, and otherwise fills machine by machine', () => {
-    const few = bookOf(node('a', { slots: 4 }), node('b', { slots: 4 }), node('c', { slots: 4 }));
+    const few = stateOf(node('a', { slots: 4 }), node('b', { slots: 4 }), node('c', { slots: 4 }));
     few.openJob(job('j'));
     const spread = few.place([candidate('j', 1), candidate('j', 1), candidate('j', 1)], NOW);
     expect(spread.map(({ device }) => device)).toEqual(['a', 'b', 'c']);
@@ -65,40 +65,40 @@ describe('placement', () => {
   });
 
   it('picks the second machine at random for shards that fill the fleet, and fills it too', () => {
-    const book = bookOf(...['a', 'b', 'c', 'd'].map((id) => node(id, { slots: 2 })));
-    book.openJob(job('j'));
+    const state = stateOf(...['a', 'b', 'c', 'd'].map((id) => node(id, { slots: 2 })));
+    state.openJob(job('j'));
     const draws = [0.99, 0.4];
     const two = Array.from({ length: 4 }, () => candidate('j', 2));
-    const placed = book.place(two, { at: 0, random: () => draws.shift() ?? 0 });
+    const placed = state.place(two, { at: 0, random: () => draws.shift() ?? 0 });
     expect(placed.map(({ device }) => device).join('')).toBe('adadbcbc');
   });
 
   it('picks a separate random machine for each shard that is requested again', () => {
-    const book = bookOf(...['a', 'b', 'c'].map((id) => node(id, { slots: 4 })));
-    book.openJob(job('j'));
+    const state = stateOf(...['a', 'b', 'c'].map((id) => node(id, { slots: 4 })));
+    state.openJob(job('j'));
     const draws = [0.99, 0, 0.5];
     const again = Array.from({ length: 12 }, () => ({ ...candidate('j', 1), again: true }));
-    const placed = book.place(again, { at: 0, random: () => draws.shift() ?? 0, limit: 3 });
+    const placed = state.place(again, { at: 0, random: () => draws.shift() ?? 0, limit: 3 });
     expect(placed.map(({ device }) => device)).toEqual(['c', 'a', 'b']);
   });
 
   it('picks one random machine for shards that already share their machines', () => {
-    const book = bookOf(...['a', 'b', 'c', 'd'].map((id) => node(id, { slots: 2 })));
-    book.openJob(job('j'));
+    const state = stateOf(...['a', 'b', 'c', 'd'].map((id) => node(id, { slots: 2 })));
+    state.openJob(job('j'));
     const draws = [0.99, 0];
     const further = [['a'], ['b'], ['a'], ['b'], ['a'], ['b'], ['a'], ['b']].map((barred) => candidate('j', 1, barred));
-    const placed = book.place(further, { at: 0, random: () => draws.shift() ?? 0 });
+    const placed = state.place(further, { at: 0, random: () => draws.shift() ?? 0 });
     expect(placed.map(({ device }) => device).join('')).toBe('dadabcbc');
   });
 
   it('fills the last free slots of many large machines in one round', () => {
     const machines = Array.from({ length: 20 }, (_, n) => node(`m${n}`, { slots: 16, memoryBytes: 100 * 1024 ** 3 }));
-    const book = bookOf(...machines);
+    const state = stateOf(...machines);
     for (const machine of machines) machine.freeSlots = 1;
-    book.openJob(job('j'));
-    const asked = book.draws(100, 0).reduce((sum, draw) => sum + draw.limit, 0);
+    state.openJob(job('j'));
+    const asked = state.draws(100, 0).reduce((sum, draw) => sum + draw.limit, 0);
     expect(
-      book.place(
+      state.place(
         Array.from({ length: asked }, () => candidate('j')),
         { ...NOW, limit: 100 },
       ),
@@ -106,117 +106,117 @@ describe('placement', () => {
   });
 
   it('starts no machine that a round could not fill, except the first', () => {
-    const book = bookOf(...['a', 'b', 'c'].map((id) => node(id, { slots: 4 })));
-    book.openJob(job('j'));
+    const state = stateOf(...['a', 'b', 'c'].map((id) => node(id, { slots: 4 })));
+    state.openJob(job('j'));
     const many = Array.from({ length: 12 }, () => candidate('j'));
-    expect(book.place(many, { ...NOW, limit: 10 }).map(({ device }) => device)).toEqual(Array.from('aaaabbbb'));
-    expect(book.place(many, { ...NOW, limit: 3 })).toHaveLength(3);
+    expect(state.place(many, { ...NOW, limit: 10 }).map(({ device }) => device)).toEqual(Array.from('aaaabbbb'));
+    expect(state.place(many, { ...NOW, limit: 3 })).toHaveLength(3);
   });
 
   it('gives further attempts of a shard to a random machine, regardless of score', () => {
-    const book = bookOf(node('a'), node('b'), node('c', { slots: 1 }));
-    book.openJob(job('j'));
-    expect(book.place([candidate('j', 1, ['a'])], { at: 0, random: () => 0.99 })).toMatchObject([{ device: 'c' }]);
+    const state = stateOf(node('a'), node('b'), node('c', { slots: 1 }));
+    state.openJob(job('j'));
+    expect(state.place([candidate('j', 1, ['a'])], { at: 0, random: () => 0.99 })).toMatchObject([{ device: 'c' }]);
   });
 
   it('takes the better trusted, the nearer and the cooler machine', () => {
-    const book = bookOf(node('a'), node('b'), node('c', { site: 'oslo' }, { celsius: 60 }), node('d', { site: 'oslo' }, { celsius: 40 }));
-    book.openJob(job('j', { constraints: { nearSites: ['oslo'] } }));
-    expect(book.place([candidate('j')], NOW)).toMatchObject([{ device: 'd' }]);
+    const state = stateOf(node('a'), node('b'), node('c', { site: 'oslo' }, { celsius: 60 }), node('d', { site: 'oslo' }, { celsius: 40 }));
+    state.openJob(job('j', { constraints: { nearSites: ['oslo'] } }));
+    expect(state.place([candidate('j')], NOW)).toMatchObject([{ device: 'd' }]);
     const { app } = job('j').demand;
-    book.standings.set('b', app, { credibility: 1, quarantined: false });
-    book.openJob(job('k'));
-    expect(book.place([candidate('k')], NOW)).toMatchObject([{ device: 'b' }]);
-    book.standings.set('b', app, { credibility: 1, quarantined: true });
-    expect(book.place([candidate('k')], NOW)).not.toMatchObject([{ device: 'b' }]);
+    state.reputations.set('b', app, { credibility: 1, quarantined: false });
+    state.openJob(job('k'));
+    expect(state.place([candidate('k')], NOW)).toMatchObject([{ device: 'b' }]);
+    state.reputations.set('b', app, { credibility: 1, quarantined: true });
+    expect(state.place([candidate('k')], NOW)).not.toMatchObject([{ device: 'b' }]);
   });
 
   it('keeps machines with GPUs for work that needs them', () => {
     const gpus = [{ name: 'L4', backend: 'cuda' as const, memoryBytes: 24 * 2 ** 30 }];
-    const book = bookOf(node('a', { gpus }), node('b'));
-    book.openJob(job('j'));
-    expect(book.place([candidate('j')], NOW)).toMatchObject([{ device: 'b' }]);
+    const state = stateOf(node('a', { gpus }), node('b'));
+    state.openJob(job('j'));
+    expect(state.place([candidate('j')], NOW)).toMatchObject([{ device: 'b' }]);
   });
 
   it('releases assignments that did not become leases, also if the transaction ran twice', () => {
-    const book = bookOf(node('a', { slots: 2 }));
-    book.openJob(job('j', { resources: { cores: 2 } }));
+    const state = stateOf(node('a', { slots: 2 }));
+    state.openJob(job('j', { resources: { cores: 2 } }));
     const shards = [candidate('j'), candidate('j')];
-    book.place(shards, NOW);
-    const placed = book.place(shards, NOW);
+    state.place(shards, NOW);
+    const placed = state.place(shards, NOW);
     expect(placed).toHaveLength(2);
     const [lease] = leasesOf(shards, placed);
-    book.settle(lease === undefined ? [] : [lease]);
-    expect(book.freeSlots()).toBe(1);
-    expect(book.tenants.usageOf('default')).toMatchObject({ slots: 1, cores: 2 });
-    if (lease !== undefined) expect(book.release(lease.fence)?.demand.app).toBe('0'.repeat(64));
-    expect(book.freeSlots()).toBe(2);
-    expect(book.tenants.usageOf('default')).toEqual({ slots: 0, cores: 0, memoryMiB: 0, gpus: 0 });
+    state.settle(lease === undefined ? [] : [lease]);
+    expect(state.freeSlots()).toBe(1);
+    expect(state.tenants.usageOf('default')).toMatchObject({ slots: 1, cores: 2 });
+    if (lease !== undefined) expect(state.release(lease.fence)?.demand.app).toBe('0'.repeat(64));
+    expect(state.freeSlots()).toBe(2);
+    expect(state.tenants.usageOf('default')).toEqual({ slots: 0, cores: 0, memoryMiB: 0, gpus: 0 });
   });
 
   it('frees an attempt’s resources once when it votes, and learns its outcome later', () => {
     const machine = node('a', { slots: 1 });
-    const book = bookOf(machine);
-    book.openJob(job('j', { resources: { cores: 2 } }));
+    const state = stateOf(machine);
+    state.openJob(job('j', { resources: { cores: 2 } }));
     const shards = [candidate('j')];
-    const leases = leasesOf(shards, book.place(shards, NOW));
-    book.settle(leases);
+    const leases = leasesOf(shards, state.place(shards, NOW));
+    state.settle(leases);
     const fences = leases.map(({ fence }) => fence);
-    for (const _twice of [1, 2]) book.vacate(fences);
-    expect([book.freeSlots(), machine.claimedCores, book.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
-    expect(fences.map((fence) => book.release(fence)?.demand.app)).toEqual(['0'.repeat(64)]);
-    expect([book.freeSlots(), machine.claimedCores, book.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
+    for (const _twice of [1, 2]) state.vacate(fences);
+    expect([state.freeSlots(), machine.claimedCores, state.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
+    expect(fences.map((fence) => state.release(fence)?.demand.app)).toEqual(['0'.repeat(64)]);
+    expect([state.freeSlots(), machine.claimedCores, state.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
   });
 
   it('counts votes that wait to be recorded as slots once there are very many', () => {
-    const book = bookOf(node('a', { slots: 4_000, cores: 4_000, memoryBytes: 2 ** 50 }));
-    book.openJob(job('j'));
+    const state = stateOf(node('a', { slots: 4_000, cores: 4_000, memoryBytes: 2 ** 50 }));
+    state.openJob(job('j'));
     const shards = Array.from({ length: 3_000 }, () => candidate('j'));
-    const leases = leasesOf(shards, book.place(shards, NOW));
-    book.settle(leases);
-    book.vacate(leases.map(({ fence }) => fence));
-    expect(book.freeSlots()).toBe(3_000);
-    for (const { fence } of leases.slice(0, 1_500)) book.release(fence);
-    expect(book.freeSlots()).toBe(4_000);
+    const leases = leasesOf(shards, state.place(shards, NOW));
+    state.settle(leases);
+    state.vacate(leases.map(({ fence }) => fence));
+    expect(state.freeSlots()).toBe(3_000);
+    for (const { fence } of leases.slice(0, 1_500)) state.release(fence);
+    expect(state.freeSlots()).toBe(4_000);
   });
 
   it('gives no slot twice when a session comes back with votes that were never recorded', () => {
-    const book = new PlacementBook();
+    const state = new PlacementState();
     const fences = Array.from({ length: 6 }, (_, n) => ({ epoch: 1, seq: n + 1 }));
     // Two run, and four have voted.
-    book.addNode(
+    state.addNode(
       node('a', { slots: 2 }),
       fences.map((fence, index) => ({ fence, job: 'j', index })),
     );
-    expect(book.freeSlots()).toBe(0);
-    book.vacate(fences.slice(2));
-    expect(book.freeSlots()).toBe(0);
-    for (const fence of fences) book.release(fence);
-    expect(book.freeSlots()).toBe(2);
+    expect(state.freeSlots()).toBe(0);
+    state.vacate(fences.slice(2));
+    expect(state.freeSlots()).toBe(0);
+    for (const fence of fences) state.release(fence);
+    expect(state.freeSlots()).toBe(2);
   });
 
   it('counts the attempts of a reconnected session, also if their job opens later', () => {
-    const book = new PlacementBook();
+    const state = new PlacementState();
     const fence = { epoch: 1, seq: 77 };
     const machine = node('a', { slots: 2, cores: 4 });
-    book.addNode(machine, [{ fence, job: 'j', index: 0 }]);
-    expect(book.freeSlots()).toBe(1);
+    state.addNode(machine, [{ fence, job: 'j', index: 0 }]);
+    expect(state.freeSlots()).toBe(1);
     expect(machine.claimedCores).toBe(0);
-    book.openJob(job('j', { resources: { cores: 3 } }));
+    state.openJob(job('j', { resources: { cores: 3 } }));
     expect(machine.claimedCores).toBe(3);
-    book.closeJob('j');
-    book.release(fence);
-    expect([machine.claimedCores, book.freeSlots(), book.tenants.usageOf('default').slots]).toEqual([0, 2, 0]);
+    state.closeJob('j');
+    state.release(fence);
+    expect([machine.claimedCores, state.freeSlots(), state.tenants.usageOf('default').slots]).toEqual([0, 2, 0]);
   });
 
   it('releases everything that a session held when it ends', () => {
-    const book = bookOf(node('a', { slots: 2 }));
-    book.openJob(job('j'));
+    const state = stateOf(node('a', { slots: 2 }));
+    state.openJob(job('j'));
     const shards = [candidate('j')];
-    book.settle(leasesOf(shards, book.place(shards, NOW)));
-    book.removeNode('a');
-    expect(book.tenants.usageOf('default').slots).toBe(0);
-    expect(book.freeSlots()).toBe(0);
+    state.settle(leasesOf(shards, state.place(shards, NOW)));
+    state.removeNode('a');
+    expect(state.tenants.usageOf('default').slots).toBe(0);
+    expect(state.freeSlots()).toBe(0);
   });
 
   it('never gives a device more than its slots, a shard two attempts on one device, or a barred device anything', () => {
@@ -224,10 +224,10 @@ describe('placement', () => {
     const wants = fc.array(fc.record({ wanted: fc.integer({ min: 1, max: 4 }), barred: fc.uniqueArray(device) }), { maxLength: 20 });
     fc.assert(
       fc.property(wants, fc.dictionary(device, fc.integer({ min: 0, max: 5 })), (shards, slots) => {
-        const book = bookOf(...Object.entries(slots).map(([id, n]) => node(id, { slots: n })));
-        book.openJob(job('j'));
+        const state = stateOf(...Object.entries(slots).map(([id, n]) => node(id, { slots: n })));
+        state.openJob(job('j'));
         const candidates = shards.map(({ wanted, barred }) => candidate('j', wanted, barred));
-        const placed = book.place(candidates, NOW);
+        const placed = state.place(candidates, NOW);
         for (const [id, n] of Object.entries(slots)) expect(placed.filter((p) => p.device === id).length).toBeLessThanOrEqual(n);
         for (const shard of candidates) {
           const devices = placed.filter((p) => p.shardId === shard.shardId).map((p) => p.device);
@@ -242,114 +242,114 @@ describe('placement', () => {
 
 describe('a placement round', () => {
   it('considers each tenant’s most urgent job first: by priority, then deadline, then age', () => {
-    const book = bookOf(node('a'));
-    book.openJob(job('old', {}, { submittedAt: 1 }));
-    book.openJob(job('new', {}, { submittedAt: 2 }));
-    book.openJob(job('due', {}, { submittedAt: 3, deadlineAt: 9 }));
-    book.openJob(job('first', {}, { submittedAt: 4, priority: 5 }));
-    expect(book.draws(100, 0).map((d) => d.jobs)).toEqual([['first', 'due', 'old', 'new']]);
+    const state = stateOf(node('a'));
+    state.openJob(job('old', {}, { submittedAt: 1 }));
+    state.openJob(job('new', {}, { submittedAt: 2 }));
+    state.openJob(job('due', {}, { submittedAt: 3, deadlineAt: 9 }));
+    state.openJob(job('first', {}, { submittedAt: 4, priority: 5 }));
+    expect(state.draws(100, 0).map((d) => d.jobs)).toEqual([['first', 'due', 'old', 'new']]);
   });
 
   it('skips a job that fits nowhere until something changes', () => {
-    const book = bookOf(node('a'));
-    book.openJob(job('j', { resources: { cores: 99 } }));
-    expect(book.draws(100, 0)).toEqual([]);
-    book.addNode(node('b', { cores: 100 }));
-    expect(book.draws(100, 0)).toMatchObject([{ jobs: ['j'] }]);
+    const state = stateOf(node('a'));
+    state.openJob(job('j', { resources: { cores: 99 } }));
+    expect(state.draws(100, 0)).toEqual([]);
+    state.addNode(node('b', { cores: 100 }));
+    expect(state.draws(100, 0)).toMatchObject([{ jobs: ['j'] }]);
   });
 
   it('reaches jobs behind many that fit nowhere, also after a sweep', () => {
-    const book = bookOf(node('a'));
-    for (let n = 0; n < 1_200; n++) book.openJob(job(`large ${n}`, { resources: { cores: 99 } }, { priority: 1 }));
-    book.openJob(job('small'));
+    const state = stateOf(node('a'));
+    for (let n = 0; n < 1_200; n++) state.openJob(job(`large ${n}`, { resources: { cores: 99 } }, { priority: 1 }));
+    state.openJob(job('small'));
     for (const _round of [1, 2]) {
-      expect(book.draws(100, 0)).toEqual([]);
-      expect(book.hasMoreToSee()).toBe(true);
-      book.sweep();
+      expect(state.draws(100, 0)).toEqual([]);
+      expect(state.hasMoreToSee()).toBe(true);
+      state.sweep();
     }
-    expect(book.draws(100, 0)).toMatchObject([{ jobs: ['small'] }]);
-    expect(book.hasMoreToSee()).toBe(false);
-    book.sweep();
-    expect(book.draws(100, 0)).toEqual([]);
+    expect(state.draws(100, 0)).toMatchObject([{ jobs: ['small'] }]);
+    expect(state.hasMoreToSee()).toBe(false);
+    state.sweep();
+    expect(state.draws(100, 0)).toEqual([]);
   });
 
   it('considers every tenant, however many jobs of the first fit nowhere', () => {
-    const book = bookOf(node('a'));
-    for (let n = 0; n < 1_200; n++) book.openJob(job(`large ${n}`, { resources: { cores: 99 } }, { tenant: 'first' }));
-    book.openJob(job('small', {}, { tenant: 'second' }));
-    expect(book.draws(100, 0)).toMatchObject([{ jobs: ['small'] }]);
+    const state = stateOf(node('a'));
+    for (let n = 0; n < 1_200; n++) state.openJob(job(`large ${n}`, { resources: { cores: 99 } }, { tenant: 'first' }));
+    state.openJob(job('small', {}, { tenant: 'second' }));
+    expect(state.draws(100, 0)).toMatchObject([{ jobs: ['small'] }]);
   });
 
   it('considers nothing while there is no free capacity', () => {
     const machine = node('a');
-    const book = bookOf(machine);
-    for (let n = 0; n < 1_200; n++) book.openJob(job(`large ${n}`, { resources: { cores: 99 } }));
-    book.draws(100, 0);
+    const state = stateOf(machine);
+    for (let n = 0; n < 1_200; n++) state.openJob(job(`large ${n}`, { resources: { cores: 99 } }));
+    state.draws(100, 0);
     machine.freeSlots = 0;
-    expect([book.draws(100, 0), book.hasMoreToSee()]).toEqual([[], false]);
+    expect([state.draws(100, 0), state.hasMoreToSee()]).toEqual([[], false]);
   });
 
   it('skips a fully placed job until a shard needs another attempt', () => {
-    const book = bookOf(node('a'));
-    book.openJob(job('j'));
+    const state = stateOf(node('a'));
+    state.openJob(job('j'));
     const shards = [candidate('j')];
-    const draws = book.draws(100, 0);
-    book.settle(leasesOf(shards, book.place(shards, NOW)), draws, shards);
-    expect(book.draws(100, 0)).toEqual([]);
-    book.wanting('j');
-    expect(book.draws(100, 0)).toHaveLength(1);
+    const draws = state.draws(100, 0);
+    state.settle(leasesOf(shards, state.place(shards, NOW)), draws, shards);
+    expect(state.draws(100, 0)).toEqual([]);
+    state.wanting('j');
+    expect(state.draws(100, 0)).toHaveLength(1);
   });
 
   it('considers a job again when one of its results is recorded', () => {
-    const book = bookOf(node('a'));
-    book.openJob(job('j'));
+    const state = stateOf(node('a'));
+    state.openJob(job('j'));
     const shards = [candidate('j')];
-    const draws = book.draws(100, 0);
-    const leases = leasesOf(shards, book.place(shards, NOW));
-    book.settle(leases, draws, shards);
-    expect(book.draws(100, 0)).toEqual([]);
-    book.release(leases[0]?.fence ?? expect.fail('no lease'), { outcome: 'accepted', at: 0 });
-    expect(book.draws(100, 0)).toHaveLength(1);
+    const draws = state.draws(100, 0);
+    const leases = leasesOf(shards, state.place(shards, NOW));
+    state.settle(leases, draws, shards);
+    expect(state.draws(100, 0)).toEqual([]);
+    state.release(leases[0]?.fence ?? expect.fail('no lease'), { outcome: 'accepted', at: 0 });
+    expect(state.draws(100, 0)).toHaveLength(1);
   });
 
   it('stops at the tenant’s cluster-wide quota, and resumes when an attempt ends', () => {
-    const book = bookOf(node('a'));
-    book.openJob(job('j'));
+    const state = stateOf(node('a'));
+    state.openJob(job('j'));
     const shards = [candidate('j'), candidate('j'), candidate('j')];
     const place = (attempts: number) => {
-      const placed = book.place(shards, { ...NOW, rooms: new Map([['default', { attempts, gpus: Number.POSITIVE_INFINITY }]]) });
+      const placed = state.place(shards, { ...NOW, rooms: new Map([['default', { attempts, gpus: Number.POSITIVE_INFINITY }]]) });
       const leases = leasesOf(shards, placed);
-      book.settle(leases);
+      state.settle(leases);
       return leases;
     };
     const [first] = place(2);
-    const open = book.jobs.get('j') ?? expect.fail('not open');
-    expect(book.draws(100, 0)).toEqual([]);
-    expect(book.tenants.isOverQuota(open)).toBe(true);
-    book.release(first?.fence ?? expect.fail('nothing placed'));
-    expect(book.draws(100, 0)).toMatchObject([{ jobs: ['j'] }]);
+    const open = state.jobs.get('j') ?? expect.fail('not open');
+    expect(state.draws(100, 0)).toEqual([]);
+    expect(state.tenants.isOverQuota(open)).toBe(true);
+    state.release(first?.fence ?? expect.fail('nothing placed'));
+    expect(state.draws(100, 0)).toMatchObject([{ jobs: ['j'] }]);
     // Another coordinator was quicker.
     expect(place(0)).toEqual([]);
-    expect(book.draws(100, 0)).toEqual([]);
-    book.sweep();
-    expect(book.draws(100, 0)).toMatchObject([{ jobs: ['j'] }]);
+    expect(state.draws(100, 0)).toEqual([]);
+    state.sweep();
+    expect(state.draws(100, 0)).toMatchObject([{ jobs: ['j'] }]);
     expect(place(1)).toHaveLength(1);
   });
 });
 
 describe('tenants', () => {
   function shareOf(weights: Record<string, number>): Record<string, number> {
-    const book = bookOf(node('a', { slots: 60, cores: 60, memoryBytes: 2 ** 40 }));
+    const state = stateOf(node('a', { slots: 60, cores: 60, memoryBytes: 2 ** 40 }));
     const shards: Candidate[] = [];
     for (const [tenant, weight] of Object.entries(weights)) {
-      book.tenants.setWeight(tenant, weight);
-      book.openJob(job(tenant, {}, { tenant }));
+      state.tenants.setWeight(tenant, weight);
+      state.openJob(job(tenant, {}, { tenant }));
     }
     // The first one has sent a thousand times as much.
     for (const [n, tenant] of Object.keys(weights).entries())
       for (let i = 0; i < (n === 0 ? 1000 : 60); i++) shards.push(candidate(tenant));
-    book.settle(leasesOf(shards, book.place(shards, NOW)));
-    return Object.fromEntries(Object.keys(weights).map((tenant) => [tenant, book.tenants.usageOf(tenant).slots]));
+    state.settle(leasesOf(shards, state.place(shards, NOW)));
+    return Object.fromEntries(Object.keys(weights).map((tenant) => [tenant, state.tenants.usageOf(tenant).slots]));
   }
 
   it('get equal shares however much they ask for', () => {
@@ -361,13 +361,13 @@ describe('tenants', () => {
   });
 
   it('get equal shares of their dominant resources', () => {
-    const book = bookOf(node('a', { slots: 90, cores: 90, memoryBytes: 90 * 2 ** 30 }));
+    const state = stateOf(node('a', { slots: 90, cores: 90, memoryBytes: 90 * 2 ** 30 }));
     // The example of the paper: <1 CPU, 4 GB> and <3 CPU, 1 GB> on <9, 18>, ten times as large.
-    book.openJob(job('memory', { resources: { cores: 1, memoryMiB: 2048 } }, { tenant: 'memory' }));
-    book.openJob(job('cores', { resources: { cores: 3, memoryMiB: 512 } }, { tenant: 'cores' }));
+    state.openJob(job('memory', { resources: { cores: 1, memoryMiB: 2048 } }, { tenant: 'memory' }));
+    state.openJob(job('cores', { resources: { cores: 3, memoryMiB: 512 } }, { tenant: 'cores' }));
     const shards = Array.from({ length: 200 }, (_, i) => candidate(i % 2 === 0 ? 'memory' : 'cores'));
-    book.place(shards, NOW);
-    const share = { memory: (book.tenants.usageOf('memory').memoryMiB / 1024 / 90) * 1, cores: book.tenants.usageOf('cores').cores / 90 };
+    state.place(shards, NOW);
+    const share = { memory: (state.tenants.usageOf('memory').memoryMiB / 1024 / 90) * 1, cores: state.tenants.usageOf('cores').cores / 90 };
     expect(share.memory).toBeCloseTo(share.cores, 1);
     expect(jainIndex([share.memory, share.cores])).toBeGreaterThan(0.99);
   });
@@ -375,52 +375,52 @@ describe('tenants', () => {
 
 describe('hosts that fail', () => {
   /** As the store would know it after `device` has failed it. */
-  function failed(book: PlacementBook, shard: Candidate, device: string, at = 0): void {
-    const [lease] = leasesOf([shard], book.place([shard], { ...NOW, at }));
+  function failed(state: PlacementState, shard: Candidate, device: string, at = 0): void {
+    const [lease] = leasesOf([shard], state.place([shard], { ...NOW, at }));
     expect(lease?.device).toBe(device);
-    book.settle(lease === undefined ? [] : [lease]);
-    book.release(lease?.fence ?? expect.fail('nothing placed'), { outcome: 'failed', at });
+    state.settle(lease === undefined ? [] : [lease]);
+    state.release(lease?.fence ?? expect.fail('nothing placed'), { outcome: 'failed', at });
   }
 
   it('do not get the shard again while other hosts are eligible, busy or not', () => {
     const [broken, busy] = [node('a'), node('b')];
-    const book = bookOf(broken, busy);
+    const state = stateOf(broken, busy);
     busy.freeSlots = 0;
-    book.openJob(job('j'));
+    state.openJob(job('j'));
     const [first, second] = [candidate('j'), candidate('j')];
-    failed(book, first, 'a');
-    expect(book.place([first, second], NOW)).toEqual([{ shardId: second.shardId, device: 'a' }]);
+    failed(state, first, 'a');
+    expect(state.place([first, second], NOW)).toEqual([{ shardId: second.shardId, device: 'a' }]);
     busy.freeSlots = 1;
-    failed(book, first, 'b');
+    failed(state, first, 'b');
     // Every host has failed it.
-    expect(book.place([first], NOW)).toHaveLength(1);
+    expect(state.place([first], NOW)).toHaveLength(1);
   });
 
   it('get it again if no other host is eligible', () => {
-    const book = bookOf(node('a'), node('b', { cores: 1, slots: 1 }));
-    book.openJob(job('j', { resources: { cores: 2 } }));
+    const state = stateOf(node('a'), node('b', { cores: 1, slots: 1 }));
+    state.openJob(job('j', { resources: { cores: 2 } }));
     const shard = candidate('j');
-    for (const _try of [1, 2]) failed(book, shard, 'a');
-    book.addNode(node('c'));
-    failed(book, shard, 'c');
+    for (const _try of [1, 2]) failed(state, shard, 'a');
+    state.addNode(node('c'));
+    failed(state, shard, 'c');
   });
 
   it('get it again after a pause if the other hosts only appear eligible', () => {
     const busy = node('busy');
-    const book = bookOf(node('trusted'), busy);
+    const state = stateOf(node('trusted'), busy);
     // The store reports ineligible machines only if they have a free slot.
     busy.freeSlots = 0;
-    book.openJob(job('j'));
+    state.openJob(job('j'));
     const shard = candidate('j');
     let at = 0;
     for (const minutes of [1, 2, 4, 8]) {
-      failed(book, shard, 'trusted', at);
+      failed(state, shard, 'trusted', at);
       at += minutes * 60_000;
-      expect(book.place([shard], { ...NOW, at: at - 1 })).toEqual([]);
-      expect([...book.failed.barred('j', shard.index, at - 1)]).toEqual(['trusted']);
-      expect([...book.failed.barred('j', shard.index, at)]).toEqual([]);
+      expect(state.place([shard], { ...NOW, at: at - 1 })).toEqual([]);
+      expect([...state.failed.barred('j', shard.index, at - 1)]).toEqual(['trusted']);
+      expect([...state.failed.barred('j', shard.index, at)]).toEqual([]);
     }
-    for (let n = 0; n < 30; n++, at += 3_600_000) failed(book, shard, 'trusted', at);
+    for (let n = 0; n < 30; n++, at += 3_600_000) failed(state, shard, 'trusted', at);
   });
 
   it.each([
@@ -428,19 +428,19 @@ describe('hosts that fail', () => {
     ['GPU memory', { gpu: {} }, { gpuUsedBytes: [2 ** 30], diskFreeBytes: 2 ** 40 }],
   ])('get it again at once if the other hosts have no %s left, even after our attempts end', (_what, resources, vitals) => {
     const gpus = [{ name: 'L4', backend: 'cuda', memoryBytes: 24 * 2 ** 30 } as const];
-    const book = bookOf(node('a', { gpus }, { diskFreeBytes: 2 ** 40 }), node('b', { gpus }, vitals));
-    book.openJob(job('j', { resources }));
+    const state = stateOf(node('a', { gpus }, { diskFreeBytes: 2 ** 40 }), node('b', { gpus }, vitals));
+    state.openJob(job('j', { resources }));
     const shard = candidate('j');
-    for (const _try of [1, 2]) failed(book, shard, 'a');
+    for (const _try of [1, 2]) failed(state, shard, 'a');
   });
 
   it('do not reduce how many other shards a round considers', () => {
     const [broken, busy] = [node('a', { slots: 20, cores: 20 }), node('b')];
-    const book = bookOf(broken, busy);
+    const state = stateOf(broken, busy);
     busy.freeSlots = 0;
-    book.openJob(job('j'));
-    for (let n = 0; n < 12; n++) failed(book, candidate('j'), 'a');
+    state.openJob(job('j'));
+    for (let n = 0; n < 12; n++) failed(state, candidate('j'), 'a');
     broken.freeSlots = 1;
-    expect(book.draws(100, 0)[0]?.limit).toBeGreaterThan(12);
+    expect(state.draws(100, 0)[0]?.limit).toBeGreaterThan(12);
   });
 });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
-import { PlacementBook } from '#actors/placement/placement.state.ts';
+import { PlacementState } from '#actors/placement/placement.state.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import type { Lease } from '#store/claims.ts';
 
@@ -13,7 +13,7 @@ const TICK_MS = 100;
 
 /** A busy fleet: each tick ends one attempt, and placement assigns its slot. */
 class BusyFleet {
-  readonly book = new PlacementBook();
+  readonly state = new PlacementState();
   readonly running: Lease[] = [];
   /** Shards that want an attempt, by job. */
   readonly left = new Map<string, number>();
@@ -27,29 +27,29 @@ class BusyFleet {
 
   constructor(...machines: FleetNode[]) {
     this.machines = machines;
-    for (const machine of machines) this.book.addNode(machine);
+    for (const machine of machines) this.state.addNode(machine);
     this.open(SMALL, Number.POSITIVE_INFINITY);
     this.place();
   }
 
   open(one: ReturnType<typeof job>, shards: number): void {
     this.left.set(one.job, shards);
-    this.book.openJob(one);
+    this.state.openJob(one);
   }
 
   /** As its actor drives it, with a store that answers at once. */
   place(): void {
-    for (let draws = this.book.draws(100, this.at); draws.length > 0; draws = this.book.draws(100, this.at)) {
+    for (let draws = this.state.draws(100, this.at); draws.length > 0; draws = this.state.draws(100, this.at)) {
       const candidates = draws.flatMap(({ jobs, limit }) =>
         jobs.flatMap((id) => Array.from({ length: Math.min(limit, this.left.get(id) ?? 0) }, () => candidate(id))).slice(0, limit),
       );
-      const leases = this.book.place(candidates, { at: this.at, random: this.random }).map(({ shardId, device }): Lease => {
+      const leases = this.state.place(candidates, { at: this.at, random: this.random }).map(({ shardId, device }): Lease => {
         const { job: of, index } = candidates.find((c) => c.shardId === shardId) ?? expect.fail('no candidate');
         this.left.set(of, (this.left.get(of) ?? 0) - 1);
         return { fence: { epoch: 1, seq: (this.#seq += 1) }, job: of, partition: 0, shardId, index, device };
       });
       this.running.push(...leases);
-      this.book.settle(leases, draws, candidates);
+      this.state.settle(leases, draws, candidates);
     }
   }
 
@@ -61,9 +61,9 @@ class BusyFleet {
       const ended = this.running[Math.floor(this.random() * this.running.length)];
       if (ended !== undefined && !this.endless.has(ended)) {
         this.running.splice(this.running.indexOf(ended), 1);
-        this.book.release(ended.fence);
+        this.state.release(ended.fence);
       }
-      if (this.at % 1_000 === 0) this.book.sweep();
+      if (this.at % 1_000 === 0) this.state.sweep();
       this.place();
       this.mostIdle = Math.max(this.mostIdle, this.idle());
     }
@@ -117,8 +117,8 @@ describe('a job that needs more than is freed at once', () => {
     expect(fleet.mostIdle).toBe(0);
     fleet.open(job('large', { resources: { cores: 4 } }, { tenant: 'large' }), 5);
     fleet.endUntilReserved();
-    fleet.book.closeJob('large');
-    fleet.book.sweep();
+    fleet.state.closeJob('large');
+    fleet.state.sweep();
     fleet.place();
     expect(fleet.idle()).toBe(0);
   });
@@ -128,8 +128,8 @@ describe('a job that needs more than is freed at once', () => {
     const large = job('large', { resources: { cores: 4 } }, { tenant: 'large' });
     fleet.open(large, 5);
     fleet.endUntilReserved();
-    expect(fleet.book.blocks(large, fleet.at).filter((block) => block !== 'slots')).toEqual(['emptying']);
-    expect(fleet.book.blocks(SMALL, fleet.at).filter((block) => block !== 'slots')).toEqual(['reserved']);
+    expect(fleet.state.blocks(large, fleet.at).filter((block) => block !== 'slots')).toEqual(['emptying']);
+    expect(fleet.state.blocks(SMALL, fleet.at).filter((block) => block !== 'slots')).toEqual(['reserved']);
   });
 
   it('tries another machine when the first one leaves, or runs something that goes on for days', () => {
@@ -137,8 +137,8 @@ describe('a job that needs more than is freed at once', () => {
     for (const id of ['a', 'b', 'c']) fleet.endless.add(fleet.running.find(({ device }) => device === id) ?? expect.fail('idle'));
     fleet.open(job('large', { resources: { cores: 4 } }, { tenant: 'large' }), 5);
     fleet.endUntilReserved();
-    const reserved = fleet.book.blocks(SMALL, fleet.at).indexOf('reserved');
-    fleet.book.removeNode(fleet.machines[reserved]?.device ?? '');
+    const reserved = fleet.state.blocks(SMALL, fleet.at).indexOf('reserved');
+    fleet.state.removeNode(fleet.machines[reserved]?.device ?? '');
     expect(fleet.end(10_000, 'large')).toBeGreaterThan(0);
   });
 });

@@ -1,7 +1,7 @@
 import { demandOf } from '#actors/placement/demand.ts';
 import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
-import { PlacementBook } from '#actors/placement/placement.state.ts';
+import { PlacementState } from '#actors/placement/placement.state.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -47,10 +47,10 @@ export function candidate(of: string, wanted = 1, barred: string[] = []): Candid
   return { shardId, job: of, partition: 0, index: shardId, wanted, priority: 0, barred };
 }
 
-export function bookOf(...nodes: FleetNode[]): PlacementBook {
-  const book = new PlacementBook();
-  for (const one of nodes) book.addNode(one);
-  return book;
+export function stateOf(...nodes: FleetNode[]): PlacementState {
+  const state = new PlacementState();
+  for (const one of nodes) state.addNode(one);
+  return state;
 }
 
 let seq = 0;

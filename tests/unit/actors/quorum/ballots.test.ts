@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { Ballots } from '#actors/quorum/ballots.ts';
-import type { AppTrust } from '#actors/quorum/trust-book.ts';
+import type { AppTrust } from '#actors/quorum/trust-registry.ts';
 import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import { fenceText } from '#contract/primitives.ts';
 

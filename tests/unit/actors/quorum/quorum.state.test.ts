@@ -10,15 +10,15 @@ import {
   type ShardBallot,
 } from '#actors/quorum/quorum.state.ts';
 
-type Said = readonly [device: string, says: string, options?: { principal?: string; core?: boolean }];
+type Output = readonly [device: string, says: string, options?: { principal?: string; core?: boolean }];
 
-function ballot(planned: number, said: readonly Said[] = []): ShardBallot {
-  const votes = said.map(([device, says, { principal = device, core = false } = {}]): BallotVote => ({
+function ballot(planned: number, output: readonly Output[] = []): ShardBallot {
+  const votes = output.map(([device, reports, { principal = device, core = false } = {}]): BallotVote => ({
     device,
     principal,
     core,
-    group: says,
-    output: { sha256: says, size: 1 },
+    group: reports,
+    output: { sha256: reports, size: 1 },
   }));
   return { votes, planned, learned: false };
 }
@@ -39,7 +39,7 @@ const NEW = 0.8;
 const many = fleet(Object.fromEntries(Array.from({ length: 20 }, (_, n) => [`d${n}`, NEW])));
 const two: Rule = { type: 'quorum', votes: 2 };
 const target: Rule = { type: 'belief', maxError: 1e-3 };
-const agreeing = (count: number, says = 'x'): Said[] => Array.from({ length: count }, (_, n): Said => [`d${n}`, says]);
+const agreeing = (count: number, reports = 'x'): Output[] => Array.from({ length: count }, (_, n): Output => [`d${n}`, reports]);
 
 describe('a fixed count of votes', () => {
   it('accepts when enough devices agree', () => {
@@ -89,15 +89,15 @@ describe('a fixed count of votes', () => {
   it('is not replaced by a trusted device while others could vote', () => {
     const alone = fleet({ core: 1 }, ['core']);
     const company = fleet({ core: 1, other: NEW }, ['core']);
-    const said: Said[] = [['core', 'x', { core: true }]];
-    expect(judge(ballot(2, said), two, company).decision).toBe('none');
-    expect(judge(ballot(2, said), two, alone)).toMatchObject({ decision: 'accept', by: 'core' });
+    const output: Output[] = [['core', 'x', { core: true }]];
+    expect(judge(ballot(2, output), two, company).decision).toBe('none');
+    expect(judge(ballot(2, output), two, alone)).toMatchObject({ decision: 'accept', by: 'core' });
     expect(judge(ballot(2, [['plain', 'x']]), two, alone).decision).toBe('none');
   });
 
   it('is decided by a trusted device if all devices have voted and too few agree', () => {
     const pair = fleet({ core: 1, other: NEW }, ['core']);
-    const trusted: Said = ['core', 'x', { core: true }];
+    const trusted: Output = ['core', 'x', { core: true }];
     expect(judge(ballot(2, [['other', 'a'], trusted]), two, pair)).toMatchObject({
       decision: 'accept',
       by: 'core',
@@ -135,8 +135,8 @@ describe('belief', () => {
   });
 
   it('counts devices of one principal once', () => {
-    const said = agreeing(5).map(([device, says]): Said => [device, says, { principal: 'one owner' }]);
-    const verdict = judge(ballot(5, said), target, many);
+    const output = agreeing(5).map(([device, reports]): Output => [device, reports, { principal: 'one owner' }]);
+    const verdict = judge(ballot(5, output), target, many);
     expect(verdict.decision).toBe('another');
     expect(verdict.leading?.belief).toBeCloseTo(0.8);
   });
@@ -150,7 +150,7 @@ describe('belief', () => {
   it('escalates to a trusted device when no other principal is left, and after nine executions', () => {
     const small = fleet({ d0: NEW, d1: NEW }, ['core']);
     expect(judge(ballot(2, agreeing(2)), target, small).decision).toBe('core');
-    const disagreeing = Array.from({ length: MAX_EXECUTIONS }, (_, n): Said => [`d${n}`, `only ${n}`]);
+    const disagreeing = Array.from({ length: MAX_EXECUTIONS }, (_, n): Output => [`d${n}`, `only ${n}`]);
     const withCore = fleet(Object.fromEntries(Array.from({ length: 20 }, (_, n) => [`d${n}`, NEW])), ['core']);
     expect(judge(ballot(MAX_EXECUTIONS, disagreeing), target, withCore).decision).toBe('core');
     expect(judge(ballot(MAX_EXECUTIONS, disagreeing), target, many).decision).toBe('unreachable');
@@ -164,14 +164,14 @@ describe('belief', () => {
   });
 
   it('asks a third trusted device when two differ', () => {
-    const said: Said[] = [
+    const output: Output[] = [
       ['c0', 'x', { core: true }],
       ['c1', 'y', { core: true }],
     ];
-    expect(judge(ballot(2, said), target, fleet({}, ['c0', 'c1', 'c2'])).decision).toBe('core');
-    expect(judge(ballot(2, said), target, fleet({}, ['c0', 'c1'])).decision).toBe('unreachable');
-    const third: Said = ['c2', 'y', { core: true }];
-    expect(judge(ballot(3, [...said, third]), target, fleet({}, ['c0', 'c1', 'c2']))).toMatchObject({
+    expect(judge(ballot(2, output), target, fleet({}, ['c0', 'c1', 'c2'])).decision).toBe('core');
+    expect(judge(ballot(2, output), target, fleet({}, ['c0', 'c1'])).decision).toBe('unreachable');
+    const third: Output = ['c2', 'y', { core: true }];
+    expect(judge(ballot(3, [...output, third]), target, fleet({}, ['c0', 'c1', 'c2']))).toMatchObject({
       decision: 'accept',
       leading: { group: 'y' },
     });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { foresee, sweep } from '#actors/retention/sweep.ts';
+import { previewSweep, sweep } from '#actors/retention/sweep.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { createMemoryDatabase } from '#store/memory/memory-store.ts';
 import { partitionOf } from '#store/partition.ts';
@@ -37,7 +37,7 @@ async function raced(seed: number): Promise<{ old: boolean; young: boolean }> {
     for (let turns = Math.floor(random() * 12); turns > 0; turns--) await Promise.resolve();
   };
   const database = createMemoryDatabase();
-  const [keeper, submitter] = [database.connect(linger).store, database.connect(linger).store];
+  const [subject, submitter] = [database.connect(linger).store, database.connect(linger).store];
   const [old, young] = [jobId(1), jobId(2)];
   const epochs = await takePartitions(withCluster(database.connect()).cluster, 'only');
   const create = (id: string, needs: readonly string[]): Promise<unknown> =>
@@ -46,12 +46,12 @@ async function raced(seed: number): Promise<{ old: boolean; young: boolean }> {
   await submitter.moveJob(old, epochs.get(partitionOf(old)) ?? 0, ['queued'], 'cancelled', null, 0);
   async function remove(): Promise<void> {
     for (let n = random() * 10; n > 0; n--) await linger();
-    await keeper.deleteJobs({ finishedBefore: NOW, limit: 9 });
+    await subject.deleteJobs({ finishedBefore: NOW, limit: 9 });
   }
   const [made] = await Promise.allSettled([create(young, [old]), remove()]);
   if (made.status === 'rejected') expect(made.reason).toMatchObject({ code: 'NOT_FOUND' });
   expect(database.busy).toEqual({ transactions: 0, lockedRows: 0 });
-  return { old: (await keeper.findJob(old)) !== null, young: (await keeper.findJob(young)) !== null };
+  return { old: (await subject.findJob(old)) !== null, young: (await subject.findJob(young)) !== null };
 }
 
 it('a job created while its dependency is being deleted either keeps the dependency or is refused', async () => {
@@ -68,7 +68,7 @@ describe('a sweep', () => {
   it('deletes jobs past their retention period, over several batches, and previews them', async () => {
     const store = await withJobs([...Array.from({ length: 450 }, () => 31), 30, 1]);
     const places = { store, at: NOW, keepMs: 30 * DAY };
-    expect(await foresee(places)).toMatchObject({ dryRun: true, jobs: 450 });
+    expect(await previewSweep(places)).toMatchObject({ dryRun: true, jobs: 450 });
     expect(await store.listJobs({ tenant: null, limit: 1_000 }, NOW)).toHaveLength(452);
     expect(await sweep({ ...places, objects: memoryObjects(), goOn })).toMatchObject({ dryRun: false, jobs: 450 });
     expect(await store.listJobs({ tenant: null, limit: 1_000 }, NOW)).toHaveLength(2);
@@ -78,7 +78,7 @@ describe('a sweep', () => {
   it('keeps everything by default, and purges what users have deleted', async () => {
     const store = await withJobs([9_000, 9_000]);
     await store.deleteJobs({ ids: [jobId(0)] });
-    expect(await foresee({ store, at: NOW })).toMatchObject({ jobs: 0 });
+    expect(await previewSweep({ store, at: NOW })).toMatchObject({ jobs: 0 });
     expect(await sweep({ store, at: NOW, objects: memoryObjects(), goOn })).toMatchObject({ jobs: 0, answers: 0 });
     expect((await store.listJobs({ tenant: null, limit: 9 }, NOW)).map(({ id }) => id)).toEqual([jobId(1)]);
     expect(await store.clearDeleted(1)).toBe(false);

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { EVERY_MS, retentionActor, LOOK_MS } from '#actors/retention/retention.actor.ts';
+import { EVERY_MS, retentionActor, CHECK_INTERVAL_MS } from '#actors/retention/retention.actor.ts';
 import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import { UNWANTED_MS } from '#actors/retention/sweep.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
@@ -9,7 +9,7 @@ import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
-function keeper({ system }: Stage, id: string, database: MemoryDatabase, objects: Objects): RetentionRef {
+function subject({ system }: Stage, id: string, database: MemoryDatabase, objects: Objects): RetentionRef {
   const services = { store: database.connect().store, objects, log: logRecord() };
   return system.spawn({ id, actor: retentionActor, restart: 'permanent', args: { services, holder: id } });
 }
@@ -25,15 +25,15 @@ describe('the retention actor', () => {
       const { store } = database.connect();
       let looks = 0;
       const counted: Objects = { ...objects, list: () => ((looks += 1), objects.list()) };
-      keeper(stage, 'one', database, counted);
-      keeper(stage, 'two', database, counted);
+      subject(stage, 'one', database, counted);
+      subject(stage, 'two', database, counted);
       const ref = objects.keep(new Uint8Array([1]));
       await store.recordObjects([ref], host.clock.wall());
-      await host.advance(LOOK_MS);
+      await host.advance(CHECK_INTERVAL_MS);
       expect(looks).toBe(1);
-      await host.advance(EVERY_MS - LOOK_MS);
+      await host.advance(EVERY_MS - CHECK_INTERVAL_MS);
       expect(looks).toBe(1);
-      await host.advance(2 * LOOK_MS);
+      await host.advance(2 * CHECK_INTERVAL_MS);
       expect(looks).toBe(2);
       expect(await objects.head(ref.sha256)).toEqual(ref);
       for (let passed = 0; passed < UNWANTED_MS + EVERY_MS; passed += EVERY_MS) await host.advance(EVERY_MS);
@@ -47,7 +47,7 @@ describe('the retention actor', () => {
       const objects = memoryObjects();
       const ref = objects.keep(new Uint8Array([1, 2]));
       await database.connect().store.recordObjects([ref], host.clock.wall() - UNWANTED_MS - 1);
-      const [one, two] = [keeper(stage, 'one', database, objects), keeper(stage, 'two', database, objects)];
+      const [one, two] = [subject(stage, 'one', database, objects), subject(stage, 'two', database, objects)];
       const dry = one.sweep({ dryRun: true }, ASK);
       await host.settle();
       expect(await dry).toMatchObject({ dryRun: true, objects: 1, bytes: 2 });
@@ -72,11 +72,11 @@ describe('the retention actor', () => {
       await database.connect().store.recordObjects([ref], host.clock.wall() - UNWANTED_MS - 1);
       let away = true;
       const sometimes: Objects = { ...objects, delete: (sha256) => (away ? Promise.reject(new Error('away')) : objects.delete(sha256)) };
-      keeper(stage, 'one', database, sometimes);
-      await host.advance(LOOK_MS);
+      subject(stage, 'one', database, sometimes);
+      await host.advance(CHECK_INTERVAL_MS);
       expect(await objects.head(ref.sha256)).toEqual(ref);
       away = false;
-      for (let minutes = 0; minutes < 11; minutes++) await host.advance(LOOK_MS);
+      for (let minutes = 0; minutes < 11; minutes++) await host.advance(CHECK_INTERVAL_MS);
       expect(await objects.head(ref.sha256)).toBeNull();
     }));
 
@@ -92,7 +92,7 @@ describe('the retention actor', () => {
       const asked = one.sweep({ dryRun: false }, ASK).catch((error: unknown) => error);
       await host.settle();
       expect(await asked).toMatchObject({ code: 'CONFLICT', message: expect.stringContaining('9000 hours') as string });
-      await host.advance(2 * LOOK_MS);
+      await host.advance(2 * CHECK_INTERVAL_MS);
       expect(await objects.head(ref.sha256)).toEqual(ref);
     }));
 });

@@ -38,7 +38,7 @@ async function raced(seed: number, want: Want): Promise<boolean> {
     delete: slow((sha256: string) => stored.delete(sha256)),
   } as Objects;
   const database = createMemoryDatabase();
-  const [keeper, submitter] = [database.connect(linger).store, database.connect(linger).store];
+  const [subject, submitter] = [database.connect(linger).store, database.connect(linger).store];
   const ref = stored.keep(BYTES);
   await submitter.recordObjects([ref], 0);
 
@@ -47,7 +47,7 @@ async function raced(seed: number, want: Want): Promise<boolean> {
     for (let n = random() * 20; n > 0; n--) await linger();
     if ((await want({ store: submitter, objects }, ref)) === null) await objects.put(BYTES, ref);
   }
-  await Promise.all([sweep({ store: keeper, objects, at: NOW, goOn: async () => true }), submit()]);
+  await Promise.all([sweep({ store: subject, objects, at: NOW, goOn: async () => true }), submit()]);
   expect(database.busy).toEqual({ transactions: 0, lockedRows: 0 });
   return (await stored.head(ref.sha256)) !== null;
 }

@@ -9,7 +9,7 @@ const lease = (index: number, seq = index) => ({ index, fence: { epoch: 1, seq }
 
 /** Attempts with sessions that can end and deadlines that can pass; `open` is what is still being watched. */
 function stage() {
-  const told: string[] = [];
+  const reported: string[] = [];
   const sessions = new Map<DeviceRef, () => void>();
   const deadlines = new Set<() => void>();
   const attempts = new LiveAttempts(
@@ -24,11 +24,11 @@ function stage() {
       },
     },
     ({ index }, why) => {
-      told.push(`${index} ${why}`);
+      reported.push(`${index} ${why}`);
       if (why === 'session') attempts.forget(lease(index).fence);
     },
   );
-  return { attempts, told, sessions, deadlines, open: () => sessions.size + deadlines.size };
+  return { attempts, reported, sessions, deadlines, open: () => sessions.size + deadlines.size };
 }
 
 describe('live attempts', () => {
@@ -46,21 +46,21 @@ describe('live attempts', () => {
   });
 
   it('are each notified once of the end of their session', () => {
-    const { attempts, told, sessions, open } = stage();
+    const { attempts, reported, sessions, open } = stage();
     attempts.begin(A, [lease(1), lease(2)]);
     attempts.begin(B, [lease(3)]);
     sessions.get(A)?.();
-    expect(told).toEqual(['1 session', '2 session']);
+    expect(reported).toEqual(['1 session', '2 session']);
     attempts.forget(lease(3).fence);
     expect(open()).toBe(0);
   });
 
   it('are notified of their timeout unless they have ended', () => {
-    const { attempts, told, deadlines } = stage();
+    const { attempts, reported, deadlines } = stage();
     attempts.begin(A, [lease(1), lease(2)]);
     attempts.forget(lease(1).fence);
     for (const passed of deadlines) passed();
-    expect(told).toEqual(['2 deadline']);
+    expect(reported).toEqual(['2 deadline']);
     expect(attempts.get(lease(2).fence)?.state).toBe('leased');
   });
 

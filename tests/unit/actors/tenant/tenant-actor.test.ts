@@ -27,11 +27,11 @@ async function scene(play: (tenants: TenantRef, database: Database) => Promise<v
     const database: Database = { away: false, held: null, looks: 0, store: behind, host };
     const store = new Proxy(behind, {
       get(target, name, receiver) {
-        const verb: unknown = Reflect.get(target, name, receiver);
-        if (typeof verb !== 'function') return verb;
+        const method: unknown = Reflect.get(target, name, receiver);
+        if (typeof method !== 'function') return method;
         return async (...args: unknown[]): Promise<unknown> => {
           if (database.away) throw Object.assign(new Error('the database system is starting up'), { code: '57P03' });
-          const answer: unknown = await Reflect.apply(verb, target, args);
+          const answer: unknown = await Reflect.apply(method, target, args);
           if (name !== 'findApiKeys') return answer;
           database.looks += 1;
           await database.held;

@@ -26,7 +26,7 @@ const bodyOf = (text: string): Body & { bytes: Uint8Array<ArrayBuffer> } => {
 };
 
 /** What the agent reports about the checkpoint that an attempt resumed from, when the attempt then fails in this way. */
-async function saidOf(
+async function outputOf(
   result: DriverResult,
   from: Body = bodyOf('checkpoint'),
 ): Promise<{ events: CheckpointMessage['event'][]; reason: string }> {
@@ -62,9 +62,9 @@ async function saidOf(
 }
 
 it('a checkpoint is kept when the machine that resumed from it has a fault of its own', async () => {
-  expect(await saidOf({ ok: false, reason: 'it was killed', machineFailed: true })).toEqual({ events: [], reason: 'it was killed' });
+  expect(await outputOf({ ok: false, reason: 'it was killed', machineFailed: true })).toEqual({ events: [], reason: 'it was killed' });
   // If the program itself fails, the checkpoint's contents may be the cause.
-  expect(await saidOf({ ok: false, reason: 'it trapped' })).toEqual({ events: ['refused'], reason: 'it trapped' });
+  expect(await outputOf({ ok: false, reason: 'it trapped' })).toEqual({ events: ['refused'], reason: 'it trapped' });
 });
 
 it('a checkpoint is kept when the disk has no space for it', async () => {
@@ -73,7 +73,7 @@ it('a checkpoint is kept when the disk has no space for it', async () => {
   const full = Object.assign(new Error('ENOSPC: no space left on device, write'), { code: 'ENOSPC', syscall: 'write' });
   const write = vi.spyOn(Object.getPrototypeOf(handle) as typeof handle, 'writeFile').mockRejectedValueOnce(full);
   onTestFinished(() => write.mockRestore());
-  const { events, reason } = await saidOf({ ok: false, reason: 'it ran' });
+  const { events, reason } = await outputOf({ ok: false, reason: 'it ran' });
   expect(events).toEqual([]);
   expect(reason).toMatch(/cannot be written/);
 });
@@ -89,8 +89,8 @@ it('a checkpoint is kept when its URL has expired', async () => {
     size,
     get: { method: 'GET', url: `http://127.0.0.1:${(store.address() as AddressInfo).port}/`, headers: {} },
   };
-  expect((await saidOf({ ok: false, reason: 'it ran' }, from)).events).toEqual([]);
+  expect((await outputOf({ ok: false, reason: 'it ran' }, from)).events).toEqual([]);
   // It does not exist, so no attempt should request it again.
   status.code = 404;
-  expect((await saidOf({ ok: false, reason: 'it ran' }, from)).events).toEqual(['refused']);
+  expect((await outputOf({ ok: false, reason: 'it ran' }, from)).events).toEqual(['refused']);
 });

@@ -47,9 +47,9 @@ describe('the signer of votes', () => {
     const alone = signer(1);
     expect(await alone.sign(7)).toEqual({ signature: Buffer.from(key.sign(vote(7))).toString('hex') });
     expect(alone.timers).toHaveLength(0);
-    const patient = signer(2);
-    const answer = patient.sign(7);
-    patient.pass();
+    const retrying = signer(2);
+    const answer = retrying.sign(7);
+    retrying.pass();
     expect(await answer).toEqual({ signature: Buffer.from(key.sign(vote(7))).toString('hex') });
   });
 

@@ -163,7 +163,7 @@ it('an upload that the store cannot accept ends after a bounded number of attemp
 it.each([
   ['a store that takes long to write a large upload down is not sent all of it again', 20_000_000, 12_000],
   ['a line that died behind a small upload was noticed after two minutes', 300_000, 10_030],
-])('%s', async (_, size, patienceMs) => {
+])('%s', async (_, size, timeoutMs) => {
   const file = await output();
   await truncate(file, size);
   const asked = Promise.withResolvers<ServerResponse>();
@@ -176,7 +176,7 @@ it.each([
   };
   const uploading = uploadFile(file, PUT, { ...transfer, after });
   const answer = await asked.promise;
-  await expect.poll(() => waits.at(-1), { interval: 1 }).toBe(patienceMs);
+  await expect.poll(() => waits.at(-1), { interval: 1 }).toBe(timeoutMs);
   answer.end();
   await uploading;
   expect(ranges.length).toBe(1);

@@ -18,7 +18,7 @@ describe('the cache of modules', () => {
 
   beforeEach(async () => {
     now = Date.UTC(2026, 0, 1);
-    cache = { folder: await temporaryFolder('cache'), now: () => now, mostBytes: 10 };
+    cache = { folder: await temporaryFolder('cache'), now: () => now, maxBytes: 10 };
   });
 
   /** It comes with its bytes: nothing is fetched. */

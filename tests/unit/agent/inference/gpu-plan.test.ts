@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 
 import { describe, expect, it } from 'vitest';
 
-import { gpuCapabilities, type GpuPlan, type GpuWish, planGpus } from '#agent/inference/gpu-plan.ts';
+import { gpuCapabilities, type GpuPlan, type GpuSelection, planGpus } from '#agent/inference/gpu-plan.ts';
 import type { EngineTrial, SeenGpus } from '#agent/inference/gpu-plan.ts';
 import { parseLlamaDevices } from '#agent/inference/llama-cpp/engine-trial.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
@@ -14,13 +14,13 @@ const card = (pci: string, backend: FoundGpu['backend'] = 'cuda', memoryBytes = 
 const screen = { ...card('00', 'vulkan', 0), integrated: true };
 
 interface Setting {
-  readonly wish?: GpuWish;
+  readonly selection?: GpuSelection;
   readonly environment?: Record<string, string>;
   /** How many equal GPUs each engine sees, or its GPUs by the values that select them. */
   readonly engines?: Partial<Record<ModelEngine, number | Record<string, SeenGpus>>>;
 }
 
-async function plan(found: readonly FoundGpu[], { wish = 'auto', environment = {}, engines = {} }: Setting): Promise<GpuPlan> {
+async function plan(found: readonly FoundGpu[], { selection = 'auto', environment = {}, engines = {} }: Setting): Promise<GpuPlan> {
   const tryEngine = async (engine: ModelEngine, visible: Record<string, string> = {}): Promise<EngineTrial> => {
     const seen = engines[engine];
     if (seen === undefined) return { reason: `no ${engine}`, fix: 'install it' };
@@ -29,7 +29,7 @@ async function plan(found: readonly FoundGpu[], { wish = 'auto', environment = {
     if (selector === undefined) return { names: Object.values(seen).flatMap(({ names }) => names.filter((name) => name !== 'llvmpipe')) };
     return seen[selector] ?? { reason: 'invalid index' };
   };
-  return planGpus(found, { wish, environment, tryEngine });
+  return planGpus(found, { selection, environment, tryEngine });
 }
 
 describe('the engine of a GPU', () => {
@@ -53,7 +53,7 @@ describe('the engine of a GPU', () => {
       gpuCapabilities(await plan(cards, setting), 500).map((gpu) => gpu.withheld === true);
     const cards = [card('01'), card('02'), screen];
     expect(await withheld(cards, {})).toEqual([false, false, true]);
-    expect(await withheld(cards, { wish: [1, 2] })).toEqual([true, false, false]);
+    expect(await withheld(cards, { selection: [1, 2] })).toEqual([true, false, false]);
     expect(await withheld(cards, { environment: { CUDA_VISIBLE_DEVICES: '1' } })).toEqual([true, false, true]);
     expect(await withheld([screen], {})).toEqual([false]);
   });
@@ -63,8 +63,8 @@ describe('the engine of a GPU', () => {
     const engines = { cuda: 2, vulkan: 3 };
     const used = async (setting: Setting) => (await plan(cards, { engines, ...setting })).uses.map((use) => typeof use === 'string');
     expect(await used({})).toEqual([true, true, false]);
-    expect(await used({ wish: 'off' })).toEqual([false, false, false]);
-    expect(await used({ wish: [1, 2] })).toEqual([false, true, true]);
+    expect(await used({ selection: 'off' })).toEqual([false, false, false]);
+    expect(await used({ selection: [1, 2] })).toEqual([false, true, true]);
     expect(await used({ environment: { CUDA_VISIBLE_DEVICES: '1' } })).toEqual([false, true, false]);
     expect(await used({ environment: { CUDA_VISIBLE_DEVICES: 'GPU-01' } })).toEqual([true, false, false]);
   });

@@ -53,7 +53,7 @@ const TWO_GPUS: GpuPlan = { gpus: [], uses: ['cuda', 'cuda'], deviceFor: (gpus) 
 
 interface Scene {
   readonly models: ModelsRef;
-  readonly told: string[];
+  readonly reported: string[];
   readonly logged: string[];
   /** Of each engine that was started for a file. */
   readonly engines: EngineEvents[];
@@ -79,11 +79,11 @@ async function scene(
     child: () => log,
   };
   const folder = await temporaryFolder('models');
-  const told: string[] = [];
+  const reported: string[] = [];
   const engines: EngineEvents[] = [];
   const send = (message: FromAgent, taken?: () => void): void => {
     if (message.type === 'modelState')
-      told.push(
+      reported.push(
         [
           message.state,
           ...(message.gpus ?? []),
@@ -92,7 +92,7 @@ async function scene(
           ...(message.cpuBytes ? ['offloaded'] : []),
         ].join(' '),
       );
-    if (message.type === 'generationEnded') told.push(['answer', message.outcome, message.code, message.retryAfterMs].join(' ').trim());
+    if (message.type === 'generationEnded') reported.push(['answer', message.outcome, message.code, message.retryAfterMs].join(' ').trim());
     taken?.();
   };
   const system = createSystem({ name: 'agent', host });
@@ -121,38 +121,38 @@ async function scene(
     chunks: { sha256: sha256Hex(chunks), size: chunks.length, bytes: chunks },
     contextSize: 64,
   } as const;
-  return { models, told, logged, engines, given: { model: 'tiny', sha256: sha256Hex(bytes), file } };
+  return { models, reported, logged, engines, given: { model: 'tiny', sha256: sha256Hex(bytes), file } };
 }
 
 it('a model that is requested on other GPUs while it loads is reported with its actual GPUs', async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
-  const { models, told, logged } = await scene([engine(ONE, [], promise)], TWO_GPUS);
+  const { models, reported, logged } = await scene([engine(ONE, [], promise)], TWO_GPUS);
   models.load({ model: 'tiny', sha256: ONE, gpus: [0] });
   models.load({ model: 'tiny', sha256: ONE, gpus: [1] });
   await waitUntil('the second order is refused', () => logged.includes('model not loaded'));
   resolve();
-  await waitUntil('it is there', () => told.some((state) => state.startsWith('ready')));
-  expect(told).toEqual(['loading', 'ready 0']);
+  await waitUntil('it is there', () => reported.some((state) => state.startsWith('ready')));
+  expect(reported).toEqual(['loading', 'ready 0']);
 });
 
 it('a model that is unloaded during its download is gone at once, and is not loaded later', async () => {
-  const { models, told, logged, given } = await scene([]);
+  const { models, reported, logged, given } = await scene([]);
   models.load(given);
   models.unload('tiny');
   await waitUntil('the file is here', () => logged.includes('model fetched'));
-  expect(told).toEqual(['unloaded']);
+  expect(reported).toEqual(['unloaded']);
 });
 
 it('a reclaimed machine unloads its models, ends its completions, and downloads nothing', async () => {
-  const { models, told, logged, given } = await scene([engine(ONE, [])]);
+  const { models, reported, logged, given } = await scene([engine(ONE, [])]);
   models.load({ model: 'own', sha256: ONE });
-  await waitUntil('one is there', () => told.includes('ready'));
+  await waitUntil('one is there', () => reported.includes('ready'));
   const request = { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } };
   models.generate({ generation: randomUUID(), model: 'own', request, note: undefined, receipt: undefined });
   models.load(given);
   models.unloadAll();
-  await waitUntil('it is gone, and the other one does not come', () => logged.includes('model not fetched') && told.length === 5);
-  expect(told).toEqual(['loading', 'ready', 'unloaded', 'answer cancelled', 'unloaded']);
+  await waitUntil('it is gone, and the other one does not come', () => logged.includes('model not fetched') && reported.length === 5);
+  expect(reported).toEqual(['loading', 'ready', 'unloaded', 'answer cancelled', 'unloaded']);
 });
 
 it('a busy upstream is not asked again before the time that it named', async () => {
@@ -161,78 +161,78 @@ it('a busy upstream is not asked again before the time that it named', async () 
     '/v1/completions': json({ error: { message: 'slow down' } }, 429, { 'retry-after': '7' }),
   });
   const start = upstream({ host: realHost(), url: `${server.url}/v1`, key: undefined, model: 'm' });
-  const { models, told } = await scene([{ name: 'm', file: { sha256: ONE, size: 1 }, contextSize: 64, engine: start }]);
+  const { models, reported } = await scene([{ name: 'm', file: { sha256: ONE, size: 1 }, contextSize: 64, engine: start }]);
   models.load({ model: 'm', sha256: ONE });
-  await waitUntil('it is there', () => told.includes('ready'));
+  await waitUntil('it is there', () => reported.includes('ready'));
   const request = { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } };
   models.generate({ generation: randomUUID(), model: 'm', request, note: undefined, receipt: undefined });
-  await waitUntil('it is refused', () => told.length === 3);
-  expect(told.at(-1)).toBe('answer failed BUSY 7000');
+  await waitUntil('it is refused', () => reported.length === 3);
+  expect(reported.at(-1)).toBe('answer failed BUSY 7000');
 });
 
 it('the last order received during a download applies when the download ends', async () => {
   const elsewhere = await scene([], TWO_GPUS);
   elsewhere.models.load({ ...elsewhere.given, gpus: [0] });
   elsewhere.models.load({ ...elsewhere.given, gpus: [1] });
-  await waitUntil('the model is there', () => elsewhere.told.some((state) => state.startsWith('ready')));
-  expect(elsewhere.told.at(-1)).toBe('ready 1');
+  await waitUntil('the model is there', () => elsewhere.reported.some((state) => state.startsWith('ready')));
+  expect(elsewhere.reported.at(-1)).toBe('ready 1');
 
   const started: string[] = [];
-  const { models, told, given } = await scene([engine(TWO, started)]);
+  const { models, reported, given } = await scene([engine(TWO, started)]);
   models.load(given);
   models.load({ model: 'tiny', sha256: TWO });
-  await waitUntil('the other model is there', () => told.includes('ready'));
-  expect([told, started]).toEqual([['loading', 'ready'], [TWO]]);
+  await waitUntil('the other model is there', () => reported.includes('ready'));
+  expect([reported, started]).toEqual([['loading', 'ready'], [TWO]]);
 });
 
 it('a name that the grid reassigned serves the new model, without an unload report for the old one', async () => {
   const started: string[] = [];
-  const { models, told } = await scene([engine(ONE, started), engine(TWO, started)]);
+  const { models, reported } = await scene([engine(ONE, started), engine(TWO, started)]);
   models.load({ model: 'tiny', sha256: ONE });
-  await waitUntil('the first one is there', async () => told.includes('ready'));
+  await waitUntil('the first one is there', async () => reported.includes('ready'));
   models.load({ model: 'tiny', sha256: TWO });
-  await waitUntil('the second one is there', async () => told.length === 4);
-  expect(told).toEqual(['loading', 'ready', 'loading', 'ready']);
+  await waitUntil('the second one is there', async () => reported.length === 4);
+  expect(reported).toEqual(['loading', 'ready', 'loading', 'ready']);
   expect(started).toEqual([ONE, TWO]);
 });
 
 it('a model that is unloaded while its predecessor is unloading is never loaded', async () => {
   const started: string[] = [];
-  const { models, told } = await scene([engine(ONE, started), engine(TWO, started)]);
+  const { models, reported } = await scene([engine(ONE, started), engine(TWO, started)]);
   models.load({ model: 'tiny', sha256: ONE });
-  await waitUntil('the first one is there', async () => told.includes('ready'));
+  await waitUntil('the first one is there', async () => reported.includes('ready'));
   models.load({ model: 'tiny', sha256: TWO });
   models.unload('tiny');
   models.load({ model: 'other', sha256: ONE });
-  await waitUntil('one that was asked for later is there', async () => told.filter((state) => state === 'ready').length === 2);
+  await waitUntil('one that was asked for later is there', async () => reported.filter((state) => state === 'ready').length === 2);
   expect(started).toEqual([ONE, ONE]);
 });
 
 it('a model whose file was evicted is no longer offered', async () => {
   const file = { path: '/nowhere/tiny.gguf', size: 1, sha256: ONE, identity: '', header: {} as never };
-  const { models, told } = await scene([{ name: 'tiny', file, contextSize: 64 }]);
+  const { models, reported } = await scene([{ name: 'tiny', file, contextSize: 64 }]);
   models.load({ model: 'tiny', sha256: ONE });
-  await waitUntil('it is refused', async () => told.length > 0);
-  expect(told).toEqual(['failed']);
+  await waitUntil('it is refused', async () => reported.length > 0);
+  expect(reported).toEqual(['failed']);
 });
 
 it('the file of a model is not evicted while the model loads', async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
-  const { models, told, given } = await scene([], NO_GPUS, promise);
+  const { models, reported, given } = await scene([], NO_GPUS, promise);
   models.load(given);
-  await waitUntil('it loads', () => told.includes('loading'));
+  await waitUntil('it loads', () => reported.includes('loading'));
   models.load({ ...given, model: 'other', sha256: ONE });
-  await waitUntil('the other one has no room', () => told.includes('failed'));
+  await waitUntil('the other one has no room', () => reported.includes('failed'));
   resolve();
-  await waitUntil('it is there', () => told.at(-1) !== 'failed');
-  expect(told.at(-1)).toBe('ready');
+  await waitUntil('it is there', () => reported.at(-1) !== 'failed');
+  expect(reported.at(-1)).toBe('ready');
 });
 
 it('a model is reloaded for another context size, also if it was downloaded with the first one', async () => {
-  const { models, told, given } = await scene([]);
-  const states = (): string[] => told.filter((state) => state !== 'downloading');
+  const { models, reported, given } = await scene([]);
+  const states = (): string[] => reported.filter((state) => state !== 'downloading');
   models.load(given);
-  await waitUntil('it is there', () => told.includes('ready'));
+  await waitUntil('it is there', () => reported.includes('ready'));
   models.load({ ...given, file: { ...given.file, contextSize: 128 } });
   await waitUntil('it is there again', () => states().length === 4);
   models.load({ ...given, file: { ...given.file, contextSize: 128 } });
@@ -241,19 +241,19 @@ it('a model is reloaded for another context size, also if it was downloaded with
 });
 
 it('a loaded model keeps the sequences that fitted, and reloads for other settings', async () => {
-  const { models, told, given } = await scene([], TWO_GPUS);
-  const readies = (): string[] => told.filter((state) => state.startsWith('ready'));
+  const { models, reported, given } = await scene([], TWO_GPUS);
+  const readies = (): string[] => reported.filter((state) => state.startsWith('ready'));
   async function order(plan: LoadPlan | undefined): Promise<string | undefined> {
     const before = readies().length;
     models.load({ ...given, gpus: [1], plan });
     await waitUntil('it is ready', () => readies().length > before);
-    return `${readies().at(-1)} after ${told.filter((state) => state === 'loading').length} loads`;
+    return `${readies().at(-1)} after ${reported.filter((state) => state === 'loading').length} loads`;
   }
   expect(await order({ kvCache: 'f16', sequences: 2, isFixed: false, gpuBytes: 500_000 })).toBe('ready 1 x2 offloaded after 1 loads');
   // The next coordinator may be an older one, which refuses fields that it does not know.
   models.abandon();
   await waitUntil('it is reported again', () => readies().length === 2);
-  expect(told.at(-1)).toBe('ready 1');
+  expect(reported.at(-1)).toBe('ready 1');
   expect(await order({ kvCache: 'f16', sequences: 4, isFixed: false })).toBe('ready 1 x2 offloaded after 1 loads');
   expect(await order({ kvCache: 'f16', sequences: 4, isFixed: true })).toBe('ready 1 x4 after 2 loads');
   expect(await order({ kvCache: 'q8_0', sequences: 4, isFixed: true })).toBe('ready 1 x4 after 3 loads');
@@ -264,7 +264,10 @@ it('the progress of a load is reported at most twice a second', async () => {
   let now = 0;
   const host = realHost();
   const loaded = Promise.withResolvers<void>();
-  const { models, told, given, engines } = await scene([], NO_GPUS, loaded.promise, { ...host, clock: { ...host.clock, now: () => now } });
+  const { models, reported, given, engines } = await scene([], NO_GPUS, loaded.promise, {
+    ...host,
+    clock: { ...host.clock, now: () => now },
+  });
   models.load(given);
   await waitUntil('the engine is started', () => engines.length > 0);
   for (const share of [0.25, 0.5, 0.75, 1]) {
@@ -272,6 +275,6 @@ it('the progress of a load is reported at most twice a second', async () => {
     engines[0]?.onMessage({ type: 'loadProgress', share });
   }
   loaded.resolve();
-  await waitUntil('it is ready', () => told.includes('ready'));
-  expect(told.slice(-4)).toEqual(['loading', `loading ${given.file.size / 2}`, `loading ${given.file.size}`, 'ready']);
+  await waitUntil('it is ready', () => reported.includes('ready'));
+  expect(reported.slice(-4)).toEqual(['loading', `loading ${given.file.size / 2}`, `loading ${given.file.size}`, 'ready']);
 });

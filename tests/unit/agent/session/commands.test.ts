@@ -3,9 +3,9 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
+import { MAX_SUSPENSION_MS } from '#agent/session/preemption.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
-import { PATIENCE_MS } from '#agent/session/way.ts';
-import { type FromAgent, resultPatienceMs, type ToAgent } from '#contract/agent/agent-link.ts';
+import { type FromAgent, resultTimeoutMs, type ToAgent } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 
 import { fence, openScene, run, vote, type Scene } from './scene.ts';
@@ -19,11 +19,11 @@ const running = async (session: SessionRef): Promise<number> => (await session.r
 /** Runs an action that waits for a slow disk, and checks that heartbeats continue meanwhile. */
 async function beatBeside(
   work: unknown,
-  { slow, beats, pass }: { slow: PromiseWithResolvers<void> } & Pick<Scene, 'beats' | 'pass'>,
+  { slow, heartbeats, pass }: { slow: PromiseWithResolvers<void> } & Pick<Scene, 'heartbeats' | 'pass'>,
 ): Promise<void> {
   const passed = pass(4_000);
   await expect
-    .poll(() => beats.length)
+    .poll(() => heartbeats.length)
     .toBeGreaterThan(3)
     .finally(slow.resolve);
   await Promise.all([work, passed]);
@@ -61,7 +61,7 @@ describe('commands from the grid', () => {
   });
 });
 
-const released = (told: readonly FromAgent[]): number[] => told.flatMap((m) => (m.type === 'attemptReleased' ? [m.fence.seq] : []));
+const released = (reported: readonly FromAgent[]): number[] => reported.flatMap((m) => (m.type === 'attemptReleased' ? [m.fence.seq] : []));
 
 describe('a drain', () => {
   const drain = (graceSeconds: number): ToAgent => ({ type: 'drain', on: true, graceSeconds });
@@ -71,10 +71,10 @@ describe('a drain', () => {
   };
 
   it('finishes at once if nothing runs, and is reported again to a new session', async () => {
-    const { events, told } = await openScene();
+    const { events, reported } = await openScene();
     await events.onMessage(drain(60));
     await events.onMessage(drain(60));
-    expect(told).toEqual([{ type: 'drained' }, { type: 'drained' }]);
+    expect(reported).toEqual([{ type: 'drained' }, { type: 'drained' }]);
   });
 
   it('is not logged on connection if there is none', async () => {
@@ -87,87 +87,87 @@ describe('a drain', () => {
   });
 
   it('refuses new work and lets running work finish, until an undrain', async () => {
-    const { session, events, began, told } = await openScene();
+    const { session, events, began, reported } = await openScene();
     await events.onMessage(run(1));
     await events.onMessage(drain(60));
     await events.onMessage(run(2));
-    expect([began, released(told)]).toEqual([[1], [2]]);
+    expect([began, released(reported)]).toEqual([[1], [2]]);
     session.failed({ fence: fence(1), job: run(1).job, shard: 0, reason: 'it trapped' });
     expect(await running(session)).toBe(0);
-    expect(told.map((m) => m.type)).toEqual(['attemptReleased', 'attemptFailed', 'drained']);
+    expect(reported.map((m) => m.type)).toEqual(['attemptReleased', 'attemptFailed', 'drained']);
     await events.onMessage(undrain);
     await events.onMessage(run(3));
     expect(began).toEqual([1, 3]);
   });
 
   it('releases attempts that outlast the grace period', async () => {
-    const { session, events, asked, told, pass } = await openScene();
+    const { session, events, asked, reported, pass } = await openScene();
     await events.onMessage(run(1));
     await events.onMessage(drain(0));
     await pass(100);
-    await expect.poll(() => told.map((m) => m.type)).toEqual(['attemptReleased', 'drained']);
+    await expect.poll(() => reported.map((m) => m.type)).toEqual(['attemptReleased', 'drained']);
     expect([asked, await running(session)]).toEqual([[1], 0]);
   });
 
   it('requests checkpoints near the end of the grace period, and releases attempts that made one', async () => {
-    const { session, events, asked, told, pass } = await openScene();
+    const { session, events, asked, reported, pass } = await openScene();
     for (const seq of [1, 2]) await events.onMessage(run(seq));
     session.checkpoint(checkpoint(1));
     await events.onMessage(drain(4));
-    expect(released(told)).toEqual([]);
+    expect(released(reported)).toEqual([]);
     await pass(1_900);
     expect(asked).toEqual([]);
     await pass(200);
     expect(asked).toEqual([1, 2]);
     session.checkpoint(checkpoint(2));
     expect(await running(session)).toBe(1);
-    expect(released(told)).toEqual([2]);
+    expect(released(reported)).toEqual([2]);
     await pass(1_700);
-    expect(released(told)).toEqual([2]);
+    expect(released(reported)).toEqual([2]);
     await pass(300);
-    expect(released(told)).toEqual([2, 1]);
-    await expect.poll(() => told.at(-1)).toEqual({ type: 'drained' });
+    expect(released(reported)).toEqual([2, 1]);
+    await expect.poll(() => reported.at(-1)).toEqual({ type: 'drained' });
   });
 
   it('without a grace period gets no reply, which an older coordinator would not understand', async () => {
-    const { events, told, began } = await openScene();
+    const { events, reported, began } = await openScene();
     await events.onMessage({ type: 'drain', on: true });
     await events.onMessage(run(1));
-    expect([told, began]).toEqual([[], [1]]);
+    expect([reported, began]).toEqual([[], [1]]);
   });
 });
 
 describe('a full disk', () => {
-  const failures = (told: readonly FromAgent[]): number[] => told.flatMap((m) => (m.type === 'attemptFailed' ? [m.fence.seq] : []));
+  const failures = (reported: readonly FromAgent[]): number[] => reported.flatMap((m) => (m.type === 'attemptFailed' ? [m.fence.seq] : []));
 
   it('fails only the attempt whose vote cannot be written', async () => {
-    const { folder, session, events, told } = await openScene();
+    const { folder, session, events, reported } = await openScene();
     for (const seq of [1, 2]) await events.onMessage(run(seq));
     // A name that is taken fails as a full disk does.
     await mkdir(path.join(folder, 'votes', '1.1.vote'));
     session.finished({ vote: vote(1) });
     expect(await running(session)).toBe(1);
-    await expect.poll(() => failures(told)).toEqual([1]);
+    await expect.poll(() => failures(reported)).toEqual([1]);
     session.finished({ vote: vote(2) });
     expect(await session.report(undefined, { timeoutMs: 5_000 })).toMatchObject({ running: 0, unsettledVotes: 1 });
   });
 
   it('drops the oldest result for a new one, and reports that', async () => {
-    const { session, events, told } = await openScene({ mostVotes: 2 });
+    const { session, events, reported } = await openScene({ maxVotes: 2 });
     for (const seq of [1, 2, 3]) {
       await events.onMessage(run(seq));
       session.finished({ vote: vote(seq) });
     }
-    await expect.poll(() => failures(told)).toEqual([1]);
+    await expect.poll(() => failures(reported)).toEqual([1]);
     await expect.poll(() => session.report(undefined, { timeoutMs: 5_000 })).toMatchObject({ running: 0, unsettledVotes: 2 });
   });
 
   it('fails only the commands that arrive while it is full', async () => {
-    const { folder, events, began, told } = await openScene();
+    const { folder, events, began, reported } = await openScene();
     const blocked = path.join(folder, 'epochs.json.new');
     await mkdir(blocked);
     for (let seq = 1; seq <= 10; seq++) await events.onMessage(run(seq));
-    expect([began, failures(told)]).toEqual([[], [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]]);
+    expect([began, failures(reported)]).toEqual([[], [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]]);
     await rmdir(blocked);
     await events.onMessage(run(11));
     expect(began).toEqual([11]);
@@ -188,7 +188,7 @@ describe('a machine that is being reclaimed', () => {
   const present: Vitals = { ...UNKNOWN_VITALS, owner: 'present' };
 
   it('suspends its attempts while it is in use, and releases them after two minutes in total', async () => {
-    const { session, machine, events, stood, told, pass } = await openScene();
+    const { session, machine, events, stood, reported, pass } = await openScene();
     await events.onMessage({ ...run(1), through: [] });
     machine.vitals = present;
     await pass(6_000);
@@ -197,14 +197,14 @@ describe('a machine that is being reclaimed', () => {
     await pass(6_000);
     expect(stood).toEqual([1, -1]);
     machine.vitals = present;
-    await pass(PATIENCE_MS - 12_000);
-    expect([stood, released(told)]).toEqual([[1, -1, 1], []]);
+    await pass(MAX_SUSPENSION_MS - 12_000);
+    expect([stood, released(reported)]).toEqual([[1, -1, 1], []]);
     await pass(12_000);
-    expect([released(told), await running(session)]).toEqual([[1], 0]);
+    expect([released(reported), await running(session)]).toEqual([[1], 0]);
   });
 
   it('does not count cooling time towards that limit', async () => {
-    const { machine, events, stood, told, pass } = await openScene();
+    const { machine, events, stood, reported, pass } = await openScene();
     await events.onMessage({ ...run(1), through: [] });
     const becomes = async (celsius: number, ms: number): Promise<void> => {
       machine.vitals = { ...UNKNOWN_VITALS, celsius };
@@ -212,40 +212,40 @@ describe('a machine that is being reclaimed', () => {
     };
     const rounds = 4;
     for (let round = 0; round < rounds; round++) {
-      await becomes(96, PATIENCE_MS / 4);
+      await becomes(96, MAX_SUSPENSION_MS / 4);
       // At this temperature it would overheat again at once.
-      await becomes(90, PATIENCE_MS / 4);
+      await becomes(90, MAX_SUSPENSION_MS / 4);
       await becomes(80, 6_000);
     }
-    expect([stood, released(told)]).toEqual([Array.from({ length: rounds }, () => [1, -1]).flat(), []]);
+    expect([stood, released(reported)]).toEqual([Array.from({ length: rounds }, () => [1, -1]).flat(), []]);
     // A machine that other programs heat is unsuitable for it.
-    await becomes(96, PATIENCE_MS + 6_000);
-    expect(released(told)).toEqual([1]);
+    await becomes(96, MAX_SUSPENSION_MS + 6_000);
+    expect(released(reported)).toEqual([1]);
   });
 
   it('checkpoints an attempt that cooled down too long to finish in time', async () => {
-    const { machine, events, asked, told, pass } = await openScene();
+    const { machine, events, asked, reported, pass } = await openScene();
     const checkpoint = { everySeconds: 60 };
-    const patienceMs = resultPatienceMs(run(1).limits);
+    const timeoutMs = resultTimeoutMs(run(1).limits);
     await events.onMessage({ ...run(1), through: [], checkpoint });
     await events.onMessage({ ...run(2), through: [] });
-    for (let passed = 0; passed < patienceMs - 41_000; passed += 20_000) {
+    for (let passed = 0; passed < timeoutMs - 41_000; passed += 20_000) {
       machine.vitals = { ...UNKNOWN_VITALS, celsius: passed % 40_000 === 0 ? 96 : 80 };
       await pass(20_000);
     }
-    expect([asked, released(told)]).toEqual([[], []]);
+    expect([asked, released(reported)]).toEqual([[], []]);
     await pass(40_000);
-    expect([asked, released(told)]).toEqual([[1], []]);
+    expect([asked, released(reported)]).toEqual([[1], []]);
   });
 
   it('leaves attempts running if their job allows it or the grid would not take them back', async () => {
-    const { session, machine, events, stood, told, pass } = await openScene();
+    const { session, machine, events, stood, reported, pass } = await openScene();
     machine.vitals = present;
     await events.onMessage({ ...run(1), through: ['owner'] });
     await events.onMessage(run(2));
     await events.onMessage({ ...run(3), through: ['battery'] });
-    await pass(PATIENCE_MS + 6_000);
-    expect([stood, released(told), await running(session)]).toEqual([[3], [3], 2]);
+    await pass(MAX_SUSPENSION_MS + 6_000);
+    expect([stood, released(reported), await running(session)]).toEqual([[3], [3], 2]);
   });
 });
 
@@ -254,30 +254,30 @@ describe('a machine that its owner has paused', () => {
   const everySeconds = 60;
 
   it('releases all attempts at once, whatever their job allows, after a last checkpoint where supported', async () => {
-    const { session, machine, events, stood, told, beats, pass } = await openScene();
+    const { session, machine, events, stood, reported, heartbeats, pass } = await openScene();
     events.onOpen({ resumed: false });
     await events.onMessage({ ...run(1), through: ['owner'] });
     for (const seq of [2, 3]) await events.onMessage({ ...run(seq), through: [], checkpoint: { everySeconds } });
     machine.vitals = paused;
     await pass(5_100);
-    expect([stood, released(told)]).toEqual([[1, 2, 3], [1]]);
-    expect(beats.flatMap(({ vitals }) => vitals?.paused ?? [])).toEqual([{ until: null }]);
+    expect([stood, released(reported)]).toEqual([[1, 2, 3], [1]]);
+    expect(heartbeats.flatMap(({ vitals }) => vitals?.paused ?? [])).toEqual([{ until: null }]);
     session.checkpoint({ type: 'checkpoint', fence: fence(3), event: 'stored', checkpoint: { sha256: 'c'.repeat(64), size: 1 }, steps: 1 });
     await pass(100);
-    expect(released(told)).toEqual([1, 3]);
+    expect(released(reported)).toEqual([1, 3]);
     await pass(5_000);
-    expect([released(told), await running(session)]).toEqual([[1, 3, 2], 0]);
+    expect([released(reported), await running(session)]).toEqual([[1, 3, 2], 0]);
   });
 
   it('reports the pause at once, also while in use, and logs it', async () => {
-    const { machine, events, beats, logged, pass } = await openScene();
+    const { machine, events, heartbeats, logged, pass } = await openScene();
     machine.vitals = { ...UNKNOWN_VITALS, owner: 'present' };
     events.onOpen({ resumed: false });
     await pass(5_100);
-    beats.length = 0;
+    heartbeats.length = 0;
     machine.vitals = paused;
     await pass(5_100);
-    expect(beats.map(({ vitals }) => vitals?.paused)).toEqual([{ until: null }]);
+    expect(heartbeats.map(({ vitals }) => vitals?.paused)).toEqual([{ until: null }]);
     machine.vitals = { ...UNKNOWN_VITALS, owner: 'away' };
     await pass(5_100);
     expect(logged).toEqual([
@@ -288,105 +288,105 @@ describe('a machine that its owner has paused', () => {
   });
 
   it('accepts neither shards nor models until the owner resumes it', async () => {
-    const { machine, events, began, told, pass } = await openScene();
+    const { machine, events, began, reported, pass } = await openScene();
     const load: ToAgent = { type: 'loadModel', model: 'm', sha256: 'a'.repeat(64) };
     machine.vitals = paused;
     await pass(5_100);
     await events.onMessage({ ...run(1), through: [] });
     await events.onMessage(load);
-    expect([began, machine.unloads, told.map((m) => m.type)]).toEqual([[], 1, ['attemptReleased', 'modelState']]);
+    expect([began, machine.unloads, reported.map((m) => m.type)]).toEqual([[], 1, ['attemptReleased', 'modelState']]);
     machine.vitals = UNKNOWN_VITALS;
     await pass(5_100);
     await events.onMessage({ ...run(2), through: [] });
     await events.onMessage(load);
-    expect([began, machine.unloads, told.length]).toEqual([[2], 1, 2]);
+    expect([began, machine.unloads, reported.length]).toEqual([[2], 1, 2]);
   });
 });
 
 describe('the heartbeats of a machine', () => {
   it('are rare while it is idle, and come each second while it works', async () => {
-    const { events, beats, pass } = await openScene();
+    const { events, heartbeats, pass } = await openScene();
     events.onOpen({ resumed: false });
     await pass(61_000);
-    expect(beats.length).toBeGreaterThan(3);
-    expect(beats.length).toBeLessThan(8);
-    beats.length = 0;
+    expect(heartbeats.length).toBeGreaterThan(3);
+    expect(heartbeats.length).toBeLessThan(8);
+    heartbeats.length = 0;
     await events.onMessage(run(1));
     await pass(10_000);
-    expect(beats.length).toBeGreaterThan(8);
+    expect(heartbeats.length).toBeGreaterThan(8);
   });
 
   it('continue while a large result is written to a slow disk', async () => {
     const slow = Promise.withResolvers<void>();
-    const { session, events, beats, told, pass } = await openScene({
+    const { session, events, heartbeats, reported, pass } = await openScene({
       disk: (journal) => ({ ...journal, add: async (...result) => slow.promise.then(() => journal.add(...result)) }),
     });
     events.onOpen({ resumed: false });
     for (const seq of [1, 2, 3]) await events.onMessage(run(seq));
     for (const seq of [1, 2]) session.finished({ vote: vote(seq) });
     await pass(10_000);
-    expect(beats.length).toBeGreaterThan(8);
+    expect(heartbeats.length).toBeGreaterThan(8);
     // The second one is no longer wanted.
     await events.onMessage(stop(2));
     slow.resolve();
-    await expect.poll(() => told.flatMap((m) => (m.type === 'vote' ? [m.fence.seq] : []))).toEqual([1]);
+    await expect.poll(() => reported.flatMap((m) => (m.type === 'vote' ? [m.fence.seq] : []))).toEqual([1]);
     await expect.poll(() => session.report(undefined, { timeoutMs: 5_000 })).toMatchObject({ running: 1, unsettledVotes: 1 });
   });
 
   it('continue while the folder of a stopped attempt is removed from a slow disk', async () => {
     const slow = Promise.withResolvers<void>();
-    const { session, events, beats, pass } = await openScene({ removed: slow.promise });
+    const { session, events, heartbeats, pass } = await openScene({ removed: slow.promise });
     events.onOpen({ resumed: false });
     for (const seq of [1, 2]) await events.onMessage(run(seq));
-    await beatBeside(events.onMessage(stop(1)), { slow, beats, pass });
+    await beatBeside(events.onMessage(stop(1)), { slow, heartbeats, pass });
     expect(await running(session)).toBe(1);
   });
 
   it('continue while acknowledged votes are removed from a slow disk', async () => {
     const slow = Promise.withResolvers<void>();
-    const { session, events, beats, told, pass } = await openScene({
+    const { session, events, heartbeats, reported, pass } = await openScene({
       disk: (journal) => ({ ...journal, acknowledge: async (one) => slow.promise.then(() => journal.acknowledge(one)) }),
     });
     events.onOpen({ resumed: false });
     for (const seq of [1, 2]) await events.onMessage(run(seq));
     session.finished({ vote: vote(1) });
-    await expect.poll(() => told.some(({ type }) => type === 'vote')).toBe(true);
-    await beatBeside(events.onMessage({ type: 'votesAccepted', fences: [fence(1)] }), { slow, beats, pass });
+    await expect.poll(() => reported.some(({ type }) => type === 'vote')).toBe(true);
+    await beatBeside(events.onMessage({ type: 'votesAccepted', fences: [fence(1)] }), { slow, heartbeats, pass });
     await expect.poll(() => session.report(undefined, { timeoutMs: 5_000 })).toMatchObject({ running: 1, unsettledVotes: 0 });
   });
 
   it('omit telemetry that has not changed', async () => {
-    const { events, beats, pass } = await openScene();
+    const { events, heartbeats, pass } = await openScene();
     events.onOpen({ resumed: false });
     await pass(61_000);
-    expect(beats.length).toBeGreaterThan(3);
-    expect(beats.flatMap(({ vitals }) => vitals ?? [])).toEqual([UNKNOWN_VITALS]);
-    beats.length = 0;
+    expect(heartbeats.length).toBeGreaterThan(3);
+    expect(heartbeats.flatMap(({ vitals }) => vitals ?? [])).toEqual([UNKNOWN_VITALS]);
+    heartbeats.length = 0;
     events.onOpen({ resumed: true });
     await pass(100);
-    expect(beats.map(({ vitals }) => vitals)).toEqual([UNKNOWN_VITALS]);
+    expect(heartbeats.map(({ vitals }) => vitals)).toEqual([UNKNOWN_VITALS]);
   });
 
   it('report at once that it runs on battery', async () => {
-    const { machine, events, beats, pass } = await openScene();
+    const { machine, events, heartbeats, pass } = await openScene();
     events.onOpen({ resumed: false });
     await pass(5_000);
-    beats.length = 0;
+    heartbeats.length = 0;
     machine.vitals = { ...UNKNOWN_VITALS, power: 'battery' };
     await pass(5_050);
-    expect(beats.map(({ vitals }) => vitals?.power)).toEqual(['battery']);
+    expect(heartbeats.map(({ vitals }) => vitals?.power)).toEqual(['battery']);
   });
 
   it('report overheating at once, and other temperatures with the next heartbeat', async () => {
-    const { machine, events, beats, pass } = await openScene();
+    const { machine, events, heartbeats, pass } = await openScene();
     machine.vitals = { ...UNKNOWN_VITALS, celsius: 80 };
     events.onOpen({ resumed: false });
     await pass(5_000);
-    beats.length = 0;
+    heartbeats.length = 0;
     for (const celsius of [90, 96, 97, 80]) {
       machine.vitals = { ...UNKNOWN_VITALS, celsius };
       await pass(1_500);
     }
-    expect(beats.map(({ vitals }) => vitals?.celsius)).toEqual([96]);
+    expect(heartbeats.map(({ vitals }) => vitals?.celsius)).toEqual([96]);
   });
 });

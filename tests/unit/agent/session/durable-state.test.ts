@@ -76,10 +76,10 @@ describe('the journal of votes', () => {
   });
 
   it('is bounded: the oldest go when there are too many, or when they hold too much', async () => {
-    const few = await openJournal(folder, log, { clock, mostVotes: 2 });
+    const few = await openJournal(folder, log, { clock, maxVotes: 2 });
     for (const seq of [1, 2, 3]) await few.add(vote(seq));
     expect(few.pending().map((v) => v.fence.seq)).toEqual([2, 3]);
-    const small = await openJournal(folder, log, { clock, mostBytes: 6 });
+    const small = await openJournal(folder, log, { clock, maxBytes: 6 });
     expect(small.pending()).toHaveLength(2);
     await small.add(vote(3));
     await small.add(vote(4));
@@ -93,7 +93,7 @@ describe('the journal of votes', () => {
     await writeFile(made, 'output');
     await (await openJournal(folder, log, { clock })).add(large, made);
     await writeFile(path.join(folder, 'outputs', '1.9'), 'its vote never reached the disk');
-    const journal = await openJournal(folder, log, { clock, mostBytes: 8 });
+    const journal = await openJournal(folder, log, { clock, maxBytes: 8 });
     expect(await readFile(journal.outputOf(large.fence) ?? '', 'utf8')).toBe('output');
     expect([await readdir(path.join(folder, 'outputs')), journal.pending()]).toEqual([['1.1'], [large]]);
     // They count for the quota.

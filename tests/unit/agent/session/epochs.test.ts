@@ -28,9 +28,9 @@ describe('after a partition has changed its owner', () => {
   });
 
   it('a command of the old owner is refused and frees its slot', async () => {
-    const { events, told } = await openScene();
+    const { events, reported } = await openScene();
     await events.onMessage(runAt(2, 2));
     await events.onMessage(runAt(1, 1));
-    expect(told).toEqual([{ type: 'attemptFailed', fence: fence(1), job: run(1).job, shard: 0, reason: LOWER_EPOCH }]);
+    expect(reported).toEqual([{ type: 'attemptFailed', fence: fence(1), job: run(1).job, shard: 0, reason: LOWER_EPOCH }]);
   });
 });

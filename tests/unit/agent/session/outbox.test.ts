@@ -30,7 +30,7 @@ async function holdingOutput(...uploads: (Error | null)[]) {
   await writeFile(made, 'output');
   const journal = await openJournal(folder, log, { clock: { wall: () => 0 } });
   await journal.add(VOTE, made);
-  const told: FromAgent['type'][] = [];
+  const reported: FromAgent['type'][] = [];
   const refused: string[] = [];
   let now = 0;
   let settled = Promise.resolve();
@@ -45,7 +45,7 @@ async function holdingOutput(...uploads: (Error | null)[]) {
         (error: unknown) => then({ ok: false, error }),
       );
     },
-    send: ({ type }) => told.push(type) > 0,
+    send: ({ type }) => reported.push(type) > 0,
     isConnected: () => true,
     async upload() {
       const error = uploads.shift() ?? null;
@@ -54,7 +54,7 @@ async function holdingOutput(...uploads: (Error | null)[]) {
     refused: (_, reason) => void refused.push(reason),
   });
   return {
-    told,
+    reported,
     refused,
     /** Sends the heartbeats for this much time. */
     pass: (ms: number): void => {
@@ -68,24 +68,24 @@ async function holdingOutput(...uploads: (Error | null)[]) {
 }
 
 it('an output whose URL has expired is offered again to get a new one', async () => {
-  const { told, refused, pass, upload } = await holdingOutput(new AddressError('the store answered 403'), null);
+  const { reported, refused, pass, upload } = await holdingOutput(new AddressError('the store answered 403'), null);
   pass(1_000);
   await upload();
-  expect([told, refused]).toEqual([['offer'], []]);
+  expect([reported, refused]).toEqual([['offer'], []]);
   pass(61_000);
-  expect(told).toEqual(['offer', 'offer']);
+  expect(reported).toEqual(['offer', 'offer']);
   await upload();
-  expect(told).toEqual(['offer', 'offer', 'vote']);
+  expect(reported).toEqual(['offer', 'offer', 'vote']);
 });
 
 it('an output that the store cannot take now is offered once a minute', async () => {
-  const { told, pass, upload } = await holdingOutput(new Error('the store answered 503'));
+  const { reported, pass, upload } = await holdingOutput(new Error('the store answered 503'));
   pass(1_000);
   await upload();
   pass(50_000);
-  expect(told).toEqual(['offer']);
+  expect(reported).toEqual(['offer']);
   pass(11_000);
-  expect(told).toEqual(['offer', 'offer']);
+  expect(reported).toEqual(['offer', 'offer']);
 });
 
 it('an output that the store will never take is given up', async () => {

@@ -18,46 +18,46 @@ async function recalled(journal: Journal, ...seqs: readonly number[]): Promise<n
 
 describe('an acknowledged vote', () => {
   it('is sent again when the grid asks for it, and only then; a refused one is not', async () => {
-    const { session, events, told, pass } = await openScene();
+    const { session, events, reported, pass } = await openScene();
     events.onOpen({ resumed: false });
     for (const seq of [1, 2, 3]) {
       await events.onMessage(run(seq));
       session.finished({ vote: vote(seq) });
     }
-    await expect.poll(() => told.length).toBe(3);
-    told.length = 0;
+    await expect.poll(() => reported.length).toBe(3);
+    reported.length = 0;
     await events.onMessage({ type: 'votesAccepted', fences: [fence(1), fence(2)] });
     await events.onMessage({ type: 'voteSettled', fence: fence(3), outcome: 'refused' });
     expect(await session.report(undefined, { timeoutMs: 5_000 })).toMatchObject({ unsettledVotes: 0 });
     await events.onMessage({ type: 'recall', fences: [fence(2), fence(3), fence(4)] });
-    await expect.poll(() => told).toEqual([vote(2)]);
+    await expect.poll(() => reported).toEqual([vote(2)]);
     await events.onMessage({ type: 'voteSettled', fence: fence(2), outcome: 'accepted' });
     events.onOpen({ resumed: false });
     await pass(100);
-    expect(told).toHaveLength(1);
+    expect(reported).toHaveLength(1);
     await events.onMessage({ type: 'recall', fences: [fence(2)] });
-    await expect.poll(() => told).toEqual([vote(2), vote(2)]);
+    await expect.poll(() => reported).toEqual([vote(2), vote(2)]);
   });
 
   it('is sent before a new lease starts, and heartbeats continue while a slow disk reads it', async () => {
     const slow = Promise.withResolvers<void>();
-    const { session, events, told, began, beats, pass } = await openScene({
+    const { session, events, reported, began, heartbeats, pass } = await openScene({
       disk: (journal) => ({ ...journal, recall: (one) => slow.promise.then(() => journal.recall(one)) }),
     });
     events.onOpen({ resumed: false });
     for (const seq of [1, 2]) await events.onMessage(run(seq));
     session.finished({ vote: vote(1) });
-    await expect.poll(() => told.length).toBe(1);
+    await expect.poll(() => reported.length).toBe(1);
     await events.onMessage({ type: 'votesAccepted', fences: [fence(1)] });
     void events.onMessage({ type: 'recall', fences: [fence(1)] });
     const obeyed = events.onMessage(run(3));
     await pass(4_000);
-    expect(beats.length).toBeGreaterThan(3);
+    expect(heartbeats.length).toBeGreaterThan(3);
     expect(began).toEqual([1, 2]);
     slow.resolve();
     await obeyed;
     expect(began).toEqual([1, 2, 3]);
-    expect(told).toEqual([vote(1), vote(1)]);
+    expect(reported).toEqual([vote(1), vote(1)]);
   });
 
   it('outlives its agent, for a day', async () => {
@@ -79,7 +79,7 @@ describe('an acknowledged vote', () => {
 
   it('is evicted for newer ones, and never displaces an unacknowledged vote', async () => {
     const folder = await temporaryFolder('journal');
-    const journal = await openJournal(folder, log, { clock: { wall: () => 1_000 }, mostVotes: 2, mostAcknowledged: 2 });
+    const journal = await openJournal(folder, log, { clock: { wall: () => 1_000 }, maxVotes: 2, maxAcknowledged: 2 });
     await journal.add(vote(1));
     for (const seq of [2, 3, 4]) {
       await journal.add(vote(seq));

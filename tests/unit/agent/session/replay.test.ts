@@ -10,7 +10,7 @@ const GENERATIONS = ['a', 'b', 'c', 'd', 'e'];
 const TOKENS = 15_000;
 
 it('a replay of long completion logs over a congested link loses no message', async () => {
-  const { logs, window, events, told } = await openScene();
+  const { logs, window, events, reported } = await openScene();
   for (const generation of GENERATIONS) logs.open({ generation, model: 'm', request: REQUEST, note: 'note', cancel() {} });
   logs.detach();
   for (const generation of GENERATIONS) {
@@ -20,5 +20,5 @@ it('a replay of long completion logs over a congested link loses no message', as
   for (const generation of GENERATIONS) logs.reattach(generation);
   window.isFull = false;
   events.onRoom();
-  expect(told.filter(({ type }) => type === 'tokens').length).toBe(GENERATIONS.length * TOKENS);
+  expect(reported.filter(({ type }) => type === 'tokens').length).toBe(GENERATIONS.length * TOKENS);
 });

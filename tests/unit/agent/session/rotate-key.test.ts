@@ -15,7 +15,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 const log: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => log };
 
 /** An endpoint that answers each request with the next of these statuses, and records the requests. */
-async function door(...statuses: number[]) {
+async function endpoint(...statuses: number[]) {
   const asked: RotateRequest[] = [];
   const server = createServer((request, response) => {
     let body = '';
@@ -35,7 +35,7 @@ describe('the key of a machine', () => {
   it('is replaced when the grid has the new one, which both keys have signed', async () => {
     const folder = path.join(await temporaryFolder('rotate'), 'keys');
     const key = loadOrCreateKey(folder, 'device');
-    const { asked, membership } = await door(200);
+    const { asked, membership } = await endpoint(200);
     const next = await rotateKey({ folder, key, membership, unsettled: 0, wanted: true, log });
     expect(next.publicKey).not.toBe(key.publicKey);
     expect(loadOrCreateKey(folder, 'device').publicKey).toBe(next.publicKey);
@@ -48,7 +48,7 @@ describe('the key of a machine', () => {
   it('is retried with the same new key after a lost response', async () => {
     const folder = path.join(await temporaryFolder('rotate'), 'keys');
     const key = loadOrCreateKey(folder, 'device');
-    const { asked, membership } = await door(503, 200);
+    const { asked, membership } = await endpoint(503, 200);
     await expect(rotateKey({ folder, key, membership, unsettled: 0, wanted: true, log })).rejects.toMatchObject({ code: 'CONFLICT' });
     expect(loadOrCreateKey(folder, 'device').publicKey).toBe(key.publicKey);
     const next = await rotateKey({ folder, key, membership, unsettled: 0, wanted: false, log });
@@ -59,7 +59,7 @@ describe('the key of a machine', () => {
   it('is replaced through any coordinator that is up', async () => {
     const folder = path.join(await temporaryFolder('rotate'), 'keys');
     const key = loadOrCreateKey(folder, 'device');
-    const { asked, membership } = await door(200);
+    const { asked, membership } = await endpoint(200);
     // Nothing listens at the first two.
     const down = { ...membership, url: 'http://127.0.0.1:1', more: ['http://127.0.0.1:2', membership.url] };
     const next = await rotateKey({ folder, key, membership: down, unsettled: 0, wanted: true, log });
@@ -71,7 +71,7 @@ describe('the key of a machine', () => {
   it('is kept while votes that it signed are unacknowledged, and if no rotation was requested', async () => {
     const folder = path.join(await temporaryFolder('rotate'), 'keys');
     const key = loadOrCreateKey(folder, 'device');
-    const { asked, membership } = await door();
+    const { asked, membership } = await endpoint();
     expect(await rotateKey({ folder, key, membership, unsettled: 2, wanted: true, log })).toBe(key);
     expect(await rotateKey({ folder, key, membership, unsettled: 0, wanted: false, log })).toBe(key);
     expect(asked).toEqual([]);

@@ -41,8 +41,8 @@ export interface Scene {
   /** Fences of attempts that were suspended, negated for those that were resumed. */
   readonly stood: number[];
   /** Messages to the grid, without heartbeats. */
-  readonly told: FromAgent[];
-  readonly beats: Extract<FromAgent, { type: 'beat' }>[];
+  readonly reported: FromAgent[];
+  readonly heartbeats: Extract<FromAgent, { type: 'beat' }>[];
   /** Its log entries at level info. */
   readonly logged: string[];
   /** Advances time in steps small enough for every due timer to run. */
@@ -72,15 +72,15 @@ function steppedHost(): Host & { pass(ms: number): void } {
   };
 }
 
-/** @param mostVotes the capacity of its journal; `disk`: wraps the journal; `removed`: resolves when an attempt's folder is removed */
+/** @param maxVotes the capacity of its journal; `disk`: wraps the journal; `removed`: resolves when an attempt's folder is removed */
 export async function openScene({
-  mostVotes,
+  maxVotes,
   disk = (journal) => journal,
   removed = Promise.resolve(),
-}: { mostVotes?: number; disk?: (journal: Journal) => Journal; removed?: Promise<void> } = {}): Promise<Scene> {
+}: { maxVotes?: number; disk?: (journal: Journal) => Journal; removed?: Promise<void> } = {}): Promise<Scene> {
   const folder = await temporaryFolder('session');
   const [began, asked, stood]: [number[], number[], number[]] = [[], [], []];
-  const [told, beats]: [FromAgent[], Scene['beats']] = [[], []];
+  const [reported, heartbeats]: [FromAgent[], Scene['heartbeats']] = [[], []];
   const machine: Scene['machine'] = { vitals: UNKNOWN_VITALS, unloads: 0 };
   const vitals = (): Promise<Vitals> => Promise.resolve(machine.vitals);
   const logged: string[] = [];
@@ -110,12 +110,12 @@ export async function openScene({
         models: [],
       },
       vitals: await vitals(),
-      watchVitals: (heard) => watchVitals(host, vitals, heard),
+      watchVitals: (received) => watchVitals(host, vitals, received),
       readLoad: () => ({ load: 0, memoryFreeBytes: 0 }),
       key: generateKeyPair(),
       gridUrl: () => 'http://127.0.0.1:1',
       epochs: await openEpochs(folder),
-      journal: disk(await openJournal(folder, log, { clock: realHost().clock, ...(mostVotes !== undefined && { mostVotes }) })),
+      journal: disk(await openJournal(folder, log, { clock: realHost().clock, ...(maxVotes !== undefined && { maxVotes }) })),
       runner: {} as JobRunner,
       cacheFolder: folder,
       workFolder: folder,
@@ -160,8 +160,8 @@ export async function openScene({
         link = { events, hello };
         const send = (message: FromAgent): 'accepted' | 'full' => {
           if (window.isFull) return 'full';
-          if (message.type === 'beat') beats.push(message);
-          else told.push(message);
+          if (message.type === 'beat') heartbeats.push(message);
+          else reported.push(message);
           return 'accepted';
         };
         return { send, rest: () => undefined, close: async () => undefined, state: () => 'open' as const, unacknowledged: () => 0 };
@@ -181,7 +181,7 @@ export async function openScene({
     await session.report(undefined, { timeoutMs: 5_000 });
   };
   const { logs } = await modelArgs.promise;
-  return { folder, session, machine, window, logs, ...link, began, asked, stood, told, beats, logged, pass };
+  return { folder, session, machine, window, logs, ...link, began, asked, stood, reported, heartbeats, logged, pass };
 }
 
 export const fence = (seq: number): { epoch: number; seq: number } => ({ epoch: 1, seq });

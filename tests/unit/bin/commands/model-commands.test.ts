@@ -28,10 +28,10 @@ it('reading a large model reports progress', async () => {
 it.each([
   ['a name that no model can have', 'admin', 'weird name/ä', /^corpgrid: --name: [\s\S]*fix: /, []],
   ['a key that may not bring it', 'submitter', 'Qwen/Qwen3-8B', /^corpgrid: .*admin key[\s\S]*fix: /, ['/api/whoami']],
-])('%s is refused before the upload', async (_, role, name, says, asked) => {
+])('%s is refused before the upload', async (_, role, name, reports, asked) => {
   const { url, calls } = await gridFor(role);
   const args = ['models', 'pull', await tinyModel(), '--name', name];
   const ended = await runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: 'cg_test' });
-  expect(ended).toMatchObject({ code: 2, stdout: '', stderr: expect.stringMatching(says) as string });
+  expect(ended).toMatchObject({ code: 2, stdout: '', stderr: expect.stringMatching(reports) as string });
   expect(calls.map((call) => call.path)).toEqual(asked);
 });

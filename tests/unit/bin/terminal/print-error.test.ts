@@ -12,8 +12,8 @@ it('a file in place of a data folder is reported without a stack trace', async (
   const error: unknown = await mkdir(file, { recursive: true }).catch((thrown: unknown) => thrown);
   const written = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
   printError(error);
-  const said = written.mock.calls.map(([text]) => String(text)).join('');
+  const output = written.mock.calls.map(([text]) => String(text)).join('');
   written.mockRestore();
-  expect(said).toBe(`corpgrid: EEXIST: file already exists, mkdir '${file}'\n  fix: choose another path, or make this one accessible\n`);
+  expect(output).toBe(`corpgrid: EEXIST: file already exists, mkdir '${file}'\n  fix: choose another path, or make this one accessible\n`);
   expect(exitCodeOf(error)).toBe(2);
 });

@@ -4,15 +4,15 @@ import { consistencyProof, verifyConsistency } from '#contract/receipts/merkle-c
 import { leafHash, merkleRoot } from '#contract/receipts/merkle.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
-const MOST = 33;
-const leaves = Array.from({ length: MOST }, (_, n) => leafHash(new TextEncoder().encode(`entry ${n}`), sha256));
+const MAX = 33;
+const leaves = Array.from({ length: MAX }, (_, n) => leafHash(new TextEncoder().encode(`entry ${n}`), sha256));
 const tree = (size: number, of = leaves) => ({ size, root: merkleRoot(of.slice(0, size), sha256) });
 const grown = (m: number, n: number, proof = consistencyProof(leaves.slice(0, n), m, sha256)) =>
   verifyConsistency({ from: tree(m), to: tree(n), proof }, sha256);
 
 describe('a consistency proof', () => {
   it('exists from every size to every larger one', () => {
-    for (let n = 1; n <= MOST; n++) for (let m = 1; m <= n; m++) expect(grown(m, n), `${m} to ${n}`).toBe(true);
+    for (let n = 1; n <= MAX; n++) for (let m = 1; m <= n; m++) expect(grown(m, n), `${m} to ${n}`).toBe(true);
   });
 
   it('has the proofs of RFC 6962, 2.1.3: seven leaves from three, four and six', () => {

@@ -32,28 +32,28 @@ it('waits for a stream that an agent of a lost coordinator may bring, regardless
 it('resumes each choice, even if they interleave differently than before the disconnection', () => {
   const write = (order: string): { readonly stream: KeptStream; readonly events: string[] } => {
     const stream = new KeptStream('s', 'key', { keepMs: 1_000, choices: 2 });
-    const said = [0, 0];
+    const output = [0, 0];
     const events = Array.from(order, (letter) => {
       if (letter === '.') return stream.append('data: end\n\n');
       const choice = letter === 'a' ? 0 : 1;
-      said[choice] = (said[choice] ?? 0) + 1;
-      return stream.append(`data: ${letter}${said[choice]}\n\n`, choice);
+      output[choice] = (output[choice] ?? 0) + 1;
+      return stream.append(`data: ${letter}${output[choice]}\n\n`, choice);
     });
     return { stream, events };
   };
   const first = write('aabab');
   expect(first.events.map((event) => /^id: s:(\S+)/.exec(event)?.[1])).toEqual(['1.0.0', '2.0.0', '2.1.0', '3.1.0', '3.2.0']);
   // Disconnected after a3 and b1.
-  const heard: string[] = [];
+  const received: string[] = [];
   const { stream } = write('bbb');
   stream.listen([3, 1, 0], {
-    event: (text) => heard.push(...Array.from(text.matchAll(/id: s:(\S+)\ndata: (\w+)/g), ([, place, data]) => `${place} ${data}`)),
+    event: (text) => received.push(...Array.from(text.matchAll(/id: s:(\S+)\ndata: (\w+)/g), ([, place, data]) => `${place} ${data}`)),
     ended() {},
   });
   for (const n of [1, 2, 3, 4]) stream.append(`data: a${n}\n\n`, 0);
   stream.append('data: end\n\n');
   // Each id encodes what the client has seen so far, and it would resume from there after another disconnection.
-  expect(heard).toEqual(['3.2.0 b2', '3.3.0 b3', '4.3.0 a4', '4.3.1 end']);
+  expect(received).toEqual(['3.2.0 b2', '3.3.0 b3', '4.3.0 a4', '4.3.1 end']);
 });
 
 it('a completion longer than the retention limit is not cancelled while its client reads', async () => {
@@ -62,14 +62,14 @@ it('a completion longer than the retention limit is not cancelled while its clie
   const stream = keep(streams, 'a');
   let cancelled = false;
   stream.giveUp = () => void (cancelled = true);
-  const heard: string[] = [];
-  const leave = stream.listen([], { event: (text) => void heard.push(text), ended() {} });
+  const received: string[] = [];
+  const leave = stream.listen([], { event: (text) => void received.push(text), ended() {} });
   for (let n = 0; n < 9; n++) stream.append(eventOf(MIB));
   expect(cancelled).toBe(false);
   expect(await streams.awaited('a', 'key')).toBeNull();
   streams.detached('a');
   stream.append('data: more\n\n');
-  expect(heard.at(-1)).toBe('id: a:10\ndata: more\n\n');
+  expect(received.at(-1)).toBe('id: a:10\ndata: more\n\n');
   expect(cancelled).toBe(false);
   // No reader is left, and none can resume.
   leave();

@@ -29,9 +29,9 @@ function scene(living: readonly string[] = []) {
     revived.push(one);
     return { cancel: () => void (one.cancelled = true) } as unknown as GenerationRef; // nobody here asks for more
   };
-  const lives = (coordinator: string): boolean => living.includes(coordinator);
+  const incarnations = (coordinator: string): boolean => living.includes(coordinator);
   const take = reviver(
-    { revive, lives, host, models: {}, services: { key, log: logRecord() } } as unknown as GatewayArgs,
+    { revive, lives: incarnations, host, models: {}, services: { key, log: logRecord() } } as unknown as GatewayArgs,
     streams,
     resumeOpenAiStream,
   );
@@ -58,16 +58,16 @@ function scene(living: readonly string[] = []) {
       take({ message: { type: 'reattached', generation, model: 'm', request: REQUEST, note }, device: 'd', ref: {} as DeviceRef }) !== null
     );
   };
-  const heard: string[] = [];
+  const received: string[] = [];
   const listen = (): void => {
-    const event = (text: string): void => void heard.push(...Array.from(text.matchAll(/^data: (.*)$/gm), ([, data = '']) => data));
-    streams.find(ID, 'k')?.listen([], { event, ended: () => void heard.push('over') });
+    const event = (text: string): void => void received.push(...Array.from(text.matchAll(/^data: (.*)$/gm), ([, data = '']) => data));
+    streams.find(ID, 'k')?.listen([], { event, ended: () => void received.push('over') });
   };
-  return { host, streams, revived, comes, heard, listen };
+  return { host, streams, revived, comes, received, listen };
 }
 
 it('a response whose choices come from several agents ends once, with their total usage', async () => {
-  const { host, streams, revived, comes, heard, listen } = scene();
+  const { host, streams, revived, comes, received, listen } = scene();
   expect([comes(0), comes(0), comes(1), comes(1)]).toEqual([true, false, true, false]);
   listen();
   for (const [index, { sink }] of revived.entries()) {
@@ -75,23 +75,23 @@ it('a response whose choices come from several agents ends once, with their tota
     sink.ended({ finish: 'stop', device: 'd', promptTokens: 5, completionTokens: 2 + index, cachedTokens: 0 });
   }
   await host.settle();
-  expect(heard.slice(-2)).toEqual(['[DONE]', 'over']);
-  expect(JSON.parse(heard.at(-3) ?? '')).toMatchObject({ usage: { prompt_tokens: 5, completion_tokens: 5 } });
+  expect(received.slice(-2)).toEqual(['[DONE]', 'over']);
+  expect(JSON.parse(received.at(-3) ?? '')).toMatchObject({ usage: { prompt_tokens: 5, completion_tokens: 5 } });
   expect(revived.map(({ sharesPrompt }) => sharesPrompt)).toEqual([false, true]);
   streams.close();
   expect(host.pendingTimers).toBe(0);
 });
 
 it('a response that lost a choice with its machine ends with an error, and its other choices are cancelled', async () => {
-  const { host, revived, comes, heard, listen } = scene();
+  const { host, revived, comes, received, listen } = scene();
   comes(1);
   listen();
   await host.advance(11_000);
   expect(revived[0]?.cancelled).toBe(true);
   revived[0]?.sink.ended({ finish: 'cancelled', device: 'd', promptTokens: 5, completionTokens: 2, cachedTokens: 0 });
   await host.settle();
-  expect(heard.at(-1)).toBe('over');
-  expect(heard.at(-2)).toContain('generating a choice was lost');
+  expect(received.at(-1)).toBe('over');
+  expect(received.at(-2)).toContain('generating a choice was lost');
   expect(comes(0)).toBe(false);
 });
 

@@ -39,13 +39,13 @@ describe('timers', () => {
 
   it('skip the ticks that were missed while the process was frozen', async () => {
     await withSystem(async ({ host, system }) => {
-      const beats: number[] = [];
+      const heartbeats: number[] = [];
       const ref = system.spawn({ id: 'a', restart: 'permanent', actor: probeActor({ log: [] }) });
-      ref.act((context) => void context.every(10, () => void beats.push(context.clock.now())));
+      ref.act((context) => void context.every(10, () => void heartbeats.push(context.clock.now())));
       await host.settle();
       await host.freeze(105);
       await host.advance(15);
-      expect(beats).toEqual([1_105, 1_110, 1_120]);
+      expect(heartbeats).toEqual([1_105, 1_110, 1_120]);
     });
   });
 

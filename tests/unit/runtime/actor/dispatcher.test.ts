@@ -33,8 +33,8 @@ function byHand(): { host: Host; time: { now: number; reads: number }; microtask
 const UNTIMED: Timekeeper = { began: () => undefined, ended: () => undefined, resumed: () => undefined, slow: () => undefined };
 
 /** A runnable whose turns report how many messages they handled. */
-function runnable(turn: (most: number) => number | undefined | void): Runnable {
-  return { nextReady: null, run: (most) => turn(most) ?? 1 };
+function runnable(turn: (max: number) => number | undefined | void): Runnable {
+  return { nextReady: null, run: (max) => turn(max) ?? 1 };
 }
 
 describe('the dispatcher', () => {
@@ -56,10 +56,10 @@ describe('the dispatcher', () => {
     const resumed: number[] = [];
     const dispatcher = new Dispatcher(host, { ...UNTIMED, resumed: (now) => resumed.push(now) });
     let handled = 0;
-    const busy = runnable((most) => {
-      handled += most;
+    const busy = runnable((max) => {
+      handled += max;
       dispatcher.ready(busy);
-      return most;
+      return max;
     });
     dispatcher.ready(busy);
     microtasks[0]?.();
@@ -82,11 +82,11 @@ describe('the dispatcher', () => {
     const { host, time, microtasks } = byHand();
     const dispatcher = new Dispatcher(host, UNTIMED);
     const stretches: number[] = [];
-    const alike = runnable((most) => {
-      stretches.push(most);
-      time.now += most * ms;
+    const alike = runnable((max) => {
+      stretches.push(max);
+      time.now += max * ms;
       if (stretches.length < expected.length) dispatcher.ready(alike);
-      return most;
+      return max;
     });
     dispatcher.ready(alike);
     microtasks[0]?.();
@@ -99,11 +99,11 @@ describe('the dispatcher', () => {
     const dispatcher = new Dispatcher(host, UNTIMED);
     const ran: string[] = [];
     const greedy = (name: string): Runnable => {
-      const self = runnable((most) => {
+      const self = runnable((max) => {
         ran.push(name);
         time.now += 0.1;
         if (ran.length < 9) dispatcher.interrupted(self);
-        return most;
+        return max;
       });
       return self;
     };
@@ -115,8 +115,8 @@ describe('the dispatcher', () => {
 
   it('yields after each message that takes longer than the slice, and reports those over 50 ms', () => {
     const { host, time, microtasks, goRound } = byHand();
-    const told: [number, number][] = [];
-    const dispatcher = new Dispatcher(host, { ...UNTIMED, slow: (messages, ms) => told.push([messages, ms]) });
+    const reported: [number, number][] = [];
+    const dispatcher = new Dispatcher(host, { ...UNTIMED, slow: (messages, ms) => reported.push([messages, ms]) });
     let turns = 0;
     const slow = runnable(() => {
       turns++;
@@ -128,7 +128,7 @@ describe('the dispatcher', () => {
     expect(turns).toBe(1);
     for (let i = 0; i < 3; i++) goRound();
     expect(turns).toBe(4);
-    expect(told).toEqual([
+    expect(reported).toEqual([
       [1, 60],
       [1, 80],
     ]);
@@ -138,11 +138,11 @@ describe('the dispatcher', () => {
     const { host, time, microtasks } = byHand();
     const dispatcher = new Dispatcher(host, UNTIMED);
     const stretches: number[] = [];
-    const growing = runnable((most) => {
-      stretches.push(most);
+    const growing = runnable((max) => {
+      stretches.push(max);
       if (stretches.length >= 4) time.now += 0.5;
       if (stretches.length < 8) dispatcher.ready(growing);
-      return most;
+      return max;
     });
     dispatcher.ready(growing);
     microtasks[0]?.();
@@ -151,15 +151,15 @@ describe('the dispatcher', () => {
 
   it('times messages one by one for five minutes after a slow stretch, to find the culprit', () => {
     const { host, time, microtasks, goRound } = byHand();
-    const told: number[] = [];
-    const dispatcher = new Dispatcher(host, { ...UNTIMED, slow: (messages) => told.push(messages) });
+    const reported: number[] = [];
+    const dispatcher = new Dispatcher(host, { ...UNTIMED, slow: (messages) => reported.push(messages) });
     let turns = 0;
     let stretches: number[] = [];
-    const busy = runnable((most) => {
-      stretches.push(most);
+    const busy = runnable((max) => {
+      stretches.push(max);
       if (++turns === 3) time.now += 70;
       else if (turns % 6 > 0) dispatcher.ready(busy);
-      return most;
+      return max;
     });
     const play = (): number[] => {
       stretches = [];
@@ -173,7 +173,7 @@ describe('the dispatcher', () => {
     expect(play()).toEqual([1, 1, 1]);
     time.now += 1;
     expect(play()).toEqual([1, 2, 4, 8, 16, 32]);
-    expect(told).toEqual([4]);
+    expect(reported).toEqual([4]);
   });
 
   it.each<[string, ms: number, inSlice: number]>([
@@ -203,9 +203,9 @@ describe('the dispatcher', () => {
     const dispatcher = new Dispatcher(host, UNTIMED);
     let ran = false;
     let turns = 0;
-    const busy = runnable((most) => {
+    const busy = runnable((max) => {
       if (++turns <= 65_536) dispatcher.ready(busy);
-      return most;
+      return max;
     });
     dispatcher.ready(busy);
     microtasks[0]?.();

@@ -41,8 +41,8 @@ describe('a message', () => {
     await withSystem(async ({ host, system, takeCrashes }) => {
       const counts: number[] = [];
       const start = (): MeterHandlers => {
-        const life = counts.push(0) - 1;
-        const count = (): void => void (counts[life] = (counts[life] ?? 0) + 1);
+        const incarnation = counts.push(0) - 1;
+        const count = (): void => void (counts[incarnation] = (counts[incarnation] ?? 0) + 1);
         return { one: count, two: count, three: count, four: count, crash: boom };
       };
       const ref = system.spawn({ id: 'a', restart: 'permanent', actor: defineActor<typeof Meter>({ protocol: Meter, start }) });

@@ -210,7 +210,7 @@ describe('a turn', () => {
       const rounds = 2_000;
       const each = 100;
       let taken = 0;
-      let mostQueued = 0;
+      let maxQueued = 0;
       const consumer = system.spawn({
         id: 'consumer',
         restart: 'permanent',
@@ -225,7 +225,7 @@ describe('a turn', () => {
           start: (context) => ({
             go: (left) => {
               for (let i = 0; i < each; i++) consumer.take(1);
-              mostQueued = Math.max(mostQueued, system.queued(consumer));
+              maxQueued = Math.max(maxQueued, system.queued(consumer));
               if (left > 1) context.self.go(left - 1);
             },
             take: () => undefined,
@@ -236,7 +236,7 @@ describe('a turn', () => {
       await host.settle();
       expect(taken).toBe(rounds * each);
       // The consumer falls behind while stretches are short. Later it handles its whole queue in one turn.
-      expect(mostQueued).toBeLessThan(10 * each);
+      expect(maxQueued).toBeLessThan(10 * each);
     });
   });
 

@@ -5,7 +5,7 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 
-const Door = protocol('door', {
+const Endpoint = protocol('door', {
   open: tell(),
   /** Unstashes the messages from a timer, outside any message handler. */
   openSoon: tell(),
@@ -16,9 +16,9 @@ const Door = protocol('door', {
 });
 
 /** Stashes all messages until it is opened. */
-function door(log: string[], capacity = 8): ActorDefinition<typeof Door, void> {
+function endpoint(log: string[], capacity = 8): ActorDefinition<typeof Endpoint, void> {
   return defineActor({
-    protocol: Door,
+    protocol: Endpoint,
     mailbox: { capacity },
     start(context) {
       let isOpen = false;
@@ -50,8 +50,8 @@ function door(log: string[], capacity = 8): ActorDefinition<typeof Door, void> {
   });
 }
 
-function put(stage: Stage, log: string[], capacity?: number): Ref<typeof Door> {
-  return stage.system.spawn({ id: 'door', restart: 'permanent', actor: door(log, capacity), args: undefined });
+function put(stage: Stage, log: string[], capacity?: number): Ref<typeof Endpoint> {
+  return stage.system.spawn({ id: 'door', restart: 'permanent', actor: endpoint(log, capacity), args: undefined });
 }
 
 describe('the stash', () => {

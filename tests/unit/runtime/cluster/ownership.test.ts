@@ -17,11 +17,11 @@ async function open() {
     onOwned: () => undefined,
     onFreed: () => undefined,
   });
-  const life = await store.join({ id: 'a', ...NODE }, 60_000);
+  const incarnation = await store.join({ id: 'a', ...NODE }, 60_000);
   const poll = async (seen: ReadonlyMap<number, number>, rows?: readonly PartitionRow[]): Promise<void> =>
-    ownership.reconcile(life, await store.nodes(), rows ?? (await store.partitions()), seen);
+    ownership.reconcile(incarnation, await store.nodes(), rows ?? (await store.partitions()), seen);
   await poll(new Map());
-  return { host, ownership, poll, life };
+  return { host, ownership, poll, life: incarnation };
 }
 
 describe('a node whose database lost its last commits', () => {
@@ -35,11 +35,11 @@ describe('a node whose database lost its last commits', () => {
   });
 
   it('gives up a partition that the database no longer assigns to it, even at an older epoch', async () => {
-    const { ownership, poll, life } = await open();
+    const { ownership, poll, life: incarnation } = await open();
     const [first, other] = [ownership.active.get(0) ?? 0, ownership.active.get(1) ?? 0];
     await poll(new Map([[0, first]]), [
       { id: 0, epoch: first - 5, owner: { id: 'b', incarnation: 1 } },
-      { id: 1, epoch: other, owner: life },
+      { id: 1, epoch: other, owner: incarnation },
     ]);
     expect([...ownership.active]).toEqual([[1, other]]);
   });
@@ -54,9 +54,9 @@ describe('a handover that fails halfway', () => {
     const ownership = createOwnership({
       store: {
         ...store,
-        async release(life, epochs) {
+        async release(incarnation, epochs) {
           if (fails) throw new Error('the database is away');
-          await store.release(life, epochs);
+          await store.release(incarnation, epochs);
         },
       },
       hosts: new Map(),
@@ -64,8 +64,8 @@ describe('a handover that fails halfway', () => {
       onOwned: () => undefined,
       onFreed: () => undefined,
     });
-    const life = await store.join({ id: 'a', ...NODE }, 60_000);
-    const poll = async (): Promise<void> => ownership.reconcile(life, await store.nodes(), await store.partitions(), new Map());
+    const incarnation = await store.join({ id: 'a', ...NODE }, 60_000);
+    const poll = async (): Promise<void> => ownership.reconcile(incarnation, await store.nodes(), await store.partitions(), new Map());
     await poll();
     expect(ownership.active.size).toBe(8);
     await store.join({ id: 'b', ...NODE, address: 'http://b' }, 60_000);
@@ -88,8 +88,8 @@ it('nothing is activated for an incarnation that ended during the takeover', asy
   const ownership = createOwnership({
     store: {
       ...store,
-      async takeOver(life, partitions) {
-        const taken = await store.takeOver(life, partitions);
+      async takeOver(incarnation, partitions) {
+        const taken = await store.takeOver(incarnation, partitions);
         await ownership.loseAll();
         return taken;
       },
@@ -99,7 +99,7 @@ it('nothing is activated for an incarnation that ended during the takeover', asy
     onOwned: () => undefined,
     onFreed: () => undefined,
   });
-  const life = await store.join({ id: 'a', ...NODE }, 60_000);
-  await ownership.reconcile(life, await store.nodes(), await store.partitions(), new Map());
+  const incarnation = await store.join({ id: 'a', ...NODE }, 60_000);
+  await ownership.reconcile(incarnation, await store.nodes(), await store.partitions(), new Map());
   expect(ownership.active.size).toBe(0);
 });

@@ -16,7 +16,7 @@ function scene() {
   const wires: Wire[] = [];
   const dead: number[] = [];
   const unreached: number[] = [];
-  const heard: NodeMessage[] = [];
+  const received: NodeMessage[] = [];
   let listening: Peers | undefined;
   const open = (id: 'a' | 'b', dial: PeersOptions['dial']): Peers =>
     createPeers({
@@ -25,12 +25,12 @@ function scene() {
       key: keys[id],
       dial,
       publicKeyOf: async () => keys.a.publicKey,
-      onMessage: (_from, message) => heard.push(message),
+      onMessage: (_from, message) => received.push(message),
       onUp: () => undefined,
       onLost: () => undefined,
       onBroken: () => undefined,
       onSilent: () => undefined,
-      onHeard: () => undefined,
+      onMessageFrom: () => undefined,
       onDead: ({ incarnation }) => dead.push(incarnation),
       onRefused: ({ incarnation }) => unreached.push(incarnation),
       onFault: () => undefined,
@@ -54,7 +54,7 @@ function scene() {
     wires,
     dead,
     unreached,
-    heard,
+    heard: received,
     listen: (on: boolean) => void (listening = on ? b : undefined),
     end: async () => void (await Promise.all([a.close(), b.close(), host.advance(60_000)])),
   };
@@ -93,13 +93,13 @@ it('an address that never reached a node does not prove that the node is dead', 
 });
 
 it('the end of an actor is reported to a remote watcher once the link has capacity', async () => {
-  const { host, a, first, heard, listen, end } = scene();
+  const { host, a, first, heard: received, listen, end } = scene();
   listen(true);
   a.update([first]);
   await host.advance(1_000);
   while (a.send('b', { type: 'look' }) === 'accepted');
   expect(a.send('b', { type: 'ended', to: 'one' })).toBe('accepted');
   await host.advance(1_000);
-  expect(heard.at(-1)).toEqual({ type: 'ended', to: 'one' });
+  expect(received.at(-1)).toEqual({ type: 'ended', to: 'one' });
   await end();
 });

@@ -11,10 +11,10 @@ function route(isUp = true, full = new Set<NodeMessage['type']>()) {
   const host = virtualHost(1);
   const asks = createPendingAsks(host);
   const sent: NodeMessage[] = [];
-  const heard: string[] = [];
+  const received: string[] = [];
   const letters: EntityDeadLetter[] = [];
   const answers = new Map<string, unknown>();
-  const life = { isOver: false };
+  const incarnation = { isOver: false };
   const router = createRouter({
     me: 'a',
     partitions: 1,
@@ -37,7 +37,7 @@ function route(isUp = true, full = new Set<NodeMessage['type']>()) {
           deactivate: async () => undefined,
           tell(_id, name) {
             if (name === 'unknown') throw new RangeError('there is no such message');
-            heard.push(name);
+            received.push(name);
             return 'accepted';
           },
           ask: async (_id, name) => answers.get(name),
@@ -46,19 +46,19 @@ function route(isUp = true, full = new Set<NodeMessage['type']>()) {
     ]),
     codec: { encode: (value) => (value === 'long' ? new Uint8Array(1) : new Uint8Array()), decode: () => null },
     isHeld: () => true,
-    isDead: () => life.isOver,
+    isDead: () => incarnation.isOver,
     onDeadLetter: (letter) => letters.push(letter),
   });
-  return { host, asks, router, sent, heard, letters, answers, life };
+  return { host, asks, router, sent, received, letters, answers, life: incarnation };
 }
 
 describe('a message that cannot be delivered or carried', () => {
   it('does not block the messages behind it, or repeat those before it', () => {
-    const { router, heard, letters } = route();
+    const { router, received, letters } = route();
     for (const name of ['first', 'unknown', 'last']) router.tell('job', 'j', name, null);
     for (const phase of ['activating', 'active'] as const) router.setLocal(0, { epoch: 1, phase });
     router.flush();
-    expect(heard).toEqual(['first', 'last']);
+    expect(received).toEqual(['first', 'last']);
     expect(letters).toMatchObject([{ name: 'unknown', reason: 'unfit' }]);
   });
 
@@ -172,14 +172,14 @@ it('an ask that a node has returned does not fail when that node leaves', async 
 });
 
 it('a message that arrives before the database has confirmed that its partition is ours waits for that', () => {
-  const { router, sent, heard } = route();
+  const { router, sent, received } = route();
   const message = { type: 'entity', kind: 'job', id: 'j', partition: 0, epoch: 5, name: 'first', body: new Uint8Array() } as const;
   router.learn(0, 4, 'b');
   router.receive('b', message);
   router.setLocal(0, { epoch: 5, phase: 'activating' });
   router.receive('b', { ...message, name: 'second' });
   router.setLocal(0, { epoch: 5, phase: 'active' });
-  expect(heard).toEqual(['first', 'second']);
+  expect(received).toEqual(['first', 'second']);
   expect(sent).toEqual([]);
 });
 
@@ -220,8 +220,8 @@ describe('a message in transit to a node that was declared dead', () => {
   });
 
   it('does not wait there for a partition that the node was about to take', () => {
-    const { router, sent, life } = route();
-    life.isOver = true;
+    const { router, sent, life: incarnation } = route();
+    incarnation.isOver = true;
     router.receive('b', message);
     expect(sent).toMatchObject([{ type: 'bounced', message: { name: 'old' } }]);
     expect(router.counts()).toMatchObject({ returned: 1, waiting: 0 });
@@ -237,14 +237,14 @@ describe('a message in transit to a node that was declared dead', () => {
   });
 
   it.each(['before', 'after'])('is not forwarded by that node when it arrived %s the node learned of its death', (when) => {
-    const { router, sent, letters, life } = route(true, new Set(['bounced']));
+    const { router, sent, letters, life: incarnation } = route(true, new Set(['bounced']));
     router.setLocal(0, { epoch: 1, phase: 'activating' });
     if (when === 'before') router.receive('b', message);
-    life.isOver = true;
+    incarnation.isOver = true;
     router.died();
     router.setLocal(0, null);
     if (when === 'after') router.receive('b', message);
-    life.isOver = false;
+    incarnation.isOver = false;
     router.learn(0, 2, 'c');
     expect(sent).toEqual([]);
     expect(letters).toMatchObject([{ name: 'old', reason: 'lost' }]);

@@ -105,7 +105,7 @@ it('only a node that announces support for traces receives them', async () => {
   const host = virtualHost(1);
   const keys = { a: generateKeyPair(seededEntropy(1)), b: generateKeyPair(seededEntropy(2)) };
   /** The trace of each message that `b` received. */
-  const heard: (string | false)[] = [];
+  const events: (string | false)[] = [];
   const nodes = new Map<string, Peers>();
   const row = (id: 'a' | 'b') =>
     ({ id, incarnation: 1, address: id, host: 'machine', publicKey: keys[id].publicKey, weight: 1, status: 'up', renewal: '1' }) as const;
@@ -122,13 +122,13 @@ it('only a node that announces support for traces receives them', async () => {
       publicKeyOf: async (peer) => keys[peer as 'a' | 'b'].publicKey,
       onMessage(_from, message) {
         const received = message.type === 'bounced' ? message.message : message;
-        heard.push('traceparent' in received && String(received.traceparent));
+        events.push('traceparent' in received && String(received.traceparent));
       },
       onUp: () => undefined,
       onLost: () => undefined,
       onBroken: () => undefined,
       onSilent: () => undefined,
-      onHeard: () => undefined,
+      onMessageFrom: () => undefined,
       onDead: () => undefined,
       onRefused: () => undefined,
       onFault: (_node, error) => expect.unreachable(String(error)),
@@ -153,10 +153,10 @@ it('only a node that announces support for traces receives them', async () => {
   nodes.get('a')?.update([row('b')]);
   await host.advance(1_000);
   await send();
-  expect(heard.splice(0)).toEqual([false, false]);
+  expect(events.splice(0)).toEqual([false, false]);
   nodes.get('b')?.update([row('a')]);
   await host.advance(1_000);
   await send();
-  expect(heard).toEqual([traceparent('a'), traceparent('a')]);
+  expect(events).toEqual([traceparent('a'), traceparent('a')]);
   await Promise.all([...[...nodes.values()].map((one) => one.close()), host.advance(60_000)]);
 });

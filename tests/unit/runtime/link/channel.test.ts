@@ -228,7 +228,7 @@ describe('a channel', () => {
 });
 
 describe('a few messages', () => {
-  const heard = (frameNumber: number): Uint8Array =>
+  const received = (frameNumber: number): Uint8Array =>
     frameLayout(2).write(
       { kind: KIND.ack, lane: 'data', generation: 4, frame: frameNumber, heard: frameNumber, first: 0, controlAck: 0, ack: 0 },
       new Uint8Array(0),
@@ -245,10 +245,10 @@ describe('a few messages', () => {
       await host.settle();
     }
     expect(firsts(replies())).toEqual([1]);
-    channel.receive(heard(1));
+    channel.receive(received(1));
     await host.settle();
     expect(firsts(replies())).toEqual([1, 2]);
-    channel.receive(heard(2));
+    channel.receive(received(2));
     send('d');
     await host.settle();
     expect(firsts(replies())).toEqual([1, 2, 4]);

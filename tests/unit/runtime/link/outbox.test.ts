@@ -90,14 +90,14 @@ describe('Outbox', () => {
         let acknowledged = 0;
         let transmitted = 0;
         let cursor = 0;
-        for (const { do: verb, amount } of steps) {
+        for (const { do: method, amount } of steps) {
           const waiting = all.slice(acknowledged);
           const waitingBytes = waiting.reduce((sum, entry) => sum + entry.bytes, 0);
-          if (verb === 'offer') {
+          if (method === 'offer') {
             const room = waiting.length === 0 || (waiting.length < 50 && waitingBytes + amount <= 200);
             expect(outbox.offer(all.length + 1, amount)).toBe(room);
             if (room) all.push({ n: all.length + 1, bytes: amount });
-          } else if (verb === 'take') {
+          } else if (method === 'take') {
             const batch = outbox.take(amount, 10);
             const expected = all.slice(cursor, cursor + (batch?.messages.length ?? 0)).map((entry) => entry.n);
             expect(batch === undefined).toBe(cursor === all.length);
@@ -108,9 +108,9 @@ describe('Outbox', () => {
           } else {
             const to = Math.min(acknowledged + amount, transmitted);
             acknowledged = to;
-            if (verb === 'acknowledge') outbox.acknowledge(to);
+            if (method === 'acknowledge') outbox.acknowledge(to);
             else outbox.rewind(at(to));
-            cursor = verb === 'rewind' ? to : Math.max(cursor, to);
+            cursor = method === 'rewind' ? to : Math.max(cursor, to);
           }
           expect(outbox.size).toBe(all.length - acknowledged);
           expect(outbox.bytes).toBe(all.slice(acknowledged).reduce((sum, entry) => sum + entry.bytes, 0));

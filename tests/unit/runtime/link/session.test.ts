@@ -382,13 +382,13 @@ describe('what breaks a session', () => {
         },
       },
     });
-    const heard: string[] = [];
+    const received: string[] = [];
     pair.session().session.onClosed(() => {
       throw new Error('another defect');
     });
-    pair.session().session.onClosed((reason) => void heard.push(reason));
+    pair.session().session.onClosed((reason) => void received.push(reason));
     pair.session().session.close('enough');
-    expect(heard).toEqual(['enough']);
+    expect(received).toEqual(['enough']);
     expect(pair.faults).toEqual([new Error('a defect'), new Error('another defect')]);
   });
 

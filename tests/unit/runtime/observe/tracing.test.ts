@@ -98,23 +98,23 @@ describe('the context of a trace', () => {
     tracing = otelTracing(provider.getTracer('test'));
     const system = createSystem({ name: 'test', host, tracing });
     const seen: (string | undefined)[] = [];
-    const idle = defineActor<typeof Door>({
-      protocol: Door,
+    const idle = defineActor<typeof Endpoint>({
+      protocol: Endpoint,
       start: (context) => ({
         knock: () => {},
         open: () => void context.after(10, () => void seen.push(trace.getSpanContext(contexts.active())?.traceId)),
       }),
     });
-    const door = system.spawn({ id: 'door', restart: 'permanent', actor: idle });
+    const endpoint = system.spawn({ id: 'door', restart: 'permanent', actor: idle });
     await host.settle();
-    contexts.with(unsampled('a'), () => door.open());
+    contexts.with(unsampled('a'), () => endpoint.open());
     await host.advance(20);
     expect(seen).toEqual([undefined]);
     await system.shutdown();
   });
 });
 
-const Door = protocol('door', { knock: tell<string>(), open: tell() });
+const Endpoint = protocol('door', { knock: tell<string>(), open: tell() });
 
 describe('a message that waits', () => {
   it('keeps its context among messages of other traces and in the stash, and its payload as a dead letter', async () => {
@@ -129,12 +129,12 @@ describe('a message that waits', () => {
     });
     const seen: string[] = [];
     const here = (): string => trace.getSpanContext(contexts.active())?.traceId.slice(-1) ?? '-';
-    const door = system.spawn({
+    const endpoint = system.spawn({
       id: 'door',
       restart: 'permanent',
       mailbox: { capacity: 3 },
-      actor: defineActor<typeof Door>({
-        protocol: Door,
+      actor: defineActor<typeof Endpoint>({
+        protocol: Endpoint,
         start: (context) => {
           let isOpen = false;
           return {
@@ -151,13 +151,13 @@ describe('a message that waits', () => {
       }),
     });
     await host.settle();
-    contexts.with(unsampled('a'), () => door.knock('one'));
-    contexts.with(unsampled('b'), () => door.knock('two'));
+    contexts.with(unsampled('a'), () => endpoint.knock('one'));
+    contexts.with(unsampled('b'), () => endpoint.knock('two'));
     await host.settle();
-    contexts.with(unsampled('c'), () => door.open());
-    contexts.with(unsampled('d'), () => door.knock('three'));
-    contexts.with(unsampled('c'), () => door.knock('four'));
-    contexts.with(unsampled('e'), () => door.knock('five'));
+    contexts.with(unsampled('c'), () => endpoint.open());
+    contexts.with(unsampled('d'), () => endpoint.knock('three'));
+    contexts.with(unsampled('c'), () => endpoint.knock('four'));
+    contexts.with(unsampled('e'), () => endpoint.knock('five'));
     await host.settle();
     expect(seen).toEqual(['one:a', 'two:b', 'three:d', 'four:c']);
     expect(letters).toEqual([['knock', 'five']]);

@@ -86,8 +86,8 @@ describe('the virtual host', () => {
     expect(() => virtualHost(1).scheduler.after(Number.NaN, () => undefined)).toThrow(RangeError);
   });
 
-  it.each([true, false])('settles after all microtasks when it is called outside a microtask (secluded: %s)', async (secluded) => {
-    const host = virtualHost(1, { secluded });
+  it.each([true, false])('settles after all microtasks when it is called outside a microtask (secluded: %s)', async (isolated) => {
+    const host = virtualHost(1, { isolated });
     const seen = Promise.withResolvers<number>();
     setImmediate(() => {
       let steps = 0;
@@ -98,8 +98,8 @@ describe('the virtual host', () => {
     expect(await seen.promise).toBe(10);
   });
 
-  it.each([true, false])('runs all ticks, as those of a stream, before the next timer (secluded: %s)', async (secluded) => {
-    const host = virtualHost(1, { secluded });
+  it.each([true, false])('runs all ticks, as those of a stream, before the next timer (secluded: %s)', async (isolated) => {
+    const host = virtualHost(1, { isolated });
     let steps = 0;
     let seen = 0;
     const step = (): void => void (++steps < 10 && queueMicrotask(() => process.nextTick(step)));

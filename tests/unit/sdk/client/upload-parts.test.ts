@@ -18,7 +18,7 @@ it('a file that is larger than an object is uploaded in parts that reassemble to
   const cut = await cutFile(diskFile(file, 10), { most: 9, partBytes: 4 });
   expect(cut.file).toEqual(whole);
   const sent: string[] = [];
-  const told: number[] = [];
+  const reported: number[] = [];
   const client = {
     async upload(ref: { sha256: string; size: number }, source: ObjectSource) {
       if (!('open' in source)) throw new Error('a part is no whole file');
@@ -30,8 +30,8 @@ it('a file that is larger than an object is uploaded in parts that reassemble to
       return true;
     },
   };
-  await uploadParts(client, diskFile(file, 10), cut, (total) => told.push(total));
-  expect([sent, told]).toEqual([
+  await uploadParts(client, diskFile(file, 10), cut, (total) => reported.push(total));
+  expect([sent, reported]).toEqual([
     ['0123', '4567', '89'],
     [4, 8, 10],
   ]);

@@ -127,15 +127,15 @@ describe('transactions in memory', () => {
 
   it('with a key-share lock allow updates and block deletion', () => {
     const locks = new RowLocks();
-    const [keeper, writer, sharer, deleter] = [{}, {}, {}, {}];
-    expect(locks.acquire(keeper, 'shard', 1, 'key share')).toBeUndefined();
+    const [subject, writer, sharer, deleter] = [{}, {}, {}, {}];
+    expect(locks.acquire(subject, 'shard', 1, 'key share')).toBeUndefined();
     expect(locks.tryAcquire(deleter, 'shard', 1, 'update')).toBe(false);
     expect(locks.tryAcquire(writer, 'shard', 1, 'no key update')).toBe(true);
     expect(locks.tryAcquire(sharer, 'shard', 1, 'share')).toBe(false);
     locks.release(writer);
-    locks.release(keeper);
+    locks.release(subject);
     expect(locks.tryAcquire(deleter, 'shard', 1, 'update')).toBe(true);
-    expect(locks.tryAcquire(keeper, 'shard', 1, 'key share')).toBe(false);
+    expect(locks.tryAcquire(subject, 'shard', 1, 'key share')).toBe(false);
     locks.release(deleter);
     expect(locks.size).toBe(0);
   });

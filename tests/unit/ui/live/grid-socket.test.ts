@@ -58,10 +58,10 @@ describe('connectGrid, over real sockets', () => {
   });
 
   it('reports the coordinator’s error for a wrong key', async () => {
-    const stranger = connectGrid({ url: grid.url, key: 'wrong', timing, probeEveryMs: 0 });
-    const refused = await until(stranger.connection, phase('refused'));
+    const outsider = connectGrid({ url: grid.url, key: 'wrong', timing, probeEveryMs: 0 });
+    const refused = await until(outsider.connection, phase('refused'));
     expect(refused).toMatchObject({ problem: { code: 'UNAUTHENTICATED', message: 'This key is unknown or was revoked.' } });
-    stranger.close();
+    outsider.close();
   });
 
   it('does not take a database outage for a refused key', async () => {
@@ -131,8 +131,8 @@ describe('connectGrid, over real sockets', () => {
       clock.advance(60_000);
       if (what === 'an answer') await asleep.request('jobs');
       else
-        await new Promise<void>((heard) => {
-          asleep.on('jobs:changed', () => heard());
+        await new Promise<void>((received) => {
+          asleep.on('jobs:changed', () => received());
           grid.add(job());
         });
       const since = clock.now();

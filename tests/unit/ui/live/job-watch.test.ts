@@ -12,8 +12,8 @@ import { GridProblem, UNREACHABLE } from '../../../../ui/src/live/problem.ts';
 const job = inventJob({ name: 'watched', shards: 4, devices: [inventDevice(0)] });
 const id = job.summary.id;
 const byte = (state: ShardState): number => SHARD_STATES.indexOf(state);
-const snapshot = (seq: number, states: ShardState[] = ['pending', 'pending', 'pending', 'pending'], life = 'first') => ({
-  life,
+const snapshot = (seq: number, states: ShardState[] = ['pending', 'pending', 'pending', 'pending'], incarnation = 'first') => ({
+  life: incarnation,
   seq,
   summary: job.summary,
   states: Uint8Array.from(states, byte),
@@ -181,11 +181,11 @@ describe('watchJob', () => {
 
   it('leaves the room when it is closed and says nothing more', async () => {
     await first().answer(snapshot(7));
-    let told = 0;
-    watch.view.subscribe(() => (told += 1));
+    let reported = 0;
+    watch.view.subscribe(() => (reported += 1));
     watch.close();
     expect(first()).toMatchObject({ event: 'unwatch', payload: { job: id } });
     socket.emit('job', delta(8, [1, 'leased']));
-    expect(told).toBe(0);
+    expect(reported).toBe(0);
   });
 });

@@ -67,12 +67,12 @@ describe('createKeyedList', () => {
 
   it('batches many rows into one update', async () => {
     await first().answer([{ id: 'a', rank: 1 }]);
-    let told = 0;
-    list.view.subscribe(() => (told += 1));
+    let reported = 0;
+    list.view.subscribe(() => (reported += 1));
     for (let rank = 10; rank < 60; rank++) socket.emit('row', { id: 'b', rank });
-    expect(told).toBe(0);
+    expect(reported).toBe(0);
     timing.frame();
-    expect(told).toBe(1);
+    expect(reported).toBe(1);
     expect(ids()).toBe('a1 b59');
   });
 

@@ -36,13 +36,13 @@ describe('nameFromDisposition', () => {
 describe('createSource', () => {
   it('reports each change once, and nothing after the unsubscribe', () => {
     const source = createSource(1);
-    const heard: number[] = [];
-    const off = source.subscribe(() => heard.push(source.get()));
+    const received: number[] = [];
+    const off = source.subscribe(() => received.push(source.get()));
     source.set(1);
     source.set(2);
     off();
     source.set(3);
-    expect(heard).toEqual([2]);
+    expect(received).toEqual([2]);
   });
 });
 

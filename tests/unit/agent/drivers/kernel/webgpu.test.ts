@@ -71,10 +71,10 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     ['more memory than there is', 'KERNEL_MEMORY: the GPU has no memory left', COPY, { kernel: { outputBytes: 1024 * MIB } }],
     ['an argument that is no number', 'the argument rate=fast sets no constant to a number', COPY, { args: ['rate=fast'] }],
     ['another entry point', 'KERNEL_LAUNCH: the shader cannot be launched: ', COPY, { kernel: { entry: 'other' } }],
-  ] satisfies [string, string, string, KernelAttempt][])('fails with a clear reason: %s', async (_what, reason, shader, wish) => {
-    const told = await run(shader, wish);
-    expect(told).toContain(reason);
-    expect(told).not.toMatch(/\s$/);
+  ] satisfies [string, string, string, KernelAttempt][])('fails with a clear reason: %s', async (_what, reason, shader, options) => {
+    const reported = await run(shader, options);
+    expect(reported).toContain(reason);
+    expect(reported).not.toMatch(/\s$/);
   });
 
   it.each([
@@ -154,8 +154,8 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     const child = spawn(process.execPath, ['--no-warnings', MAIN], { env: SOFTWARE_GPU, stdio: ['pipe', 'pipe', 'ignore'] });
     child.stdin.write(`${JSON.stringify(request)}\n`);
     if (processMiB > 10) child.stdin.end();
-    const [said, [, signal]] = await Promise.all([text(child.stdout), once(child, 'close')]);
-    expect([said, signal]).toEqual([expect.stringMatching(answer), 'SIGKILL']);
+    const [stated, [, signal]] = await Promise.all([text(child.stdout), once(child, 'close')]);
+    expect([stated, signal]).toEqual([expect.stringMatching(answer), 'SIGKILL']);
   });
 
   it('is healthy only on a machine with a working GPU', async () => {

@@ -12,7 +12,7 @@ function silentRequest(ping: () => Promise<unknown>) {
   const watchdog = createWatchdog(host, LIMITS.silenceMs, () => void (state.tripped = true));
   watchdog.arm();
   const response = Promise.withResolvers<void>();
-  const ended = tolerateSilence({ host, ping }, { heard: () => watchdog.feed() }, () => response.promise);
+  const ended = tolerateSilence({ host, ping }, { onProgress: () => watchdog.feed() }, () => response.promise);
   return { host, state, end: () => (response.resolve(), ended) };
 }
 

@@ -20,13 +20,13 @@ const embeddings: Reply = (response, { body }) => {
 /** The engine port's messages for a task on an upstream, up to its end. */
 async function run(replies: Readonly<Record<string, Reply>>, task: ModelTask): Promise<FromHost[]> {
   const server = await scriptedHttp({ '/v1/models': json({ data: [{ id: 'm' }] }), ...replies });
-  const said: FromHost[] = [];
+  const output: FromHost[] = [];
   const over = Promise.withResolvers<void>();
   const exited = Promise.withResolvers<string>();
   const engine = upstream({ host: realHost(), url: `${server.url}/v1`, key: 'k', model: 'm' })({
     onMessage(message) {
       if (message.type === 'loaded') engine.send({ type: 'compute', id: 'one', task });
-      if (message.type === 'values' || message.type === 'ended') said.push(message);
+      if (message.type === 'values' || message.type === 'ended') output.push(message);
       if (message.type === 'ended') over.resolve();
     },
     onNonsense: over.reject,
@@ -39,14 +39,14 @@ async function run(replies: Readonly<Record<string, Reply>>, task: ModelTask): P
   });
   engine.send({ type: 'load', options: OPTIONS });
   await over.promise;
-  return said;
+  return output;
 }
 
 describe('a task on a served engine', () => {
   it('comes back as vectors of unit length, in the order of the inputs, however many there are', async () => {
     const inputs = [...Array.from({ length: 20 }, (_, i) => `text ${i}`), [1, 2, 3]];
-    const said = await run({ '/v1/embeddings': embeddings }, { kind: 'embedding', inputs });
-    const values = said.flatMap((message) => (message.type === 'values' ? message.values : []));
+    const output = await run({ '/v1/embeddings': embeddings }, { kind: 'embedding', inputs });
+    const values = output.flatMap((message) => (message.type === 'values' ? message.values : []));
     expect(values.map(({ from, vectors }) => [from, vectors?.length])).toEqual([
       [0, 16],
       [16, 4],
@@ -55,21 +55,21 @@ describe('a task on a served engine', () => {
     const [first] = values[0]?.vectors ?? [];
     const vector = [...new Float32Array(Uint8Array.from(first ?? []).buffer)];
     expect(vector.map((value) => value.toFixed(3))).toEqual(['0.600', '0.800']);
-    expect(said.at(-1)).toMatchObject({ end: { outcome: 'stop', promptTokens: 21 } });
+    expect(output.at(-1)).toMatchObject({ end: { outcome: 'stop', promptTokens: 21 } });
   });
 
   it('comes back as document scores between 0 and 1, even from a server with another range', async () => {
     const results = [1, 0].map((index) => ({ index, relevance_score: index * 2 }));
     const task = { kind: 'rerank', query: 'q', documents: ['a', 'b'] } as const;
-    const said = await run({ '/v1/rerank': json({ results }) }, { ...task, documents: [...task.documents] });
-    expect(said[0]).toMatchObject({ values: { from: 0, scores: [0, 2] } });
+    const output = await run({ '/v1/rerank': json({ results }) }, { ...task, documents: [...task.documents] });
+    expect(output[0]).toMatchObject({ values: { from: 0, scores: [0, 2] } });
     const server = await scriptedHttp({ '/v1/rerank': json({ results }) });
     const scores: number[] = [];
     const call = { model: 'm', prefix: '/v1', scoreOf: (score: number) => score / 2 } as const;
     await computeByHttp(createHttpClient(server.url, 'k'), call, {
       task: { ...task, documents: [...task.documents] },
       values: (values) => scores.push(...(values.scores ?? [])),
-      heard() {},
+      onProgress() {},
       signal: new AbortController().signal,
     });
     expect(scores).toEqual([0, 1]);
@@ -77,8 +77,8 @@ describe('a task on a served engine', () => {
 
   it('accepts the token count of a document list under another name, as vLLM sends it', async () => {
     const rerank = json({ results: [{ index: 0, relevance_score: 0.5 }], usage: { total_tokens: 56 } });
-    const said = await run({ '/v1/rerank': rerank }, { kind: 'rerank', query: 'q', documents: ['a'] });
-    expect(said).toMatchObject([{ values: { scores: [0.5] } }, { end: { outcome: 'stop', promptTokens: 56 } }]);
+    const output = await run({ '/v1/rerank': rerank }, { kind: 'rerank', query: 'q', documents: ['a'] });
+    expect(output).toMatchObject([{ values: { scores: [0.5] } }, { end: { outcome: 'stop', promptTokens: 56 } }]);
   });
 
   it('fails permanently if the server does not support it, and is otherwise retryable', async () => {

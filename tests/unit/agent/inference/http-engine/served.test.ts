@@ -5,7 +5,7 @@ import { createHttpClient, ServedError } from '#agent/inference/http-engine/http
 import type { Completion, CompletionEnd } from '#agent/inference/http-engine/served-engine.ts';
 import { completeByLlama } from '#agent/inference/llama-server/llama-completion.ts';
 import { llamaPrompt } from '#agent/inference/llama-server/llama-prompt.ts';
-import { thoughtFormOf } from '#agent/inference/thoughts.ts';
+import { reasoningFormOf } from '#agent/inference/reasoning.ts';
 import { createTokenBatcher, type TokenBatch } from '#agent/inference/token-batcher.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
 import { upstreamCall } from '#agent/inference/upstream/upstream-request.ts';
@@ -28,7 +28,7 @@ async function run(complete: (completion: Completion) => Promise<CompletionEnd>,
   const asked: GenerationRequest = { ...(request.messages === undefined ? { prompt: [1, 403, 407] } : {}), sampling: SAMPLING, ...request };
   const batcher = createTokenBatcher(realHost(), (batch) => batches.push(batch), request.resume?.tokens.length ?? 0);
   const signal = new AbortController().signal;
-  const end = await complete({ request: asked, options: OPTIONS, batcher, take: async () => {}, heard() {}, signal }).finally(() =>
+  const end = await complete({ request: asked, options: OPTIONS, batcher, take: async () => {}, onProgress() {}, signal }).finally(() =>
     batcher.flush(),
   );
   return { batches, end };
@@ -46,7 +46,7 @@ const codeOf = async (work: Promise<unknown>): Promise<string> => {
 };
 
 /** The response of llama-server v0.4.0 to `[1, 403, 407]`, without the unused fields. */
-const SAID = [
+const TEXT = [
   { index: 0, content: '', tokens: [0], stop: false, tokens_predicted: 0, tokens_evaluated: 3, prompt_progress: { total: 3, cache: 0, processed: 3, time_ms: 0 } },
   { index: 0, content: ' a', tokens: [261], stop: false, completion_probabilities: [{ id: 261, token: ' a', bytes: [32, 97], logprob: -0.012, top_logprobs: [{ id: 261, token: ' a', bytes: [32, 97], logprob: -0.012 }, { id: 407, token: ' upon', bytes: [32, 117], logprob: -5.44 }] }] },
   { index: 0, content: ' time', tokens: [378], stop: false, completion_probabilities: [{ id: 378, token: ' time', bytes: [32, 116], logprob: -0.0007, top_logprobs: [{ id: 378, token: ' time', bytes: [32, 116], logprob: -0.0007 }] }] },
@@ -55,7 +55,7 @@ const SAID = [
 
 describe('the output of a llama-server', () => {
   it('becomes tokens, text and log-probabilities, without the progress of the prompt', async () => {
-    const server = await scriptedHttp({ '/completion': events(SAID) });
+    const server = await scriptedHttp({ '/completion': events(TEXT) });
     const { batches, end } = await run(llama(server.url), { sampling: { ...SAMPLING, logprobs: 1 } });
     expect(batches).toMatchObject([
       { from: 0, ids: [261], text: ' a' },
@@ -75,14 +75,14 @@ describe('the output of a llama-server', () => {
   });
 
   it('keeps all tokens of a character that consists of several', async () => {
-    const said = [
+    const output = [
       { content: ' a', tokens: [261], stop: false, tokens_predicted: 1 },
       { content: '\u{1f98a}', tokens: [133], stop: false, tokens_predicted: 5 },
       { content: ' time', tokens: [378], stop: false, tokens_predicted: 6 },
       { content: '', tokens: [], stop: true, tokens_predicted: 6, stop_type: 'limit' },
     ];
     // A space comes first in this vocabulary.
-    const server = await scriptedHttp({ '/completion': events(said), '/tokenize': json({ tokens: [29, 243, 162, 169, 133] }) });
+    const server = await scriptedHttp({ '/completion': events(output), '/tokenize': json({ tokens: [29, 243, 162, 169, 133] }) });
     const { batches, end } = await run(llama(server.url));
     expect(batches.flatMap(({ ids }) => ids)).toEqual([261, 243, 162, 169, 133, 378]);
     expect(batches.map(({ text }) => text).join('')).toBe(' a\u{1f98a} time');
@@ -91,7 +91,7 @@ describe('the output of a llama-server', () => {
   });
 
   it('resumes a completion that started elsewhere, and repeats none of its text', async () => {
-    const server = await scriptedHttp({ '/completion': events(SAID.slice(2)), '/detokenize': json({ content: ' a' }) });
+    const server = await scriptedHttp({ '/completion': events(TEXT.slice(2)), '/detokenize': json({ content: ' a' }) });
     const { batches, end } = await run(llama(server.url), { resume: { tokens: [261], textLength: 1 } });
     expect(batches).toMatchObject([{ from: 1, ids: [378], text: 'a time' }]);
     expect(end).toMatchObject({ promptTokens: 3, completionTokens: 2 });
@@ -99,16 +99,16 @@ describe('the output of a llama-server', () => {
   });
 
   it('repeats no character after the built-in engine, which omits the leading space of some vocabularies', async () => {
-    const server = await scriptedHttp({ '/completion': events(SAID.slice(2)), '/detokenize': json({ content: ' a' }) });
+    const server = await scriptedHttp({ '/completion': events(TEXT.slice(2)), '/detokenize': json({ content: ' a' }) });
     const spaced = (completion: Completion) =>
       completeByLlama(createHttpClient(server.url, 'k'), completion, { thoughts: null, isSpaced: true });
     const { batches } = await run(spaced, { resume: { tokens: [261], textLength: 'a'.length } });
     expect(batches).toMatchObject([{ from: 1, ids: [378], text: ' time' }]);
-    const whole = await scriptedHttp({ '/completion': events(SAID) });
-    const begun = await run((completion) =>
+    const whole = await scriptedHttp({ '/completion': events(TEXT) });
+    const started = await run((completion) =>
       completeByLlama(createHttpClient(whole.url, 'k'), completion, { thoughts: null, isSpaced: true }),
     );
-    expect(begun.batches.map(({ text }) => text).join('')).toBe('a time');
+    expect(started.batches.map(({ text }) => text).join('')).toBe('a time');
   });
 
   it('is refused for unsupported features', async () => {
@@ -225,7 +225,7 @@ describe('a llama-server with a reasoning model', () => {
       '/completion': events(say(texts)),
     });
     const complete = (completion: Completion) =>
-      completeByLlama(createHttpClient(server.url, 'k'), completion, { thoughts: thoughtFormOf(template), isSpaced: false });
+      completeByLlama(createHttpClient(server.url, 'k'), completion, { thoughts: reasoningFormOf(template), isSpaced: false });
     const prompt = (): string => server.calls.flatMap(({ path, body }) => (path === '/tokenize' ? [(body as { content: string }).content] : [])).join(''); // prettier-ignore
     return { server, complete, prompt };
   };
@@ -238,9 +238,9 @@ describe('a llama-server with a reasoning model', () => {
   });
 
   it('does not reason if reasoning is off or the output has a required format', async () => {
-    for (const wish of [{ thinking: 'none' as const }, { thinking: 'auto' as const, grammar: 'root ::= "a"' }]) {
+    for (const options of [{ thinking: 'none' as const }, { thinking: 'auto' as const, grammar: 'root ::= "a"' }]) {
       const { complete, prompt } = await thinker(QWEN_3, ['a']);
-      const { batches } = await run(complete, { messages, ...wish });
+      const { batches } = await run(complete, { messages, ...options });
       expect(batches.map(({ text }) => text).join('')).toBe('a');
       expect(prompt()).toMatch(/<think>\n\n<\/think>\n\n$/);
     }
@@ -250,14 +250,14 @@ describe('a llama-server with a reasoning model', () => {
 describe('a misbehaving server', () => {
   const attacks: [string, Reply, string][] = [
     ['no JSON', events(['{"content":']), 'UPSTREAM'],
-    ['other types', events([{ ...SAID[1], tokens: ['261'] }]), 'UPSTREAM'],
-    ['negative tokens', events([{ ...SAID[1], tokens: [-1] }]), 'UPSTREAM'],
+    ['other types', events([{ ...TEXT[1], tokens: ['261'] }]), 'UPSTREAM'],
+    ['negative tokens', events([{ ...TEXT[1], tokens: [-1] }]), 'UPSTREAM'],
     ['an event without end', (response) => response.writeHead(200).end(`data: ${'x'.repeat(9 * 1024 * 1024)}`), 'UPSTREAM'],
-    ['an end before the end', events(SAID.slice(0, 2)), 'UPSTREAM'],
-    ['a broken connection', events(SAID.slice(0, 2), 'cut'), 'UPSTREAM'],
+    ['an end before the end', events(TEXT.slice(0, 2)), 'UPSTREAM'],
+    ['a broken connection', events(TEXT.slice(0, 2), 'cut'), 'UPSTREAM'],
     ['a redirect', (response) => response.writeHead(307, { location: 'http://127.0.0.1:1/' }).end(), 'UPSTREAM'],
     ['a page of a proxy', (response) => response.writeHead(502).end('<html>bad gateway</html>'), 'UPSTREAM'],
-    ['an error in the stream', events([SAID[1], { error: { code: 500, message: 'out of memory', type: 'server_error' } }]), 'ENGINE'],
+    ['an error in the stream', events([TEXT[1], { error: { code: 500, message: 'out of memory', type: 'server_error' } }]), 'ENGINE'],
     ['too many requests', json({ error: { message: 'slow down' } }, 429, { 'retry-after': '2' }), 'BUSY'],
     ['a grammar that is none', json({ error: { message: 'failed to parse grammar' } }, 400), 'GRAMMAR'],
     ['a context that is too small', json({ error: { message: 'the request exceeds the available context size' } }, 400), 'CONTEXT_LENGTH'],
@@ -286,8 +286,8 @@ describe('the output of an upstream', () => {
 
   it('becomes text without tokens, counted by its own usage', async () => {
     const usage = { choices: [], usage: { prompt_tokens: 7, completion_tokens: 3, prompt_tokens_details: { cached_tokens: 5 } } };
-    const said = [delta({ role: 'assistant' }), delta({ content: 'hel' }), delta({ content: 'lo' }), delta({}, 'stop'), usage, '[DONE]'];
-    const server = await scriptedHttp({ '/v1/chat/completions': events(said) });
+    const output = [delta({ role: 'assistant' }), delta({ content: 'hel' }), delta({ content: 'lo' }), delta({}, 'stop'), usage, '[DONE]'];
+    const server = await scriptedHttp({ '/v1/chat/completions': events(output) });
     const { batches, end } = await run(chat(server.url), { messages });
     expect(batches).toEqual([
       { from: 0, ids: [], text: 'hel' },
@@ -297,8 +297,8 @@ describe('the output of an upstream', () => {
   });
 
   it.each(['reasoning_content', 'reasoning'])('has its reasoning converted to the common format (%s)', async (name) => {
-    const said = [delta({ [name]: 'Hm' }), delta({ [name]: '.' }), delta({ content: 'hello' }), delta({}, 'stop'), '[DONE]'];
-    const server = await scriptedHttp({ '/v1/chat/completions': events(said) });
+    const output = [delta({ [name]: 'Hm' }), delta({ [name]: '.' }), delta({ content: 'hello' }), delta({}, 'stop'), '[DONE]'];
+    const server = await scriptedHttp({ '/v1/chat/completions': events(output) });
     const { batches } = await run(chat(server.url), { messages, thinking: 'low' });
     expect(batches.map(({ text }) => text).join('')).toBe('<think>Hm.</think>hello');
     expect(server.calls[0]?.body).toMatchObject({ reasoning_effort: 'low' });
@@ -308,8 +308,8 @@ describe('the output of an upstream', () => {
   });
 
   it('is read to the end when each event has an empty finish reason, as with LocalAI', async () => {
-    const said = ['hel', 'lo'].map((content) => ({ ...delta({ content }, ''), usage: { prompt_tokens: 0, completion_tokens: 0 } }));
-    const server = await scriptedHttp({ '/v1/chat/completions': events([...said, delta({}, 'length'), '[DONE]']) });
+    const output = ['hel', 'lo'].map((content) => ({ ...delta({ content }, ''), usage: { prompt_tokens: 0, completion_tokens: 0 } }));
+    const server = await scriptedHttp({ '/v1/chat/completions': events([...output, delta({}, 'length'), '[DONE]']) });
     const { batches, end } = await run(chat(server.url), { messages });
     expect(batches.map(({ text }) => text).join('')).toBe('hello');
     expect(end.outcome).toBe('length');
@@ -317,13 +317,13 @@ describe('the output of an upstream', () => {
 
   it('has its calls converted to the common format', async () => {
     const call = (fields: object): object => delta({ tool_calls: [{ index: 0, ...fields }] });
-    const said = [
+    const output = [
       call({ id: 'c', type: 'function', function: { name: 'add', arguments: '{"a"' } }),
       call({ function: { arguments: ':1}' } }),
       delta({}, 'tool_calls'),
       '[DONE]',
     ];
-    const server = await scriptedHttp({ '/v1/chat/completions': events(said) });
+    const server = await scriptedHttp({ '/v1/chat/completions': events(output) });
     const toolUse = { tools: [{ name: 'add', parameters: '{"type":"object"}' }], choice: 'required' as const, parallel: false };
     const { batches, end } = await run(chat(server.url), { messages, toolUse, grammar: 'root ::= "a"' });
     expect(batches.map((b) => b.text).join('')).toBe('<tool_call>\n{"name": "add", "arguments": {"a":1}}\n</tool_call>');
@@ -339,14 +339,14 @@ describe('the output of an upstream', () => {
     ['none, as Gemini does', {}],
   ])('keeps several calls apart when the server gives them %s', async (_name, at) => {
     const call = (id: string, fields: object): object => delta({ tool_calls: [{ ...at, id, function: fields }] });
-    const said = [
+    const output = [
       call('a', { name: 'add', arguments: '{"a":' }),
       // Of the same call, whatever vLLM calls it.
       call('x', { arguments: '1}' }),
       call('b', { name: 'add', arguments: '{"a":2}' }),
       delta({}, 'tool_calls'),
     ];
-    const server = await scriptedHttp({ '/v1/chat/completions': events(said) });
+    const server = await scriptedHttp({ '/v1/chat/completions': events(output) });
     const { batches } = await run(chat(server.url), { messages });
     expect(
       batches
@@ -384,8 +384,8 @@ describe('the output of an upstream', () => {
       [[delta({}, 'content_filter')], 'CONTENT_FILTER'],
       [flood, 'UPSTREAM'],
     ];
-    for (const [said, code] of cases) {
-      const server = await scriptedHttp({ '/v1/chat/completions': events(said) });
+    for (const [output, code] of cases) {
+      const server = await scriptedHttp({ '/v1/chat/completions': events(output) });
       expect(await codeOf(run(chat(server.url), { messages }))).toBe(code);
     }
   });

@@ -6,7 +6,7 @@ import { createAnswerText, type AnswerTextOptions } from '#agent/inference/llama
 import { runGeneration, type RunOptions } from '#agent/inference/llama-cpp/generation-run.ts';
 import { librarySequence } from '#agent/inference/llama-cpp/library-sequence.ts';
 
-const SAID = '<think>a</think><think>b</think>c';
+const TEXT = '<think>a</think><think>b</think>c';
 const PROMPT = [1 as Token];
 const END = 0 as Token;
 
@@ -22,7 +22,7 @@ it('a grammar applies only to the text, however often the model reasons before i
     async *evaluate(tokens: Token[], { grammarEvaluationState }: SequenceEvaluateOptions) {
       const run = { behind: textOf(tokens), held: grammarEvaluationState !== undefined };
       runs.push(run);
-      while (at < SAID.length) yield SAID.codePointAt(at++) as Token;
+      while (at < TEXT.length) yield TEXT.codePointAt(at++) as Token;
       yield END;
     },
   };
@@ -56,8 +56,8 @@ it('a grammar applies only to the text, however often the model reasons before i
     cancelled: new AbortController().signal,
   } as unknown as RunOptions;
 
-  expect(await runGeneration(options)).toMatchObject({ outcome: 'stop', completionTokens: SAID.length });
-  expect(text).toBe(SAID);
+  expect(await runGeneration(options)).toMatchObject({ outcome: 'stop', completionTokens: TEXT.length });
+  expect(text).toBe(TEXT);
   expect(firsts).toEqual([0]);
   expect(runs.map(({ behind, held }) => [behind, held])).toEqual([
     [textOf(PROMPT), true],
@@ -69,7 +69,7 @@ it('a grammar applies only to the text, however often the model reasons before i
 });
 
 it('the text has no partial character when the machine is reclaimed in the middle of one', async () => {
-  const said = [...new TextEncoder().encode('a\u{1f98a}b')];
+  const output = [...new TextEncoder().encode('a\u{1f98a}b')];
   const ids: number[] = [];
   let text = '';
   /** Until the model is unloaded before this token, or to the end. */
@@ -78,9 +78,9 @@ it('the text has no partial character when the machine is reclaimed in the middl
     const resume = { tokens: [...ids], textLength: text.length };
     const sequence = {
       async *evaluate() {
-        for (let at = ids.length; at < said.length; at++) {
+        for (let at = ids.length; at < output.length; at++) {
           if (at === until) unload.abort();
-          yield said[at] as Token;
+          yield output[at] as Token;
         }
         yield END;
       },

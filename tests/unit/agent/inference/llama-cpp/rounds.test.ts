@@ -10,10 +10,10 @@ function setUp({ size = 16, sequences = 4 } = {}) {
   const host = virtualHost(1);
   const order = { apart: false };
   const rounds = new Rounds({ host, evaluating: new Evaluating(host, () => {}), size, sequences, order });
-  const begun: string[] = [];
+  const started: string[] = [];
   const ending = new Map<string, () => void>();
   const work = (name: string) => (): Promise<void> => {
-    begun.push(name);
+    started.push(name);
     return new Promise<void>((resolve) => ending.set(name, resolve));
   };
   return {
@@ -21,7 +21,7 @@ function setUp({ size = 16, sequences = 4 } = {}) {
     order,
     rounds,
     /** The work that started since the last call. */
-    begun: () => begun.splice(0),
+    started: () => started.splice(0),
     take: (name: string, rows: number, alone = false) => rounds.take(rows, work(name), alone),
     takeFirst: (name: string) => rounds.takeFirst(work(name)),
     end: async (...names: string[]): Promise<void> => {
@@ -33,60 +33,60 @@ function setUp({ size = 16, sequences = 4 } = {}) {
 
 describe('a round', () => {
   it('starts when all streams have asked again, however late the last one got its token', async () => {
-    const { host, begun, take, end } = setUp();
+    const { host, started, take, end } = setUp();
     const stream = async (name: string): Promise<void> => {
       for (let token = 0; token < 3; token++) await take(name, 1);
     };
     void stream('a');
     void stream('b');
     await host.settle();
-    expect(begun()).toEqual(['a', 'b']);
+    expect(started()).toEqual(['a', 'b']);
     await end('b');
-    expect(begun()).toEqual([]);
+    expect(started()).toEqual([]);
     await end('a');
-    expect(begun().sort()).toEqual(['a', 'b']);
+    expect(started().sort()).toEqual(['a', 'b']);
   });
 
   it('has a place for every stream beside a long prompt', async () => {
-    const { host, begun, take, end } = setUp();
+    const { host, started, take, end } = setUp();
     void take('prompt', 12);
     void take('other prompt', 12);
     for (const name of ['a', 'b', 'c']) void take(name, 1);
     await host.settle();
-    expect(begun()).toEqual(['a', 'b', 'c', 'prompt']);
+    expect(started()).toEqual(['a', 'b', 'c', 'prompt']);
     await end('a', 'b', 'c', 'prompt');
-    expect(begun()).toEqual(['other prompt']);
+    expect(started()).toEqual(['other prompt']);
   });
 
   it('alternates with a request that reads many positions, which runs alone', async () => {
-    const { host, begun, take, end } = setUp();
+    const { host, started, take, end } = setUp();
     void take('audit', 20, true);
     void take('other audit', 20, true);
     void take('a', 1);
     void take('prompt', 3);
     await host.settle();
-    expect(begun()).toEqual(['audit']);
+    expect(started()).toEqual(['audit']);
     await end('audit');
-    expect(begun()).toEqual(['a', 'prompt']);
+    expect(started()).toEqual(['a', 'prompt']);
     void take('a', 1);
     await end('a', 'prompt');
-    expect(begun()).toEqual(['other audit']);
+    expect(started()).toEqual(['other audit']);
     void take('third audit', 20, true);
     await end('other audit');
-    expect(begun()).toEqual(['a']);
+    expect(started()).toEqual(['a']);
     await end('a');
-    expect(begun()).toEqual(['third audit']);
+    expect(started()).toEqual(['third audit']);
   });
 
   it('passes a failure on, and continues', async () => {
-    const { host, rounds, begun, take } = setUp();
+    const { host, rounds, started, take } = setUp();
     const failing = rounds.take(1, () => Promise.reject(new Error('no')));
     failing.catch(() => {});
     await host.settle();
     await expect(failing).rejects.toThrow('no');
     void take('a', 1);
     await host.settle();
-    expect(begun()).toEqual(['a']);
+    expect(started()).toEqual(['a']);
   });
 });
 
@@ -143,21 +143,21 @@ it('batches rows again from the first trial after a busy period', () => {
 describe('the first token of a completion', () => {
   /** What is batched when completions start beside three streams, given the known duration for each number of rows. */
   async function roundsBeside(msOf: (rows: number) => number): Promise<string[][]> {
-    const { host, begun, take, takeFirst, end } = setUp();
+    const { host, started, take, takeFirst, end } = setUp();
     for (const names of [['a'], ['a', 'b', 'c'], ['a', 'b', 'c', 'd']]) {
       for (const name of names) void take(name, 1);
       await host.settle();
       await host.advance(msOf(names.length));
       await end(...names);
     }
-    begun();
+    started();
     for (const name of ['a', 'b', 'c']) void take(name, 1);
     void takeFirst('new');
     await host.settle();
-    const first = begun();
+    const first = started();
     void takeFirst('newer');
     await end(...first);
-    return [first, begun()];
+    return [first, started()];
   }
 
   it('skips ahead of other streams’ next tokens, every other time', async () => {
@@ -173,21 +173,21 @@ describe('the first token of a completion', () => {
   });
 
   it('leaves the streams their turns beside a request that computes alone', async () => {
-    const { host, begun, take, takeFirst, end } = setUp();
+    const { host, started, take, takeFirst, end } = setUp();
     for (const names of [['a'], ['a', 'b'], ['a', 'b', 'c']]) {
       for (const name of names) void take(name, 1);
       await host.settle();
       await host.advance(names.length * 6);
       await end(...names);
     }
-    begun();
+    started();
     // Each asks again as soon as it has what it asked for.
     const ask = { stream: () => take('stream', 1), alone: () => take('alone', 1, true), new: () => takeFirst('new') };
     for (const again of Object.values(ask)) void again();
     await host.settle();
     const rounds: string[] = [];
     for (let n = 0; n < 8; n++) {
-      const names = begun();
+      const names = started();
       rounds.push(names.join(' and '));
       for (const name of names) void ask[name as keyof typeof ask]();
       await end(...names);
@@ -211,10 +211,10 @@ describe('background work', () => {
       host.scheduler.after(msOf(rows), resolve);
       await promise;
     };
-    const patient = async (): Promise<void> => {
+    const retrying = async (): Promise<void> => {
       for (;;) await rounds.later.take(1, work);
     };
-    for (let n = 0; n < 3; n++) void patient();
+    for (let n = 0; n < 3; n++) void retrying();
     const stream = async (): Promise<void> => {
       for (let n = 0; n < count; n++) {
         rows = 0;

@@ -8,7 +8,7 @@ import { SequencePool } from '#agent/inference/llama-cpp/sequence-pool.ts';
 async function usedPool(order: readonly number[], held: number): Promise<() => Promise<number>> {
   const made: Sequence[] = [];
   const getSequence = (): Sequence => {
-    const sequence = { tokens: [], length: held, keepAtMost: async () => {} };
+    const sequence = { tokens: [], length: held, truncateTo: async () => {} };
     made.push(sequence as unknown as Sequence);
     return sequence as unknown as Sequence;
   };

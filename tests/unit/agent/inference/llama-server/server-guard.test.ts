@@ -106,10 +106,10 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
 
   it('runs at low priority and with a memory limit', async () => {
     const [program, modelPath] = await silentServer(`'${process.execPath}' -e 'kept = Buffer.alloc(3e8, 1); setInterval(() => {}, 1e6)'`);
-    const told: FromHost[] = [];
+    const reported: FromHost[] = [];
     const exit = Promise.withResolvers<string>();
     const engine = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath) })({
-      onMessage: (message) => void told.push(message),
+      onMessage: (message) => void reported.push(message),
       onNonsense() {},
       onLine() {},
       onExit: exit.resolve,
@@ -120,8 +120,8 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
     // Otherwise Ctrl-C would end it in the middle of its completions.
     expect(groupOf(engine.pid ?? 0)).toBe(engine.pid);
     if (process.platform === 'linux') {
-      await waitUntil('it has too much', () => told.length > 0);
-      expect(told[0]).toMatchObject({ type: 'outgrown' });
+      await waitUntil('it has too much', () => reported.length > 0);
+      expect(reported[0]).toMatchObject({ type: 'outgrown' });
     }
     engine.kill();
     await exit.promise;

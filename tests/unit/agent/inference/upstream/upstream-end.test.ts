@@ -12,16 +12,16 @@ import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { asEvents, events, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-const SAID = { choices: [{ delta: { content: 'hello' }, finish_reason: null }], usage: { prompt_tokens: 7, completion_tokens: 1 } };
+const TEXT = { choices: [{ delta: { content: 'hello' }, finish_reason: null }], usage: { prompt_tokens: 7, completion_tokens: 1 } };
 const END = { choices: [{ delta: {}, finish_reason: 'stop' }] };
 const COUNT = { choices: [], usage: { prompt_tokens: 7, completion_tokens: 3 } };
 
 /** A completion from a server that sends this and then keeps the connection open or closes it. */
-async function answer(said: readonly unknown[], how: 'open' | 'cut') {
-  return ask(events(said, how));
+async function answer(output: readonly unknown[], how: 'open' | 'cut') {
+  return ask(events(output, how));
 }
 
-async function ask(reply: Reply, heard: () => void = () => {}, sampling: Partial<SamplingOptions> = {}) {
+async function ask(reply: Reply, received: () => void = () => {}, sampling: Partial<SamplingOptions> = {}) {
   const host = virtualHost(1);
   const texts: string[] = [];
   const server = await scriptedHttp({ '/v1/chat/completions': reply });
@@ -35,7 +35,7 @@ async function ask(reply: Reply, heard: () => void = () => {}, sampling: Partial
       options: { modelPath: '', contextSize: 512, sequences: 1, threads: 1, gpu: false, overheadBytes: 0 },
       batcher: createTokenBatcher(host, ({ text }) => void texts.push(text), 0),
       take: async () => {},
-      heard,
+      onProgress: received,
       signal: new AbortController().signal,
     },
   );
@@ -43,13 +43,13 @@ async function ask(reply: Reply, heard: () => void = () => {}, sampling: Partial
 }
 
 it('a completion is kept if its server sends no end-of-stream marker', async () => {
-  const { host, end } = await answer([SAID, END, COUNT], 'open');
+  const { host, end } = await answer([TEXT, END, COUNT], 'open');
   expect(await end).toMatchObject({ outcome: 'stop', promptTokens: 7, completionTokens: 3 });
   expect(host.pendingTimers).toBe(0);
 });
 
 it('a completion is kept if its server sends no usage either', async () => {
-  const { host, end } = await answer([SAID, END], 'open');
+  const { host, end } = await answer([TEXT, END], 'open');
   await waitUntil('the count is waited for', () => host.pendingTimers > 0);
   await host.advance(1_000);
   expect(await end).toMatchObject({ outcome: 'stop', promptTokens: 7 });
@@ -58,13 +58,13 @@ it('a completion is kept if its server sends no usage either', async () => {
 it.each([{ prompt_tokens: 7 }, { prompt_tokens: 7, completion_tokens: 0 }])(
   'a completion is counted even if its server counts only the prompt',
   async (usage) => {
-    const { end } = await answer([SAID, SAID, { ...END, usage }], 'open');
+    const { end } = await answer([TEXT, TEXT, { ...END, usage }], 'open');
     expect(await end).toMatchObject({ outcome: 'stop', promptTokens: 7, completionTokens: 2 });
   },
 );
 
 it('a completion is kept if the connection breaks after its end', async () => {
-  const { end } = await answer([SAID, END], 'cut');
+  const { end } = await answer([TEXT, END], 'cut');
   expect(await end).toMatchObject({ outcome: 'stop', promptTokens: 7 });
 });
 
@@ -78,7 +78,7 @@ it('an upstream grid is not considered dead while it sends keep-alives', async (
   const server = await response.promise;
   server.write(SSE_KEEP_ALIVE);
   await waitUntil('the server is heard', () => signs > 0);
-  server.end(asEvents([SAID, END, COUNT]));
+  server.end(asEvents([TEXT, END, COUNT]));
   expect(await end).toMatchObject({ outcome: 'stop' });
 });
 
@@ -88,7 +88,7 @@ it.each([
   [151_645, true, 'hello'],
 ])('reads the stop_reason %j of vLLM (includeStop: %s)', async (reason, includeStop, text) => {
   const last = { choices: [{ delta: {}, finish_reason: 'stop', stop_reason: reason }] };
-  const { end, texts } = await ask(events([SAID, last, COUNT], 'open'), undefined, { stop: ['END'], includeStop });
+  const { end, texts } = await ask(events([TEXT, last, COUNT], 'open'), undefined, { stop: ['END'], includeStop });
   await end;
   expect(texts.join('')).toBe(text);
 });

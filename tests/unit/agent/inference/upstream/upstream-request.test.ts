@@ -29,7 +29,7 @@ const sent = (changes: Partial<GenerationRequest>, kind?: ServerKind): Record<st
 async function run(complete: (completion: Completion) => Promise<{ outcome: string }>, changes: Partial<GenerationRequest>) {
   let text = '';
   const batcher = createTokenBatcher(realHost(), (batch) => void (text += batch.text));
-  const rest = { options: {} as Completion['options'], take: async () => {}, heard() {}, signal: new AbortController().signal };
+  const rest = { options: {} as Completion['options'], take: async () => {}, onProgress() {}, signal: new AbortController().signal };
   const end = await complete({ request: { ...CHAT, ...changes }, batcher, ...rest }).then(
     ({ outcome }) => outcome,
     (error: unknown) => (error as { code: string }).code,
@@ -39,8 +39,8 @@ async function run(complete: (completion: Completion) => Promise<{ outcome: stri
 }
 
 async function relayed(deltas: readonly object[], changes: Partial<GenerationRequest>, finish = 'stop') {
-  const said = [...deltas.map((delta) => ({ choices: [{ delta }] })), { choices: [{ finish_reason: finish }] }, '[DONE]'];
-  const { url } = await scriptedHttp({ '/chat/completions': events(said) });
+  const output = [...deltas.map((delta) => ({ choices: [{ delta }] })), { choices: [{ finish_reason: finish }] }, '[DONE]'];
+  const { url } = await scriptedHttp({ '/chat/completions': events(output) });
   return run(
     (completion) => completeByUpstream({ host: realHost(), http: createHttpClient(url, undefined), model: 'm' }, completion),
     changes,

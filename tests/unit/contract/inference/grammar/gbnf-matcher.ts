@@ -4,7 +4,7 @@ type Node =
   | { readonly type: 'chars'; readonly test: (code: number) => boolean; readonly some: readonly number[] }
   | { readonly type: 'rule'; readonly name: string }
   | { readonly type: 'either'; readonly branches: readonly Node[][] }
-  | { readonly type: 'repeat'; readonly node: Node; readonly least: number; readonly most: number };
+  | { readonly type: 'repeat'; readonly node: Node; readonly min: number; readonly max: number };
 
 const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t' };
 
@@ -100,14 +100,14 @@ class Parser {
     const simple = { '?': [0, 1], '*': [0, Infinity], '+': [1, Infinity] }[next ?? ''];
     if (simple !== undefined) {
       this.#at += 1;
-      return { type: 'repeat', node, least: simple[0] ?? 0, most: simple[1] ?? 0 };
+      return { type: 'repeat', node, min: simple[0] ?? 0, max: simple[1] ?? 0 };
     }
     const counts = /^\{(\d+)(,?)(\d*)\}/.exec(this.#text.slice(this.#at));
     if (counts === null) return node;
     this.#at += counts[0].length;
-    const least = Number(counts[1]);
-    const most = counts[2] === '' ? least : counts[3] === '' ? Infinity : Number(counts[3]);
-    return { type: 'repeat', node, least, most };
+    const min = Number(counts[1]);
+    const max = counts[2] === '' ? min : counts[3] === '' ? Infinity : Number(counts[3]);
+    return { type: 'repeat', node, min, max };
   }
 }
 
@@ -126,7 +126,7 @@ function shortest(rules: ReadonlyMap<string, Node>): (node: Node) => number {
   const of = (node: Node): number => {
     if (node.type === 'chars') return 1;
     if (node.type === 'rule') return known.get(node.name) ?? Infinity;
-    if (node.type === 'repeat') return node.least === 0 ? 0 : node.least * of(node.node);
+    if (node.type === 'repeat') return node.min === 0 ? 0 : node.min * of(node.node);
     return Math.min(...node.branches.map((branch) => branch.reduce((sum, each) => sum + of(each), 0)));
   };
   for (let changed = true; changed;) {
@@ -157,13 +157,13 @@ export function wordOf(grammar: string, random: () => number, long = 200): strin
     if (node.type === 'chars') word += String.fromCodePoint(pick(node.some));
     else if (node.type === 'rule') write(rules.get(node.name) as Node); // it would not have a length
     else if (node.type === 'repeat') {
-      const more = isLong ? 0 : Math.floor(random() ** 2 * Math.min(node.most - node.least, 12) + 0.5);
-      for (let n = 0; n < node.least + more; n++) write(node.node);
+      const more = isLong ? 0 : Math.floor(random() ** 2 * Math.min(node.max - node.min, 12) + 0.5);
+      for (let n = 0; n < node.min + more; n++) write(node.node);
     } else {
       const size = (branch: readonly Node[]): number => branch.reduce((sum, each) => sum + lengthOf(each), 0);
       const ways = node.branches.filter((branch) => size(branch) < Infinity);
-      const least = Math.min(...ways.map(size));
-      for (const each of pick(isLong ? ways.filter((branch) => size(branch) === least) : ways)) write(each);
+      const min = Math.min(...ways.map(size));
+      for (const each of pick(isLong ? ways.filter((branch) => size(branch) === min) : ways)) write(each);
     }
   };
   write({ type: 'rule', name: 'root' });
@@ -195,10 +195,10 @@ export function matches(grammar: string, text: string): boolean {
         return new Set(node.branches.flatMap((branch) => [...branch.reduce((from, each) => after(each, from), new Set([at]))]));
       case 'repeat': {
         let now = new Set([at]);
-        const all = new Set(node.least === 0 ? now : []);
-        for (let n = 1; n <= node.most && now.size > 0; n++) {
-          now = new Set([...after(node.node, now)].filter((end) => n < node.least || !all.has(end)));
-          if (n >= node.least) for (const end of now) all.add(end);
+        const all = new Set(node.min === 0 ? now : []);
+        for (let n = 1; n <= node.max && now.size > 0; n++) {
+          now = new Set([...after(node.node, now)].filter((end) => n < node.min || !all.has(end)));
+          if (n >= node.min) for (const end of now) all.add(end);
         }
         return all;
       }

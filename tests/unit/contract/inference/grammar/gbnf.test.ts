@@ -7,7 +7,7 @@ import { matches } from './gbnf-matcher.ts';
 /** llama.cpp refuses a repetition if its count times the rules of the repeated group reaches 2,000. These groups have two rules. */
 function largestRepetition(grammar: string): number {
   const found = grammar.matchAll(/(\)?)\{(\d+),(\d*)\}/g);
-  return Math.max(...Array.from(found, ([, group, least, most]) => Number(most || least) * (group === '' ? 1 : 2)));
+  return Math.max(...Array.from(found, ([, group, min, max]) => Number(max || min) * (group === '' ? 1 : 2)));
 }
 
 const text = (length: number): string => JSON.stringify('a'.repeat(length));

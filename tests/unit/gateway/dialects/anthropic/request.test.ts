@@ -8,14 +8,14 @@ import { ThreadNotFound } from '#gateway/dialects/anthropic/errors.ts';
 import { parseCountRequest, parseMessageRequest } from '#gateway/dialects/anthropic/request.ts';
 import { MessageBody } from '#gateway/dialects/anthropic/schema.ts';
 import { isTooDeep } from '#gateway/http/limits.ts';
-import { encodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
+import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import { GridError } from '#runtime/errors.ts';
 import { claudeCodeRequest } from '#tests/support/claude-code-request.ts';
 import { mutated, toJson } from '#tests/support/fuzz.ts';
 
 const user = (content: unknown) => ({ role: 'user', content });
 const assistant = (content: unknown) => ({ role: 'assistant', content });
-const text = (said: string) => ({ type: 'text', text: said });
+const text = (output: string) => ({ type: 'text', text: output });
 const parse = (fields: object) => parseMessageRequest({ model: 'm', max_tokens: 9, messages: [user('hi')], ...fields }, () => 1);
 const messagesOf = (...messages: object[]) => parse({ messages }).request.messages;
 
@@ -73,7 +73,7 @@ describe('a request of the Messages API', () => {
   });
 
   it('reads omitted thinking from its signature, and ignores the blocks of Anthropic’s servers', () => {
-    const thinking = [encodeThoughts('hm'), 'EqQB'].map((signature) => ({ type: 'thinking', thinking: '', signature }));
+    const thinking = [encodeReasoning('hm'), 'EqQB'].map((signature) => ({ type: 'thinking', thinking: '', signature }));
     const turn = assistant([...thinking, { type: 'redacted_thinking', data: 'x' }, text('a')]);
     const { request, ignored } = parse({ messages: [user('hi'), turn, user('b')] });
     expect(request.messages?.[1]).toEqual({ role: 'assistant', content: 'a', thoughts: 'hm' });

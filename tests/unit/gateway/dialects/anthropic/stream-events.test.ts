@@ -7,7 +7,7 @@ import { type MessageFormat, MessageWriter } from '#gateway/dialects/anthropic/m
 import { eventsOf, resumeAnthropicStream, streamStateOf } from '#gateway/dialects/anthropic/stream-events.ts';
 import { resumeOpenAiStream } from '#gateway/dialects/openai/stream-events.ts';
 import type { EventRenderer } from '#gateway/inference/dialect.ts';
-import { decodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
+import { decodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import { GridError } from '#runtime/errors.ts';
 
 const FORMAT: MessageFormat = { id: 'msg_1', model: 'm', maxTokens: 9, stops: ['END'], calls: true, thinking: 'shown' };
@@ -81,7 +81,7 @@ describe('a message of the Messages API', () => {
     expect(whole('<think>hm</think>a', { thinking: 'none' }).content).toMatchObject([{ text: 'a' }]);
     const [block] = whole('<think>hm</think>a', { thinking: 'omitted' }).content;
     expect(block).toMatchObject({ thinking: '' });
-    expect(decodeThoughts(block?.signature ?? '')).toBe('hm');
+    expect(decodeReasoning(block?.signature ?? '')).toBe('hm');
   });
 });
 

@@ -57,10 +57,10 @@ describe('the reference page of the OpenAI API', () => {
   });
 
   it('has every error code of this API, and no other', () => {
-    const told = rowsUnder('## Errors');
-    expect(told).toEqual(expect.arrayContaining(found(/(?:BadChatRequest|reply)\(\s*(?:\d+, )?'([a-z_]+)'/g)));
+    const reported = rowsUnder('## Errors');
+    expect(reported).toEqual(expect.arrayContaining(found(/(?:BadChatRequest|reply)\(\s*(?:\d+, )?'([a-z_]+)'/g)));
     const known = new Set([...found(/'([a-z_]+)'/g), ...Object.keys(ERRORS).map((code) => code.toLowerCase())]);
-    expect(told.filter((code) => !known.has(code))).toEqual([]);
+    expect(reported.filter((code) => !known.has(code))).toEqual([]);
   });
 
   it('has every header of our own', () => {

@@ -96,9 +96,9 @@ describe('a streamed completion', () => {
     const pieces = `<think>\nShall I </tool_call>?\n<tool_call> no.\n</think>\n\n${CALL}`.match(new RegExp(`[^]{1,${size}}`, 'g')) ?? [];
     const thoughts = 'Shall I </tool_call>?\n<tool_call> no.';
     const chunks = streamOf(pieces, CALLS).split('\n\n').filter((event) => event.startsWith('data: {')).map((event) => JSON.parse(event.slice(6)) as { choices: { delta: Record<string, string> }[] }); // prettier-ignore
-    const told = (name: string): string => chunks.map(({ choices }) => choices[0]?.delta[name] ?? '').join('');
-    expect(told('reasoning_content')).toBe(thoughts);
-    expect(told('content')).toBe('I add.');
+    const reported = (name: string): string => chunks.map(({ choices }) => choices[0]?.delta[name] ?? '').join('');
+    expect(reported('reasoning_content')).toBe(thoughts);
+    expect(reported('content')).toBe('I add.');
     const whole = new WholeChoice(0, CALLS);
     for (const piece of pieces) whole.text(piece, []);
     whole.finished('stop');

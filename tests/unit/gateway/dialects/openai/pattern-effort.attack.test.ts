@@ -63,14 +63,14 @@ describe('a string’s share of the work budget for patterns', () => {
   const all = new Gbnf().patterns.left;
   const write = (gbnf: Gbnf, pattern: string): string[] => {
     const lost: string[] = [];
-    limitedText(gbnf, { patterns: [pattern], format: undefined, least: 0, most: Infinity }, (key) => lost.push(key));
+    limitedText(gbnf, { patterns: [pattern], format: undefined, min: 0, max: Infinity }, (key) => lost.push(key));
     return lost;
   };
 
   it('is small if only its length exceeds its format', () => {
     const gbnf = new Gbnf();
     const lost: string[] = [];
-    expect(limitedText(gbnf, { patterns: [], format: 'uri', least: 0, most: 487 }, (key) => lost.push(key))).toBeDefined();
+    expect(limitedText(gbnf, { patterns: [], format: 'uri', min: 0, max: 487 }, (key) => lost.push(key))).toBeDefined();
     expect(lost).toEqual(['maxLength']);
     expect(all - gbnf.patterns.left).toBeLessThan(all / 5);
   });

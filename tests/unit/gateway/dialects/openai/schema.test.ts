@@ -68,11 +68,11 @@ describe('a chat request', () => {
 
   it('has its leading system messages merged, since templates such as Qwen’s refuse several', () => {
     const [user] = minimal.messages;
-    const told = (...messages: unknown[]): unknown => parse({ ...minimal, messages }).request.messages;
+    const reported = (...messages: unknown[]): unknown => parse({ ...minimal, messages }).request.messages;
     const [one, two, none] = ['one', 'two', ''].map((content) => ({ role: 'system', content }));
-    expect(told(one, { role: 'developer', content: 'two' }, user)).toEqual([{ role: 'system', content: 'one\n\ntwo' }, user]);
-    expect(told(none, one, none, user)).toEqual([one, user]);
-    expect(told(one, user, two)).toEqual([one, user, two]);
+    expect(reported(one, { role: 'developer', content: 'two' }, user)).toEqual([{ role: 'system', content: 'one\n\ntwo' }, user]);
+    expect(reported(none, one, none, user)).toEqual([one, user]);
+    expect(reported(one, user, two)).toEqual([one, user, two]);
   });
 
   it('accepts null for omitted fields', () => {
@@ -119,10 +119,10 @@ describe('a chat request', () => {
 
   it('shows the model the response schema, with the descriptions of its members', () => {
     const schema = { type: 'object', properties: { a: { type: 'string', description: 'a town' } } };
-    const told = (messages: object[]): string[] => parse({ ...minimal, messages, response_format: schemaFormat(schema) }).request.messages?.map(({ content }) => content) ?? []; // prettier-ignore
+    const reported = (messages: object[]): string[] => parse({ ...minimal, messages, response_format: schemaFormat(schema) }).request.messages?.map(({ content }) => content) ?? []; // prettier-ignore
     const [first, second] = [{ role: 'system', content: 'Be brief.' }, { role: 'user', content: 'hi' }]; // prettier-ignore
-    expect(told([first, second])).toEqual([expect.stringMatching(/^Be brief\.\n\n.*\(s\):\n.*a town/s), 'hi']);
-    expect(told([second])).toEqual([expect.stringContaining(JSON.stringify(schema))]);
+    expect(reported([first, second])).toEqual([expect.stringMatching(/^Be brief\.\n\n.*\(s\):\n.*a town/s), 'hi']);
+    expect(reported([second])).toEqual([expect.stringContaining(JSON.stringify(schema))]);
     expect(parse({ ...minimal, response_format: { type: 'json_object' } }).request.messages).toEqual(minimal.messages);
   });
 
@@ -133,10 +133,10 @@ describe('a chat request', () => {
     const plain = parse({ ...minimal, messages: [answer, user] });
     expect(parse({ ...minimal, messages: [dumped, user] })).toEqual(plain);
     expect(parse({ ...minimal, messages: [{ ...dumped, annotations: [] }, user] })).toEqual(plain);
-    for (const said of [{ audio: { id: 'a' } }, { function_call: { name: 'f', arguments: '{}' } }])
-      expect(refusal({ ...minimal, messages: [{ ...answer, ...said }] })).toMatchObject({
+    for (const output of [{ audio: { id: 'a' } }, { function_call: { name: 'f', arguments: '{}' } }])
+      expect(refusal({ ...minimal, messages: [{ ...answer, ...output }] })).toMatchObject({
         code: 'unsupported_parameter',
-        param: `messages[0].${Object.keys(said)[0]}`,
+        param: `messages[0].${Object.keys(output)[0]}`,
       });
   });
 
@@ -178,13 +178,13 @@ describe('a chat request', () => {
   });
 
   it('accepts several ways to set the reasoning effort', () => {
-    const thinking = (said: object): unknown => parse({ ...minimal, ...said }).request.thinking;
+    const thinking = (output: object): unknown => parse({ ...minimal, ...output }).request.thinking;
     expect(thinking({ reasoning_effort: 'none' })).toBe('none');
     expect(thinking({ thinking: { type: 'adaptive' } })).toBe('auto');
     expect(thinking({ thinking: { type: 'adaptive' }, reasoning_effort: 'low' })).toBe('low');
     expect(thinking({ reasoning_effort: 'minimal' })).toBe('low');
     // Refused until now, though OpenAI's client knows them.
-    for (const most of ['xhigh', 'max']) expect(thinking({ reasoning_effort: most })).toBe('high');
+    for (const max of ['xhigh', 'max']) expect(thinking({ reasoning_effort: max })).toBe('high');
     expect(thinking({ reasoning: { effort: 'high', enabled: true } })).toBe('high');
     expect(thinking({ chat_template_kwargs: { enable_thinking: false } })).toBe('none');
     expect(thinking({ chat_template_kwargs: { enable_thinking: true }, reasoning_effort: 'medium' })).toBe('medium');
@@ -210,10 +210,10 @@ describe('a chat request', () => {
   it('accepts an earlier response that OpenAI’s Agents SDK sends back as a content part', () => {
     const call = { id: 'c', type: 'function', function: { name: 'f', arguments: '{}' } };
     const part = { type: 'text', text: 'three', role: 'assistant', refusal: null, annotations: [] };
-    const said = (more: object): unknown =>
+    const output = (more: object): unknown =>
       parse({ ...minimal, messages: [{ role: 'assistant', content: [{ ...part, ...more }] }] }).request.messages?.[0];
-    expect(said({})).toEqual({ role: 'assistant', content: 'three' });
-    expect(said({ reasoning_content: 'one, two', tool_calls: [call] })).toEqual({
+    expect(output({})).toEqual({ role: 'assistant', content: 'three' });
+    expect(output({ reasoning_content: 'one, two', tool_calls: [call] })).toEqual({
       role: 'assistant',
       content: 'three',
       thoughts: 'one, two',

@@ -6,7 +6,7 @@ import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const MINUTE = 60_000;
 const host = virtualHost(1);
-const keeper = (): KeptResponses => new KeptResponses(host, 10 * MINUTE);
+const subject = (): KeptResponses => new KeptResponses(host, 10 * MINUTE);
 
 /** A turn with input of this size, whose response is the input in capitals. */
 function turn(kept: KeptResponses, id: string, text: string, previous?: string, key = 'anna'): ResponsesRequest {
@@ -18,29 +18,29 @@ function turn(kept: KeptResponses, id: string, text: string, previous?: string, 
   return request;
 }
 
-const said = ({ chat }: ResponsesRequest): unknown => chat.request.messages?.map(({ content }) => content);
+const output = ({ chat }: ResponsesRequest): unknown => chat.request.messages?.map(({ content }) => content);
 
 it('a conversation continues from a stored response, and can branch there', () => {
-  const kept = keeper();
+  const kept = subject();
   turn(kept, 'r1', 'one');
-  expect(said(turn(kept, 'r2', 'two', 'r1'))).toEqual(['one', 'ONE', 'two']);
-  expect(said(turn(kept, 'r3', 'three', 'r2'))).toEqual(['one', 'ONE', 'two', 'TWO', 'three']);
-  expect(said(turn(kept, 'r4', 'four', 'r1'))).toEqual(['one', 'ONE', 'four']);
+  expect(output(turn(kept, 'r2', 'two', 'r1'))).toEqual(['one', 'ONE', 'two']);
+  expect(output(turn(kept, 'r3', 'three', 'r2'))).toEqual(['one', 'ONE', 'two', 'TWO', 'three']);
+  expect(output(turn(kept, 'r4', 'four', 'r1'))).toEqual(['one', 'ONE', 'four']);
 });
 
 it('a referenced item takes the position of its reference', () => {
-  const kept = keeper();
+  const kept = subject();
   turn(kept, 'r1', 'one');
   const input = [
     { role: 'user', content: 'one' },
     { type: 'item_reference', id: 'msg_r1' },
     { role: 'user', content: 'two' },
   ];
-  expect(said(parseResponsesRequest({ model: 'tiny', input }, () => 1, kept.of('anna')))).toEqual(['one', 'ONE', 'two']);
+  expect(output(parseResponsesRequest({ model: 'tiny', input }, () => 1, kept.of('anna')))).toEqual(['one', 'ONE', 'two']);
 });
 
 it('a key cannot read the responses of another key', () => {
-  const kept = keeper();
+  const kept = subject();
   turn(kept, 'r1', 'one');
   expect(() => turn(kept, 'r2', 'two', 'r1', 'eve')).toThrow(/not found/);
   expect(() => kept.of('eve').item('msg_r1', 'input[0].id')).toThrow(/not found/);
@@ -48,21 +48,21 @@ it('a key cannot read the responses of another key', () => {
 });
 
 it('responses expire, can be deleted, and are not stored if the client opts out', async () => {
-  const kept = keeper();
+  const kept = subject();
   turn(kept, 'r1', 'one');
   await host.advance(9 * MINUTE);
   turn(kept, 'r2', 'two', 'r1');
   await host.advance(2 * MINUTE);
   expect([kept.find('r1', 'anna'), kept.find('r2', 'anna')?.id]).toEqual([null, 'r2']);
   // Its input is still stored with it.
-  expect(said(turn(kept, 'r3', 'three', 'r2'))).toEqual(['one', 'ONE', 'two', 'TWO', 'three']);
+  expect(output(turn(kept, 'r3', 'three', 'r2'))).toEqual(['one', 'ONE', 'two', 'TWO', 'three']);
   expect([kept.forget('r2', 'anna'), kept.find('r2', 'anna')]).toEqual([true, null]);
   const { added, echo } = parseResponsesRequest({ model: 'tiny', input: 'x', store: false }, () => 1, kept.of('anna'));
   expect([added, echo['store']]).toEqual([null, false]);
 });
 
 it('the oldest responses are evicted at the memory limit', () => {
-  const kept = keeper();
+  const kept = subject();
   const text = 'x'.repeat(1_000_000);
   for (let n = 0; n < 300; n++) {
     kept.keep({ id: `r${n}`, keyId: 'anna', turn: { previous: null, items: [{ role: 'user', content: text }] }, response: {} });
@@ -71,7 +71,7 @@ it('the oldest responses are evicted at the memory limit', () => {
 });
 
 it('earlier responses count towards the memory limit while their conversation is stored', async () => {
-  const kept = keeper();
+  const kept = subject();
   const long = (id: string): void => {
     kept.keep({ id, keyId: 'anna', turn: { previous: null, items: [{ role: 'user', content: 'x'.repeat(1_000_000) }] }, response: {} });
   };
@@ -89,7 +89,7 @@ it('earlier responses count towards the memory limit while their conversation is
 });
 
 it('a client that references each item of its conversation keeps the earliest ones', async () => {
-  const kept = keeper();
+  const kept = subject();
   turn(kept, 'r1', 'one');
   await host.advance(9 * MINUTE);
   const input = [{ type: 'item_reference', id: 'msg_r1' }, { role: 'user', content: 'two' }]; // prettier-ignore
@@ -105,7 +105,7 @@ it('a client that references each item of its conversation keeps the earliest on
 });
 
 it('a key cannot replace an item of another key by sending its id', () => {
-  const kept = keeper();
+  const kept = subject();
   turn(kept, 'r1', 'one');
   const items = [{ type: 'message' as const, role: 'assistant' as const, content: 'mine', id: 'msg_r1' }];
   kept.keep({ id: 'r2', keyId: 'eve', turn: { previous: null, items }, response: {} });
@@ -113,7 +113,7 @@ it('a key cannot replace an item of another key by sending its id', () => {
 });
 
 it('a short request that references a long item thousands of times is refused before expansion', () => {
-  const kept = keeper();
+  const kept = subject();
   const part = { type: 'input_text' as const, text: ' '.repeat(500_000) };
   kept.keep({
     id: 'r1',

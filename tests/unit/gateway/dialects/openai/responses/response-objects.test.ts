@@ -2,9 +2,9 @@ import OpenAI, { APIError } from 'openai';
 import { expect, it } from 'vitest';
 
 import { openAiError } from '#gateway/dialects/openai/errors.ts';
-import { encodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
 import { ResponseWriter } from '#gateway/dialects/openai/responses/response-objects.ts';
 import { type ChoiceFormat, ONLY_CHOICE, resumeOpenAiStream, streamStateOf } from '#gateway/dialects/openai/stream-events.ts';
+import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import { GridError } from '#runtime/errors.ts';
 
 const HEAD = {
@@ -41,9 +41,9 @@ it('a response that fails midway fails in OpenAI’s client', async () => {
   const read = async (): Promise<void> => {
     for await (const _ of await openai.responses.create({ model: 'tiny', input: 'a story', stream: true }));
   };
-  const told = await read().then(() => null, (error: unknown) => error); // prettier-ignore
-  expect(told).toBeInstanceOf(APIError);
-  expect(told).toMatchObject({ code: 'unreachable', message: expect.stringContaining('The machine is gone.') as unknown });
+  const reported = await read().then(() => null, (error: unknown) => error); // prettier-ignore
+  expect(reported).toBeInstanceOf(APIError);
+  expect(reported).toMatchObject({ code: 'unreachable', message: expect.stringContaining('The machine is gone.') as unknown });
 });
 
 it.each([1, 5, 1_000])('a response has its reasoning as a separate item, in pieces of %d', (size) => {
@@ -51,9 +51,9 @@ it.each([1, 5, 1_000])('a response has its reasoning as a separate item, in piec
   const pieces = '<think>\nTwo and two.\n</think>\n\nFour.'.match(new RegExp(`[^]{1,${size}}`, 'g')) ?? [];
   const text = [writer.begin(), ...pieces.map((piece) => writer.text(piece)), writer.finished('stop')].join('');
   const events = [...text.matchAll(/^data: (.*)$/gm)].map(([, data = '']) => JSON.parse(data) as { type: string; delta?: string });
-  const told = (type: string): string => events.filter((event) => event.type === type).map(({ delta }) => delta).join(''); // prettier-ignore
-  expect(told('response.reasoning_text.delta')).toBe('Two and two.');
-  expect(told('response.output_text.delta')).toBe('Four.');
+  const reported = (type: string): string => events.filter((event) => event.type === type).map(({ delta }) => delta).join(''); // prettier-ignore
+  expect(reported('response.reasoning_text.delta')).toBe('Two and two.');
+  expect(reported('response.output_text.delta')).toBe('Four.');
   const items = events.filter(({ type }) => type === 'response.output_item.done');
   expect(items).toMatchObject([
     {
@@ -75,7 +75,7 @@ it('a call names its tool’s namespace, and reasoning is repeated as encrypted_
   const text = writer.text(`<think>\nHm.\n</think>\n\n${call('goals__create')}${call('exec__x')}`) + writer.finished('stop');
   const events = [...text.matchAll(/^data: (.*)$/gm)].map(([, data = '']) => JSON.parse(data) as { type: string; item?: object });
   const items = [
-    { type: 'reasoning', content: [{ text: 'Hm.' }], encrypted_content: encodeThoughts('Hm.') },
+    { type: 'reasoning', content: [{ text: 'Hm.' }], encrypted_content: encodeReasoning('Hm.') },
     { type: 'function_call', namespace: 'goals', name: 'create' },
     { type: 'function_call', name: 'exec__x' },
   ];

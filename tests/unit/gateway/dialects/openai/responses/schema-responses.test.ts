@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { encodeThoughts } from '#gateway/inference/encoded-thoughts.ts';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
+import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 
 it('reasoning of earlier turns is attached to the text or call that follows it', () => {
   const thought = (text: string): object => ({ type: 'reasoning', id: 'rs_1', summary: [], content: [{ type: 'reasoning_text', text }], status: 'completed', encrypted_content: null }); // prettier-ignore
@@ -28,12 +28,12 @@ it('reasoning of earlier turns is attached to the text or call that follows it',
 });
 
 it('accepts an earlier response with the fields that OpenAI’s client adds when parsing', () => {
-  const said = { type: 'message', id: 'msg_1', role: 'assistant', status: 'completed', content: [{ type: 'output_text', text: 'two', annotations: [], logprobs: [] }] }; // prettier-ignore
+  const output = { type: 'message', id: 'msg_1', role: 'assistant', status: 'completed', content: [{ type: 'output_text', text: 'two', annotations: [], logprobs: [] }] }; // prettier-ignore
   const called = { type: 'function_call', id: 'fc_1', call_id: 'c', name: 'f', arguments: '{"a":1}', status: 'completed' };
   const parse = (parsed: unknown): unknown => {
-    const content = said.content.map((part) => ({ ...part, parsed }));
+    const content = output.content.map((part) => ({ ...part, parsed }));
     const input = [
-      { ...said, content },
+      { ...output, content },
       { ...called, parsed_arguments: parsed },
       { type: 'function_call_output', call_id: 'c', output: '3' },
     ];
@@ -164,7 +164,7 @@ it('reasoning sent back as encrypted_content alone is restored, unless another s
     const input = [{ role: 'user', content: 'one' }, { type: 'reasoning', id: 'rs_1', summary: [], encrypted_content: encoded }, { role: 'assistant', content: 'two' }]; // prettier-ignore
     return parseResponsesRequest({ model: 'tiny', input }, () => 1).chat.request.messages?.[1];
   };
-  expect(thought(encodeThoughts('Hm – first …'))).toEqual({ role: 'assistant', content: 'two', thoughts: 'Hm – first …' });
+  expect(thought(encodeReasoning('Hm – first …'))).toEqual({ role: 'assistant', content: 'two', thoughts: 'Hm – first …' });
   // Servers that do not encrypt send an empty string.
   expect(thought('')).toEqual({ role: 'assistant', content: 'two' });
   expect(thought('gAAAAABo')).toEqual({ role: 'assistant', content: 'two' });

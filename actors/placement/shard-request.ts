@@ -1,0 +1,42 @@
+import type { Candidate } from '#store/claims.ts';
+
+import type { ShardBars } from './hard-filters.ts';
+import type { OpenJob } from './job-order.ts';
+
+/** A shard that needs attempts, and the machines that are barred from it. */
+export interface ShardRequest {
+  readonly candidate: Candidate;
+  readonly job: OpenJob;
+  readonly bars: {
+    readonly devices: Set<string>;
+    readonly sites: Set<string>;
+    readonly owners?: ShardBars['owners'];
+    alike?: ShardBars['alike'];
+  };
+}
+
+export function barsOf(
+  candidate: Candidate,
+  job: OpenJob,
+  siteOf: (device: string) => string | null,
+  beginning: ShardBars['alike'],
+): ShardRequest['bars'] {
+  const sites = new Set<string>();
+  if (job.demand.constraints.spread === 'site') {
+    for (const device of candidate.barred) {
+      const site = siteOf(device);
+      if (site !== null) sites.add(site);
+    }
+  }
+  // Once a shard has started, the store bars all machines of other classes.
+  const isNew = candidate.barred.length === 0;
+  return { devices: new Set(candidate.barred), sites, ...(isNew && beginning !== undefined ? { alike: beginning } : {}) };
+}
+
+/**
+ * The key of the machine that a shard's n-th further attempt fills, so that shards on the same machines stay together. Null if the machine
+ * is drawn for this shard alone.
+ */
+export function fillingOf({ job, barred, again }: Candidate, n: number): string | null {
+  return again === true ? null : `${job} ${n} ${barred.join(' ')}`;
+}

@@ -1,0 +1,312 @@
+import { accessBlock, type AccessNeeds } from '#contract/agent/access-order.ts';
+import { takesShards } from '#contract/agent/agent-link.ts';
+import { type BuiltEnvironment, canMount } from '#contract/environments/built-environment.ts';
+import type { JobSystems } from '#contract/jobs/job-systems.ts';
+import { kernelBlock, type KernelNeeds, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
+import { machineClasses } from '#contract/jobs/machine-class.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import type { JobKind } from '#contract/jobs/requirements.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { PRIOR_A, PRIOR_B } from '#store/reputation-rules.ts';
+import type { DeviceRow, ReputationRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+import type { Fleet, SandboxVersion } from './quorum.state.ts';
+import type { Machines } from './reputation-updates.ts';
+
+/** The cached list of devices is refreshed when it is older than this. */
+const ROSTER_MS = 5_000;
+/** The same for the devices' reputation for one module. */
+const REPUTATION_CACHE_MS = 1_000;
+
+type EnvironmentNeeds = Pick<BuiltEnvironment, 'platform' | 'layout'>;
+type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities'>;
+
+/**
+ * This coordinator's cache of device reputation, with one page per module that all its jobs share. It changes only through commit results
+ * and reads from the store, so it never shows an uncommitted change.
+ */
+export interface TrustRegistry {
+  /** The reputation page of a module of this kind, refreshed if it is stale. */
+  page(
+    app: string,
+    kind: JobKind,
+    needsProcessTree?: boolean,
+    kernel?: KernelNeeds | null,
+    systems?: JobSystems,
+    environment?: EnvironmentNeeds,
+    access?: AccessNeeds,
+  ): Promise<AppTrust>;
+  /** Reads the devices again if the cache is stale. */
+  refresh(): Promise<void>;
+}
+
+/** The devices and their reputation for one module. */
+export interface AppTrust extends Fleet, Machines {
+  readonly app: string;
+  /** Applies reputation rows from a commit result or from the store. */
+  keep(reputations: readonly ReputationRow[]): void;
+  /** Reads the reputation again: other coordinators may have updated it, and an operator may have lifted a quarantine. */
+  reload(): Promise<void>;
+  /** As `reload`, if the cache is stale. */
+  refresh(): Promise<void>;
+  /** Null when the device is unknown. */
+  memberOf(device: string): { readonly principal: string; readonly trusted: boolean } | null;
+  /** A device has voted. The list of devices may not have it yet, or may predate an upgrade of its agent. */
+  meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean): void;
+  /** Undefined unless the job runs a program and the device's sandbox is known. */
+  sandboxOf(device: string): SandboxVersion | undefined;
+  /** As `hasDeviceBesides`, of devices that are connected. */
+  hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean;
+  quarantineOf(device: string): string | null;
+  /** An operator has revoked the device, so its votes no longer count. */
+  isRevoked(device: string): boolean;
+}
+
+/** Whether the machine's processor or GPUs belong to this class. The empty class matches every machine. */
+function isOf({ capabilities }: Member, machineClass: string): boolean {
+  if (machineClass === '') return true;
+  return capabilities !== null && Object.values(machineClasses(capabilities)).includes(machineClass);
+}
+
+function isHere({ state }: Member): boolean {
+  return state === 'present' || state === 'draining';
+}
+
+/** A draining device gets no shards to decide. */
+function takesWork({ state }: Member): boolean {
+  return state === 'present';
+}
+
+/** Wraps a read so that concurrent callers share it. Its result is reused for `ttlMs` from its start. */
+function shared(clock: Clock, ttlMs: number, read: () => Promise<void>): () => Promise<void> {
+  let readAt = Number.NEGATIVE_INFINITY;
+  let reading: Promise<void> | null = null;
+  return () => {
+    if (reading !== null) return reading;
+    if (clock.now() - readAt < ttlMs) return Promise.resolve();
+    const began = clock.now();
+    reading = read()
+      .then(() => void (readAt = began))
+      .finally(() => (reading = null));
+    return reading;
+  };
+}
+
+export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'reputations'>, clock: Clock): TrustRegistry {
+  const roster = new Map<string, Member>();
+  /** Whether a device's agent has the process-tree sandbox, where that is known. */
+  const processTrees = new Map<string, boolean>();
+  /** Increases whenever the devices or their reputation change, which invalidates cached counts. */
+  let version = 0;
+  const pages = new Map<string, Promise<AppTrust>>();
+
+  const refresh = shared(clock, ROSTER_MS, async () => {
+    const rows = await store.listDevices();
+    for (const row of rows) {
+      roster.set(row.id, row);
+      if (row.capabilities !== null) processTrees.set(row.id, row.capabilities.features?.includes(PROCESS_TREE) === true);
+    }
+    version += 1;
+  });
+
+  async function open(
+    app: string,
+    kind: JobKind,
+    needsProcessTree: boolean,
+    kernel: KernelNeeds | null,
+    systems: JobSystems,
+    environment: EnvironmentNeeds | undefined,
+    access: AccessNeeds | undefined,
+  ): Promise<AppTrust> {
+    await refresh();
+    const page = new Page(app, kind, needsProcessTree, kernel, systems, environment, access);
+    await page.reload();
+    return page;
+  }
+
+  class Page implements AppTrust {
+    readonly app: string;
+    readonly kind: JobKind;
+    #reputations = new Map<string, ReputationRow>();
+    readonly refresh = shared(clock, REPUTATION_CACHE_MS, () => this.reload());
+    /** For each pending read, the commit results that have arrived since it started. */
+    readonly #readings = new Set<Map<string, ReputationRow>>();
+    /** The principals that may vote, by machine class (empty: any). Computed again after a change. */
+    readonly #voices = new Map<string, ReadonlySet<string>>();
+    #countedAt = -1;
+    readonly #needsProcessTree: boolean;
+    readonly #kernel: KernelNeeds | null;
+    readonly #systems: JobSystems;
+    readonly #environment: EnvironmentNeeds | undefined;
+    readonly #access: AccessNeeds | undefined;
+
+    constructor(
+      app: string,
+      kind: JobKind,
+      needsProcessTree: boolean,
+      kernel: KernelNeeds | null,
+      systems: JobSystems,
+      environment?: EnvironmentNeeds,
+      access?: AccessNeeds,
+    ) {
+      this.#access = access;
+      this.#environment = environment;
+      this.#needsProcessTree = needsProcessTree;
+      this.#kernel = kernel;
+      this.#systems = systems;
+      this.app = app;
+      this.kind = kind;
+    }
+
+    credibility(device: string): number | null {
+      if (this.isRevoked(device)) return null;
+      const reputation = this.#reputations.get(device);
+      if (reputation === undefined) return PRIOR_A / (PRIOR_A + PRIOR_B);
+      return reputation.quarantine === null ? reputation.a / (reputation.a + reputation.b) : null;
+    }
+
+    hasVoiceBesides(principals: ReadonlySet<string>, machineClass = ''): boolean {
+      const voices = this.#countVoices(machineClass);
+      if (voices.size > principals.size) return true;
+      for (const principal of voices) if (!principals.has(principal)) return true;
+      return false;
+    }
+
+    hasDeviceBesides(devices: ReadonlySet<string>): boolean {
+      for (const member of roster.values()) if (this.#takesShards(member) && !devices.has(member.id)) return true;
+      return false;
+    }
+
+    hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean {
+      for (const member of roster.values()) if (isHere(member) && this.#takesShards(member) && !devices.has(member.id)) return true;
+      return false;
+    }
+
+    sandboxOf(device: string): SandboxVersion | undefined {
+      const hasTree = this.kind === 'process' ? processTrees.get(device) : undefined;
+      return hasTree === undefined ? undefined : hasTree ? 'process-tree' : 'single-process';
+    }
+
+    hasCoreBesides(devices: ReadonlySet<string>, machineClass = ''): boolean {
+      return this.#hasCore(devices, machineClass, () => true);
+    }
+
+    hasCoreHere(devices: ReadonlySet<string>, machineClass = ''): boolean {
+      return this.#hasCore(devices, machineClass, takesWork);
+    }
+
+    platform(device: string): string {
+      const capabilities = roster.get(device)?.capabilities;
+      if (!capabilities) return 'an unknown platform';
+      const { os, arch, cpu = [], gpus } = capabilities;
+      return [`${os}-${arch}`, cpu, gpus.map(({ backend, name, driver = '' }) => `${backend} ${name} ${driver}`.trim())].flat(2).join(', ');
+    }
+
+    ofPlatform(platform: string): readonly string[] {
+      return [...roster.values()].filter((m) => !m.trusted && this.platform(m.id) === platform).map((m) => m.id);
+    }
+
+    wasConfirmed(device: string): boolean {
+      return (this.#reputations.get(device)?.a ?? PRIOR_A) > PRIOR_A;
+    }
+
+    counts(device: string): boolean {
+      return this.quarantineOf(device) === null;
+    }
+
+    keep(reputations: readonly ReputationRow[]): void {
+      for (const row of reputations) {
+        if (row.quarantine !== null && this.quarantineOf(row.device) === null) version += 1;
+        this.#reputations.set(row.device, row);
+        for (const since of this.#readings) since.set(row.device, row);
+      }
+    }
+
+    async reload(): Promise<void> {
+      const since = new Map<string, ReputationRow>();
+      this.#readings.add(since);
+      try {
+        const rows = await store.reputations({ app: this.app });
+        // The read may be older than a commit result that arrived meanwhile, whose quarantine must not be lost.
+        this.#reputations = new Map([...rows.map((row) => [row.device, row] as const), ...since]);
+        version += 1;
+      } finally {
+        this.#readings.delete(since);
+      }
+    }
+
+    memberOf(device: string): Member | null {
+      return roster.get(device) ?? null;
+    }
+
+    meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean): void {
+      if (hasProcessTree !== undefined) processTrees.set(device, hasProcessTree);
+      if (roster.has(device)) return;
+      roster.set(device, { id: device, principal, trusted, state: 'present', capabilities: null });
+      version += 1;
+    }
+
+    isRevoked(device: string): boolean {
+      return roster.get(device)?.state === 'revoked';
+    }
+
+    quarantineOf(device: string): string | null {
+      return this.#reputations.get(device)?.quarantine ?? null;
+    }
+
+    #hasCore(besides: ReadonlySet<string>, machineClass: string, counts: (member: Member) => boolean): boolean {
+      for (const member of roster.values())
+        if (member.trusted && counts(member) && this.#mayVote(member) && !besides.has(member.id) && isOf(member, machineClass)) return true;
+      return false;
+    }
+
+    #mayVote(member: Member): boolean {
+      return this.#takesShards(member) && this.quarantineOf(member.id) === null;
+    }
+
+    #takesShards({ id, state, capabilities, trusted }: Member): boolean {
+      if (capabilities !== null && this.#access !== undefined && accessBlock(this.#access, capabilities.access, trusted) !== null)
+        return false;
+      if (capabilities !== null && this.#systems?.some((os) => os === capabilities.os) === false) return false;
+      if (capabilities !== null && this.#environment !== undefined && !canMount(capabilities, this.#environment)) return false;
+      if (this.#kernel !== null && capabilities !== null && kernelBlock(this.#kernel, kernelSupportOf(capabilities.features)) !== null)
+        return false;
+      return state !== 'revoked' && takesShards(capabilities, this.kind) && !(this.#needsProcessTree && processTrees.get(id) === false);
+    }
+
+    /** While a trusted device is connected, disconnected machines are not counted, so that no shard waits for them. */
+    #countVoices(machineClass: string): ReadonlySet<string> {
+      if (this.#countedAt !== version) this.#voices.clear();
+      this.#countedAt = version;
+      const known = this.#voices.get(machineClass);
+      if (known !== undefined) return known;
+      const hasCore = this.hasCoreHere(new Set());
+      const voices = new Set<string>();
+      for (const member of roster.values()) {
+        if (this.#mayVote(member) && (isHere(member) || !hasCore) && isOf(member, machineClass)) voices.add(member.principal);
+      }
+      this.#voices.set(machineClass, voices);
+      return voices;
+    }
+  }
+
+  return {
+    refresh,
+    async page(app, kind, needsProcessTree = false, kernel = null, systems, environment, access) {
+      // The same module can be run by jobs that different devices can take.
+      const key = JSON.stringify([app, needsProcessTree, kernel, systems, environment?.platform, environment?.layout, access]);
+      const known = await pages.get(key);
+      if (known !== undefined) {
+        // Machines may have joined since the last job of this module.
+        await Promise.all([refresh(), known.refresh()]);
+        return known;
+      }
+      const page = pages.get(key) ?? open(app, kind, needsProcessTree, kernel, systems, environment, access);
+      pages.set(key, page);
+      // A failed read must not stay in the cache.
+      page.catch(() => pages.delete(key));
+      return page;
+    },
+  };
+}

@@ -1,0 +1,147 @@
+import type { CheckpointEvent } from '#actors/job/jobs.protocol.ts';
+import type { Services } from '#actors/services.ts';
+import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
+import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import type { JobRow } from '#store/rows.ts';
+
+/** The lifetime of a checkpoint's upload URL. */
+const UPLOAD_TTL_SECONDS = 900;
+/** Checkpoints allowed beyond the job's interval, for the last one before a drain and for clock differences. */
+const SPARE = 3;
+/** The maximum number of queued messages per attempt. A correct agent has one offer or one upload in flight. */
+const MAX_WAITING = 4;
+/** An attempt is ended after this many refused checkpoints, which counts as a failure of its device. */
+export const MAX_REFUSALS = 8;
+
+export type CheckpointServices = Services<'saveCheckpoint' | 'dropCheckpoint' | 'recordObjects' | 'recordOwnObject' | 'dropOwnObject'>;
+
+export interface CheckpointScope {
+  readonly services: CheckpointServices;
+  readonly job: JobRow;
+  readonly epoch: number;
+  /** Wall clock, ms, when the attempt began or was taken over. */
+  readonly at: number;
+}
+
+/**
+ * The checkpoint messages of one attempt, processed in order:
+ *
+ *   offered ──▶ upload URL granted ──▶ uploaded ──▶ kept, replacing the previous checkpoint
+ *
+ * An agent is untrusted, and must not be able to fill the object store. An attempt therefore has one open offer, as many offers as the job's
+ * interval allows, and at most two stored checkpoints. A replaced or unfinished checkpoint is deleted at once, unless another row refers
+ * to the same bytes.
+ */
+export interface CheckpointRegistry {
+  /** Sets the checkpoint from which the attempt was told to resume, or null for none. */
+  given(sha256: string | null): void;
+  /** Processes a checkpoint message. Resolves to the reason for its refusal, or null. */
+  take(event: CheckpointEvent, at: number): Promise<string | null>;
+  /** Resolves when all earlier messages are stored. */
+  idle(): Promise<void>;
+  readonly refusals: number;
+}
+
+interface Placed extends ObjectRef {
+  /** No other row refers to the object. */
+  readonly own: boolean;
+  readonly steps: number;
+}
+
+export function createCheckpointRegistry({ services, job, epoch, at: startedAt }: CheckpointScope): CheckpointRegistry {
+  const { store, objects, log } = services;
+  const { limits, checkpoint: rule } = job.spec;
+  const max = maxCheckpointBytes(limits);
+  /** Undefined if unknown: the attempt is older than this registry. */
+  let from: string | null | undefined;
+  let open: Placed | null = null;
+  let kept: Placed | null = null;
+  let leaves = 0;
+  let waiting = 0;
+  let refusals = 0;
+  let last: Promise<unknown> = Promise.resolve();
+
+  async function drop(placed: Placed | null): Promise<void> {
+    if (placed?.own === true) await store.dropOwnObject(placed.sha256, () => objects.delete(placed.sha256));
+  }
+
+  async function offered({ from: device }: CheckpointEvent, { fence, checkpoint, steps }: CheckpointMessage, at: number) {
+    if (checkpoint.size > max) return `it has ${checkpoint.size} bytes; the job allows ${max}`;
+    if (steps <= (kept?.steps ?? 0)) return `it is older than the one of step ${kept?.steps}`;
+    // A new session repeats the last offer.
+    const isKnown = open?.sha256 === checkpoint.sha256 && open.size === checkpoint.size;
+    if (!isKnown) {
+      const allowed = SPARE + (at - startedAt) / ((rule?.everySeconds ?? 1) * 1_000);
+      if (leaves >= allowed) return `${leaves} came before it; the job asks for one every ${rule?.everySeconds} s`;
+      leaves += 1;
+      const before = open;
+      const own = await store.recordOwnObject(checkpoint);
+      if (!own) await store.recordObjects([checkpoint], at);
+      open = { ...checkpoint, own, steps };
+      await drop(before);
+    }
+    const isThere = (await objects.head(checkpoint.sha256)) !== null;
+    const put = isThere ? {} : { put: await objects.presignPut(checkpoint, UPLOAD_TTL_SECONDS) };
+    device.uploadCheckpoint({ fence, sha256: checkpoint.sha256, ...put });
+    return null;
+  }
+
+  async function stored({ index, device }: CheckpointEvent, { fence, checkpoint }: CheckpointMessage, at: number) {
+    const placed = open;
+    if (placed === null || placed.sha256 !== checkpoint.sha256) return 'it was never offered';
+    if ((await objects.head(placed.sha256))?.size !== placed.size) return 'it was never uploaded';
+    open = null;
+    const { sha256, size, steps } = placed;
+    if (!(await store.saveCheckpoint({ job: job.id, index, device, fence, object: { sha256, size }, steps, at }, epoch))) {
+      await drop(placed);
+      return 'a later attempt of the device has a newer one';
+    }
+    log.info({ job: job.id, shard: index, device, steps }, 'checkpoint kept');
+    const before = kept;
+    kept = placed;
+    if (before?.sha256 !== placed.sha256) await drop(before);
+    return null;
+  }
+
+  async function noGood({ index, device }: CheckpointEvent, { checkpoint, reason }: CheckpointMessage) {
+    if (from !== undefined && from !== checkpoint.sha256) return 'the attempt was not asked to resume from it';
+    from = null;
+    log.warn(
+      { job: job.id, shard: index, device, sha256: checkpoint.sha256, reason },
+      'a checkpoint is unusable: the shard restarts from the beginning',
+    );
+    await store.dropCheckpoint(job.id, epoch, index, checkpoint.sha256);
+    return null;
+  }
+
+  function heed(event: CheckpointEvent, at: number): Promise<string | null> {
+    const { message } = event;
+    if (message.event === 'offered') return offered(event, message, at);
+    return message.event === 'stored' ? stored(event, message, at) : noGood(event, message);
+  }
+
+  return {
+    given: (sha256) => void (from = sha256),
+    async take(event, at) {
+      if (waiting >= MAX_WAITING) {
+        refusals += 1;
+        return 'its agent does not wait for answers';
+      }
+      waiting += 1;
+      const work = last.then(() => heed(event, at));
+      last = work.catch(() => {});
+      try {
+        const refusal = await work;
+        if (refusal !== null) refusals += 1;
+        return refusal;
+      } finally {
+        waiting -= 1;
+      }
+    },
+    idle: async () => void (await last),
+    get refusals() {
+      return refusals;
+    },
+  };
+}

@@ -1,0 +1,42 @@
+import { expect, it } from 'vitest';
+
+import { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
+import type { DeviceRow } from '#store/rows.ts';
+
+const machine = (id: string, trusted: boolean): DeviceRow => ({
+  id,
+  name: id,
+  publicKey: '',
+  state: 'present',
+  sessionEpoch: 1,
+  capabilities: null,
+  lastSeenAt: null,
+  enrolledAt: 0,
+  principal: id,
+  trusted,
+});
+
+it('the trust cache sees devices that joined after the module first ran', async () => {
+  const devices = [machine('ours', true)];
+  let now = 0;
+  const state = createTrustRegistry(
+    { listDevices: () => Promise.resolve(devices), reputations: () => Promise.resolve([]) },
+    { now: () => now, wall: () => now },
+  );
+  const first = await state.page('render', 'wasm');
+  expect(first.hasDeviceBesides(new Set(['ours']))).toBe(false);
+  devices.push(machine('a colleague’s', false));
+  now = 60_000;
+  const second = await state.page('render', 'wasm');
+  expect(second.hasDeviceBesides(new Set(['ours']))).toBe(true);
+});
+
+it('does not count a trusted device whose operating system cannot run the job', async () => {
+  const mac = { ...machine('mac', true), capabilities: { os: 'darwin', kinds: ['process'], slots: 1, gpus: [] } } as unknown as DeviceRow;
+  const state = createTrustRegistry(
+    { listDevices: () => Promise.resolve([mac]), reputations: () => Promise.resolve([]) },
+    { now: () => 0, wall: () => 0 },
+  );
+  expect((await state.page('sh', 'process', false, null, ['linux'])).hasCoreHere(new Set())).toBe(false);
+  expect((await state.page('sh', 'process', false, null, ['darwin'])).hasCoreHere(new Set())).toBe(true);
+});
