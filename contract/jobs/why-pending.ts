@@ -2,6 +2,8 @@ import { z } from 'zod';
 
 import { JobId } from '../primitives.ts';
 
+const BUSY = ['reserved', 'emptying', 'slots', 'cores', 'memory', 'disk', 'vram', 'models'] as const;
+
 /** Why a device may not run a shard now. The first reason that applies is reported, in the order of placement's checks. */
 export const DEVICE_REASONS = [
   'absent',
@@ -38,29 +40,13 @@ export const DEVICE_REASONS = [
   'class',
   'spread',
   'sameOwner',
-  'reserved',
-  'emptying',
-  'slots',
-  'cores',
-  'memory',
-  'disk',
-  'vram',
-  'models',
+  ...BUSY,
 ] as const;
 export const DeviceReason = z.enum(DEVICE_REASONS);
 export type DeviceReason = z.infer<typeof DeviceReason>;
 
 /** The device could run the shard, but has no free capacity for it. */
-export const BUSY_REASONS: ReadonlySet<DeviceReason> = new Set([
-  'reserved',
-  'emptying',
-  'slots',
-  'cores',
-  'memory',
-  'disk',
-  'vram',
-  'models',
-]);
+export const BUSY_REASONS: ReadonlySet<DeviceReason> = new Set(BUSY);
 
 /** The reasons as text for users; each continues "N devices". */
 export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
