@@ -70,7 +70,7 @@ export async function readUpstreams(
       });
     });
     for (const { id, ...traits } of listed) {
-      log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'model of an upstream offered');
+      log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
       const sha256 = createHash('sha256').update(`upstream:${id}`).digest('hex');
       const engine = upstream({ host, url, key: upstreamKey, model: id, traits });
       // Drop the publisher's prefix before a slash.

@@ -236,7 +236,7 @@ async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
     // The UI routes in the browser: any page address is the same document.
     if (built && wantsPage && !request.url.startsWith('/api/') && !request.url.startsWith('/v1/')) return reply.sendFile('index.html');
     const address = request.url.split('?')[0] ?? '';
-    const problem = new GridError('NOT_FOUND', `nothing answers ${request.method} ${address}`);
+    const problem = new GridError('NOT_FOUND', `there is no route ${request.method} ${address}`);
     if (!request.url.startsWith('/v1/')) return sendProblem(reply, request, problem);
     return sendDialectError(reply, problem);
   });

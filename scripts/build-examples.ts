@@ -57,6 +57,6 @@ for (const name of named.length > 0 ? named : EXAMPLES) {
   const current = await isCurrent(file, module);
   if (!current && !check) await writeFile(file, module);
   if (!current && check) process.exitCode = 1;
-  const state = current ? 'is current' : check ? 'is not what its sources give: run `npm run build:examples`' : 'written';
+  const state = current ? 'is current' : check ? 'is out of date: run `npm run build:examples`' : 'written';
   process.stdout.write(`examples/${name}/${name}.wasm ${state} (${module.length} bytes)\n`);
 }

@@ -38,10 +38,10 @@ async function run({ worlds, from, to, keep }: Task): Promise<Tally> {
   for (let seed = from; seed <= to; seed++) {
     for (const name of worlds) {
       const world = ALL_WORLDS[name];
-      if (world === undefined) throw new Error(`there is no world '${name}'`);
+      if (world === undefined) throw new Error(`there is no scenario '${name}'`);
       const { hash, steps, virtualMs, violations, recent } = await world(seed, { keep }).catch((cause: unknown) => {
         // An exception is not a violation: a mutation that only makes a scenario throw was not caught by any invariant.
-        throw new Error(`seed ${seed} of the world '${name}' could not be played to its end`, { cause });
+        throw new Error(`seed ${seed} of the scenario '${name}' did not run to completion`, { cause });
       });
       tally.plays += 1;
       tally.steps += steps;

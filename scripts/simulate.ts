@@ -50,9 +50,9 @@ function readOptions(args: readonly string[]): Options | null {
   const range = /^(\d+)(?:\.\.(\d+))?$/.exec(seeds);
   const from = Number(range?.[1]);
   const to = Number(range?.[2] ?? range?.[1]);
-  if (!(from <= to)) throw new Error(`--seeds ${seeds} is no range A..B`);
+  if (!(from <= to)) throw new Error(`--seeds ${seeds} is not a range A..B`);
   if (values.hour) return { from, to, worlds: ['hour'], threads: 1, keep: 0, json: values.json };
-  if (values.world !== undefined && WORLDS[values.world] === undefined) throw new Error(`there is no world '${values.world}'`);
+  if (values.world !== undefined && WORLDS[values.world] === undefined) throw new Error(`there is no scenario '${values.world}'`);
   return {
     from,
     to,
@@ -65,7 +65,7 @@ function readOptions(args: readonly string[]): Options | null {
 
 function wholeNumber(name: string, text: string | undefined): number | undefined {
   if (text === undefined) return undefined;
-  if (!/^[1-9]\d{0,5}$/.test(text)) throw new Error(`--${name} ${text} is no number of one or more`);
+  if (!/^[1-9]\d{0,5}$/.test(text)) throw new Error(`--${name} ${text} is not a number of at least 1`);
   return Number(text);
 }
 
@@ -76,9 +76,9 @@ function replayOf({ world, seed }: Played): string {
 function tell(played: Played): void {
   const { world, seed, hash, violations, recent } = played;
   const lines = violations.map((violation) => `  ${violation}`);
-  process.stdout.write(`${violations.length > 0 ? 'BROKEN' : 'kept'}: ${world}, seed ${seed}, hash ${hash}\n`);
+  process.stdout.write(`${violations.length > 0 ? 'FAILED' : 'passed'}: ${world}, seed ${seed}, hash ${hash}\n`);
   for (const line of [...recent, ...lines]) process.stdout.write(`${line}\n`);
-  if (violations.length > 0) process.stdout.write(`  again: ${replayOf(played)}\n`);
+  if (violations.length > 0) process.stdout.write(`  replay: ${replayOf(played)}\n`);
 }
 
 /** Returns the exit code. */
@@ -90,7 +90,7 @@ async function run({ from, to, worlds, threads, keep, json }: Options): Promise<
     const now = performance.now();
     if (json || now - reportedAt < PROGRESS_MS) return;
     reportedAt = now;
-    process.stdout.write(`${tally.plays} of ${runs} plays, ${((now - started) / 1_000).toFixed(0)} s\n`);
+    process.stdout.write(`${tally.plays} of ${runs} runs, ${((now - started) / 1_000).toFixed(0)} s\n`);
   };
   const tally = await runSeeds({ worlds, from, to, threads, keep, onPlays: onRuns, ...(json ? {} : { onTold: tell }) });
   // With a single thread, its startup time is excluded.
@@ -100,8 +100,8 @@ async function run({ from, to, worlds, threads, keep, json }: Options): Promise<
   const missed = worlds.includes('hour') && seconds / runs >= HOUR_SECONDS ? [`an hour in under ${HOUR_SECONDS} s`] : [];
   if (!json) {
     process.stdout.write(
-      `${runs} plays (seeds ${from}..${to} in ${worlds.join(', ')}): ${broken.length} broken; ` +
-        `${virtualHours.toFixed(1)} simulated hours in ${seconds.toFixed(1)} s, ${(runs / seconds).toFixed(0)} plays/s\n`,
+      `${runs} runs (seeds ${from}..${to} in ${worlds.join(', ')}): ${broken.length} failed; ` +
+        `${virtualHours.toFixed(1)} simulated hours in ${seconds.toFixed(1)} s, ${(runs / seconds).toFixed(0)} runs/s\n`,
     );
   }
   const violations = broken.flatMap((played) =>

@@ -31,7 +31,7 @@ const reportFile = path.join(folder, 'report.json');
 const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
 
 const missing = missingTools();
-for (const { name, without } of missing) process.stdout.write(`left out for want of ${name}: ${without}\n`);
+for (const { name, without } of missing) process.stdout.write(`skipped because ${name} is missing: ${without}\n`);
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
 const excluded = [...missing.flatMap(({ files = [] }) => files), ...(isFull ? [] : [SLOW])];
 

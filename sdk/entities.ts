@@ -107,7 +107,7 @@ function withEntity<P extends Protocol, State>(actor: ActorDefinition<P, Entity<
         async save(state) {
           const bytes = serialize(state);
           if (!(await store.write(key, { epoch, version: version++ }, bytes)))
-            throw new Error(`a later start of ${key.kind} ${key.id} has saved its state`);
+            throw new Error(`a newer incarnation of ${key.kind} ${key.id} has saved its state`);
         },
         async setTimer(name, inMs) {
           checkName(actor.protocol, 'timerDue', 'ask');

@@ -19,16 +19,18 @@ import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
 import { attribute, devicesOf } from './split-audit.ts';
 
 /**
- * What devices signed about their answers, behind the answers' backs: a client waits for none of this.
+ * Checks, stores and audits the statements that devices sign about their completions. A client waits for none of this, unless it asked
+ * for a quorum.
  *
- *   finished ──▶ checked ──▶ kept ──coin──▶ audited by another device ──▶ right | wrong
- *      │                                        └─ wrong, by one that is not trusted ──▶ audited once more ──▶ right | wrong | disputed
- *      └─ not what it sent, or not its signature ──▶ refused, and its device is in quarantine for the model
+ *   finished ──▶ checked ──▶ stored ──sampled──▶ audited by another device ──▶ right | wrong
+ *      │                                            └─ wrong, by an untrusted device ──▶ audited again ──▶ right | wrong | disputed
+ *      └─ not what it sent, or not its signature ──▶ refused, and its device is quarantined for the model
  *
- * An answer that cannot be checked at all is set aside, and the others go on. The coin is thrown with the grid's secret after the answer is
- * kept: nobody can tell which answers are computed again. Only devices that have the model ready are asked; where none can answer, as it
- * was killed or cut off meanwhile, they are asked again up to a minute later, and then the answer stays unaudited. No coin is thrown for an answer that needs a quorum: as many others as it takes compute it again, and its asker is told how many
- * agree. Answers wait here for at most FLUSH_MS and are then in the store; audits that are open when a coordinator ends are not made.
+ * A completion that cannot be checked is skipped. Sampling uses the grid's secret and happens after the receipt is stored, so a device
+ * cannot predict which completions are audited. Only devices that have the model ready are asked. If none responds, the audit is retried
+ * for up to a minute, and then the completion stays unaudited. A completion with a quorum is not sampled: as many other devices as needed
+ * recompute it, and the requester learns how many agree. Receipts are buffered for at most FLUSH_MS. Audits that are open when a
+ * coordinator stops are dropped.
  */
 export interface AnswersArgs {
   readonly services: Services<'clusterSecret' | 'findDevice' | 'listDevices' | 'recordAnswers' | 'recordFinding'>;
@@ -156,7 +158,9 @@ export const answersActor = defineActor({
     /** Only one write runs at a time, and it takes all pending rows. */
     async function writeSoon(): Promise<void> {
       writing ??= write().finally(() => (writing = null));
-      await writing.catch((error: unknown) => services.log.warn({ error, waiting: fresh.length + rows.length }, 'answers not written yet'));
+      await writing.catch((error: unknown) =>
+        services.log.warn({ error, waiting: fresh.length + rows.length }, 'completion receipts are not stored yet'),
+      );
     }
 
     function enqueue(due: Due): void {
@@ -192,11 +196,11 @@ export const answersActor = defineActor({
     function judged(answer: FinishedAnswer, result: Settled<Agreement | null>): void {
       if (result.ok) return tell(answer, result.value?.agree ?? 1, result.value?.why ?? whyNotMore([]));
       notMade(answer, result.error);
-      tell(answer, 1, 'the others could not be asked');
+      tell(answer, 1, 'the other auditors could not be asked');
     }
 
     function notMade(answer: FinishedAnswer, error: unknown): void {
-      services.log.warn({ error, answer: answer.id }, 'audit not made');
+      services.log.warn({ error, answer: answer.id }, 'the audit could not be run');
     }
 
     /** Null when no device could recompute it. */
@@ -228,7 +232,7 @@ export const answersActor = defineActor({
         answer.pool.suspect(suspects);
       }
       const auditors = opinions.map((opinion) => opinion.auditor);
-      if (verdict !== 'right') services.log.warn({ answer: id, device: seen.device, auditors, why }, 'audit of an answer');
+      if (verdict !== 'right') services.log.warn({ answer: id, device: seen.device, auditors, why }, 'completion audited');
       const finding: AuditFinding = { verdict, why: why.slice(0, 2000), auditors, at: context.clock.wall() };
       await services.retrying(() => updateReputation(id, finding, seen.model, reputationUpdates));
       if (reputationUpdates.some((update) => update.kind === 'strike')) answer.pool.judged();

@@ -86,7 +86,7 @@ export function opinionOn(
   from = 0,
 ): Found {
   if (gaps.length < places || gaps.length > places + 1)
-    return { right: false, why: `${places} places were to be judged and ${gaps.length} were` };
+    return { right: false, why: `the audit checked ${gaps.length} positions instead of ${places}` };
   if (prompts.signed !== prompts.computed) return { right: false, why: 'it was computed for another prompt' };
   const problem = problemOf(gaps, places, [from, places], tolerance);
   if (problem !== null) return { right: false, why: problem };

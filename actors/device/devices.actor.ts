@@ -50,7 +50,7 @@ export const devicesActor = defineActor({
       heartbeats.clear();
       context.pipe(services.store.renewSessions(batch, context.clock.wall()), (result) => {
         // While PostgreSQL is unavailable, sessions continue in memory. The next flush writes them again.
-        if (!result.ok) return services.log.warn({ error: result.error }, 'heartbeats not written');
+        if (!result.ok) return services.log.warn({ error: result.error }, 'heartbeats could not be stored');
         for (const { device, sessionEpoch } of batch) {
           const entry = live.get(device);
           if (!result.value.has(device) && entry?.sessionEpoch === sessionEpoch) entry.ref.closed('fenced by a newer session');
@@ -60,7 +60,7 @@ export const devicesActor = defineActor({
 
     context.every(LEASES_MS, () => {
       context.pipe(services.store.leasedAttempts([...live.keys()]), (result) => {
-        if (!result.ok) return services.log.warn({ error: result.error }, 'leases not read');
+        if (!result.ok) return services.log.warn({ error: result.error }, 'leases could not be read');
         const byDevice = Map.groupBy(strays.settled(result.value), ({ device }) => device);
         let room = TAKEN_BACK_AT_ONCE;
         for (const [device, attempts] of byDevice) {
@@ -169,7 +169,7 @@ export const devicesActor = defineActor({
 
     function markAbsent(device: string, sessionEpoch: number): void {
       context.pipe(services.store.setDeviceState(device, sessionEpoch, 'absent', context.clock.wall()), (result) => {
-        if (!result.ok) return services.log.warn({ device, error: result.error }, 'absence not written');
+        if (!result.ok) return services.log.warn({ device, error: result.error }, 'the absence of a device could not be stored');
         context.pipe(rowOf(device), (row) => {
           if (row.ok) feed.device(deviceSummary(row.value));
         });

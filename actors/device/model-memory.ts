@@ -332,8 +332,8 @@ export class ModelMemory {
   #whatIsFree(): string {
     const { free } = this;
     if (free.length === 1) return `${gib(free[0] ?? 0)} GiB are free`;
-    const parts = this.#pools.map(({ gpu }, at) => `${gib(free[at] ?? 0)} GiB ${gpu === null ? 'beside them' : `on GPU ${gpu}`}`);
-    return `free are ${parts.join(', ')}`;
+    const parts = this.#pools.map(({ gpu }, at) => `${gib(free[at] ?? 0)} GiB ${gpu === null ? 'of main memory' : `on GPU ${gpu}`}`);
+    return `the free memory is ${parts.join(', ')}`;
   }
 }
 

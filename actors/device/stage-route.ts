@@ -36,7 +36,7 @@ export class StageRoute {
     if (route < this.number) return false;
     if (route > this.number) throw new BadFrame(`it belongs to route ${route}, and the current route is ${this.number}`);
     this.#balance -= frame.length;
-    if (this.#balance < -this.#lead) throw new BadFrame('it exceeds the flow control');
+    if (this.#balance < -this.#lead) throw new BadFrame('it exceeds the flow control window');
     return true;
   }
 }

@@ -110,7 +110,7 @@ export const generationActor = defineActor({
       const admission = replicaRequest.send([...history.excluded, ...(attempt ? [attempt.device] : [])], attempt?.leaving === 'for idle');
       if (admission === 'accepted' || attempt !== undefined) return;
       if (admission === 'full') fail('the model is overloaded', 'BUSY');
-      else fail('no device has it any more', 'UNREACHABLE');
+      else fail('no device serves the model any more', 'UNREACHABLE');
     }
 
     /** Looks for another replica while the attempt continues. */
@@ -427,7 +427,7 @@ export const generationActor = defineActor({
       judged({ agree, why }) {
         if (phase.name !== 'confirming') return;
         if (agree >= quorum) succeed(phase.result);
-        else fail(`${agree} of ${quorum} devices agree on the answer: ${why}`);
+        else fail(`${agree} of ${quorum} devices agree on the completion: ${why}`);
       },
       preempt() {
         const attempt = current();

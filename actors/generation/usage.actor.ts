@@ -63,7 +63,7 @@ export const usageActor = defineActor({
         .then(
           () => void (hasFailed = false),
           (error: unknown) => {
-            if (!hasFailed) log.warn({ error, waiting: entries.size }, 'usage not written yet');
+            if (!hasFailed) log.warn({ error, waiting: entries.size }, 'token usage is not stored yet');
             hasFailed = true;
           },
         )

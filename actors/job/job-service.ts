@@ -86,7 +86,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       if (!('outputsOf' in spec.shards) || spec.shards.outputsOf !== id) continue;
       const count = outputCount(job.spec);
       if (count > MAX_INLINE_SHARDS || (spec.shards.count ?? count) !== count) {
-        const limitText = count > MAX_INLINE_SHARDS ? `; ${MAX_INLINE_SHARDS} are the most` : '';
+        const limitText = count > MAX_INLINE_SHARDS ? `; the limit is ${MAX_INLINE_SHARDS}` : '';
         throw new GridError('BAD_SPEC', `shards.outputsOf: job ${id} has ${count} outputs${limitText}`, {
           path: 'shards.outputsOf',
           fix: count > MAX_INLINE_SHARDS ? 'give that job a merge step, or fewer shards' : 'omit shards.count',

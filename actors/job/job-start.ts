@@ -39,7 +39,7 @@ export function createJobStart({ context, services, job, epoch, onBuildCreated, 
       const isStale = state === 'check again';
       state = 'idle';
       // The database or the object store may be unavailable. The next poll retries.
-      if (!result.ok) services.log.warn({ job: job.row.id, error: result.error }, 'the jobs that this one needs were not read');
+      if (!result.ok) services.log.warn({ job: job.row.id, error: result.error }, 'the dependencies of a job could not be read');
       onChecked();
       if (isStale) check();
       else if (job.state === 'queued') context.after(POLL_MS, check);

@@ -228,7 +228,7 @@ export const jobActor = defineActor({
       const made = services.retrying(() => Promise.all(leases.map(commandOf)));
       context.pipe(made, (result) => {
         if (result.ok) quorum.commanded(result.value);
-        else services.log.warn({ job: id, error: result.error }, 'the commands of attempts could not be made');
+        else services.log.warn({ job: id, error: result.error }, 'the commands of attempts could not be built');
         shards.commands({ device, leases, commands: result.ok ? result.value : null });
       });
     }

@@ -29,7 +29,7 @@ export const jobsRouterActor = defineActor({
     }
 
     function notRouted(): never {
-      throw new GridError('INTERNAL', 'partitions are given to JobsActor itself');
+      throw new GridError('INTERNAL', 'partitions must be sent to JobsActor, not to its router');
     }
 
     return {

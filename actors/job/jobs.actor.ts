@@ -70,7 +70,7 @@ export const jobsActor = defineActor({
     function wakeForgotten(open: Promise<readonly OpenJob[]>): void {
       context.pipe(open, (result) => {
         // The next poll retries.
-        if (!result.ok) return services.log.warn({ error: result.error }, 'open jobs not read');
+        if (!result.ok) return services.log.warn({ error: result.error }, 'open jobs could not be read');
         for (const job of result.value) if (owned.has(job.partition)) wakeListed(job);
       });
     }

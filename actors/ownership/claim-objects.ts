@@ -24,7 +24,8 @@ export interface Claimant {
 }
 
 /** The fix for a missing object of a job. */
-export const SUBMIT_AGAIN = 'submit the file of the job with `corpgrid submit`, or upload it yourself: POST /api/objects answers where';
+export const SUBMIT_AGAIN =
+  'submit the file of the job with `corpgrid submit`, or upload it yourself: POST /api/objects returns the upload URL';
 
 /** Objects per database statement. A claim that is interrupted keeps the batches that it finished. */
 const BATCH_SIZE = 2_000;
@@ -45,7 +46,7 @@ export async function requireObjects(
   for (const { path, ref } of named) {
     const stored = available.get(ref.sha256);
     if (stored === undefined)
-      throw new GridError('OBJECT_MISSING', `${path}: object ${ref.sha256} is not here`, { path, fix: SUBMIT_AGAIN });
+      throw new GridError('OBJECT_MISSING', `${path}: object ${ref.sha256} has not been uploaded`, { path, fix: SUBMIT_AGAIN });
     if (stored.size !== ref.size) {
       throw new GridError('OBJECT_MISSING', `${path}: object ${ref.sha256} has ${stored.size} bytes, not ${ref.size}`, { path });
     }

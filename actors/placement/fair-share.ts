@@ -87,6 +87,6 @@ export function least<T>(items: readonly T[], measure: (item: T) => number): T {
       best = item;
     }
   }
-  if (best === undefined) throw new Error('the least of nothing');
+  if (best === undefined) throw new Error('an empty list has no minimum');
   return best;
 }

@@ -179,7 +179,7 @@ export const placementActor = defineActor({
       const apps = new Set(Array.from(placement.jobs.values(), ({ demand }) => demand.app));
       for (const app of apps) {
         context.pipe(services.store.reputations({ app }), (result) => {
-          if (!result.ok) return services.log.warn({ error: result.error }, 'standings not read');
+          if (!result.ok) return services.log.warn({ error: result.error }, 'reputations could not be read');
           for (const { device, a, b, quarantine } of result.value) {
             placement.reputations.set(device, app, { credibility: a / (a + b), quarantined: quarantine !== null });
           }
@@ -197,7 +197,7 @@ export const placementActor = defineActor({
 
     function readDevices(then: () => void): void {
       context.pipe(services.store.listDevices(), (result) => {
-        if (!result.ok) return services.log.warn({ error: result.error }, 'devices not read');
+        if (!result.ok) return services.log.warn({ error: result.error }, 'devices could not be read');
         placement.record.read(result.value);
         for (const { id, builder = false } of result.value) {
           const node = placement.nodes.get(id);
@@ -209,7 +209,7 @@ export const placementActor = defineActor({
 
     function readModels(then: () => void): void {
       context.pipe(Promise.all([services.store.listStoredModels(), services.store.listModelSettings()]), (result) => {
-        if (!result.ok) return services.log.warn({ error: result.error }, 'models not read');
+        if (!result.ok) return services.log.warn({ error: result.error }, 'models could not be read');
         storedModels = storedModelNeeds(...result.value);
         then();
       });
@@ -236,7 +236,7 @@ export const placementActor = defineActor({
       // Jobs that open during the query may be missing from its result, and must not be closed.
       const before = [...placement.jobs.keys()];
       context.pipe(services.store.openJobs([...services.epochs.keys()]), (result) => {
-        if (!result.ok) return services.log.warn({ error: result.error }, 'open jobs not read');
+        if (!result.ok) return services.log.warn({ error: result.error }, 'open jobs could not be read');
         const running = new Set(result.value.filter(({ state }) => state === 'running').map(({ id }) => id));
         for (const id of before) if (!running.has(id)) placement.closeJob(id);
         const unknown = [...running].filter((id) => !placement.jobs.has(id));
@@ -252,7 +252,7 @@ export const placementActor = defineActor({
     }
 
     function noteUnread(result: Settled<void>): void {
-      if (!result.ok) services.log.warn({ error: result.error }, 'a running job was not read');
+      if (!result.ok) services.log.warn({ error: result.error }, 'a running job could not be read');
     }
 
     readPolicies();

@@ -96,7 +96,7 @@ export const retentionActor = defineActor({
     context.every(CHECK_INTERVAL_MS, () => {
       context.pipe(run(false), (result) => {
         // The database or the object store is unavailable. The sweep stays due.
-        if (!result.ok) log.warn({ error: result.error }, 'a sweep was not finished');
+        if (!result.ok) log.warn({ error: result.error }, 'a retention sweep did not finish');
       });
     });
 
@@ -107,7 +107,7 @@ export const retentionActor = defineActor({
           context.pipe<SweepReport | null>(work, (result) => {
             if (!result.ok) reply.reject(result.error);
             else if (result.value !== null) reply.resolve(result.value);
-            else reply.reject(new GridError('CONFLICT', 'a sweep is under way', { fix: 'try again when it has ended' }));
+            else reply.reject(new GridError('CONFLICT', 'a retention sweep is already running', { fix: 'try again when it has ended' }));
           });
         });
       },

@@ -172,7 +172,7 @@ export const shardActor = defineActor({
           if (!result.ok) {
             if (isStaleEpoch(result.error)) return context.stop();
             // The attempt continues, and will send another checkpoint.
-            return services.log.warn({ job: job.id, shard: index, error: result.error }, 'a checkpoint was not kept');
+            return services.log.warn({ job: job.id, shard: index, error: result.error }, 'a checkpoint could not be stored');
           }
           if (result.value === null || attempts.get(fence) === undefined) return;
           services.log.warn({ job: job.id, shard: index, device: event.device, reason: result.value }, 'a checkpoint was refused');

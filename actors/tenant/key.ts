@@ -8,9 +8,9 @@ import type { Sha256Function } from '#contract/receipts/merkle.ts';
  *   enrolment token   cgt_<32 characters: the secret>
  *   sign-in code      cgs_<32 characters: the secret>
  *
- * The characters are base62, so that a double click selects the whole and no shell or URL needs quoting. 32 of them are 190 bits:
- * nobody guesses that, so a plain SHA-256 is enough for storage and lookup; slow password hashes are for what people make up.
- * The grid keeps the hash only; the secret is shown once.
+ * The characters are base62, so that a double click selects the whole secret and no shell or URL needs quoting. 32 of them are 190 random
+ * bits, which cannot be guessed, so a plain SHA-256 is enough for storage and lookup; only passwords need a slow hash. The grid stores only
+ * the hash, and shows the secret once.
  */
 
 const BASE62 = '0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz';

@@ -20,7 +20,7 @@ export interface SharedFolder {
 export type FolderState = { readonly state: 'ready'; readonly path: string } | { readonly state: 'missing' | 'hanging' };
 
 export const FOLDER_PROBLEMS = {
-  missing: 'is no folder that the agent can read',
+  missing: 'is not a folder that the agent can read',
   hanging: `does not respond within ${CHECK_SECONDS} s`,
 } as const;
 

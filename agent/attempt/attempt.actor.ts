@@ -76,7 +76,7 @@ export const attemptActor = defineActor({
       transfer,
       tell: (message) => owner.checkpoint(message),
       pipe: (work, then) => context.pipe(work, then),
-      warn: (error) => args.log.warn({ job, shard, error }, 'a checkpoint was not kept'),
+      warn: (error) => args.log.warn({ job, shard, error }, 'a checkpoint could not be stored'),
     });
     const reporter = createAttemptReporter({
       fence,

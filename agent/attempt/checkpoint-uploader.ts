@@ -96,6 +96,6 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn }: 
 async function measure(file: string): Promise<ObjectRef> {
   const { size } = await stat(file);
   // Such an offer would violate the contract, and the grid would end the session.
-  if (size > OBJECT_LIMIT) throw new Error(`it has ${size} bytes, and the grid stores none of more than ${OBJECT_LIMIT}`);
+  if (size > OBJECT_LIMIT) throw new Error(`it has ${size} bytes, and the limit of an object is ${OBJECT_LIMIT}`);
   return { sha256: await hashFile(file), size };
 }

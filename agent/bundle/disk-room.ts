@@ -26,14 +26,14 @@ export function inputRoom({ input }: Pick<RunCommand, 'input'>, readDisk: () => 
   };
 }
 
-/** Rejects if so many more bytes would leave too little of the disk to the machine's user. Small amounts always pass. */
+/** Rejects if writing `bytes` would leave too little disk space for the machine's user. Small amounts always pass. */
 export async function requireRoom(bytes: number, readDisk: () => Promise<Disk>): Promise<void> {
   if (bytes >= CHECK_BYTES) await checkRoom(bytes, readDisk);
 }
 
 export class NoRoomError extends Error {}
 
-/** Whether so many more bytes leave enough of the disk to the machine's user. Small amounts always do. */
+/** Whether writing `bytes` leaves enough disk space for the machine's user. Small amounts always pass. */
 export function hasRoom(bytes: number, disk: Disk): boolean {
   return bytes < CHECK_BYTES || leavesReserve(bytes, disk);
 }

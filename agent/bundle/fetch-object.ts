@@ -22,7 +22,7 @@ export async function appendObject(body: Body, file: FileHandle, transfer: Trans
   let size = 0;
   async function take(chunk: Uint8Array): Promise<void> {
     size += chunk.length;
-    if (size > body.size) throw new TransferError(`object ${body.sha256} is larger than the ${body.size} bytes promised`);
+    if (size > body.size) throw new TransferError(`object ${body.sha256} is larger than the declared ${body.size} bytes`);
     hash.update(chunk);
     // Part of the chunk may have been written, so a retry cannot resume from here.
     await file.writeFile(chunk).catch((cause: unknown) => {
@@ -31,7 +31,7 @@ export async function appendObject(body: Body, file: FileHandle, transfer: Trans
   }
 
   if (body.bytes !== undefined) await take(body.bytes);
-  else if (body.get === undefined) throw new TransferError(`object ${body.sha256} came without bytes and without an address`);
+  else if (body.get === undefined) throw new TransferError(`object ${body.sha256} has neither inline data nor a download URL`);
   else await download(body.get, `object ${body.sha256}`, { transfer, received: () => size, take });
   if (size !== body.size || hash.digest('hex') !== body.sha256) {
     throw new TransferError(`object ${body.sha256} has other bytes than promised (${size} of ${body.size})`);
@@ -56,7 +56,7 @@ export async function downloadRange(
   take: (chunk: Uint8Array) => Promise<void> | void,
 ): Promise<void> {
   const what = `object ${sha256}`;
-  if (get === undefined) throw new TransferError(`${what} came without an address`);
+  if (get === undefined) throw new TransferError(`${what} has no download URL`);
   let size = 0;
   let refusal: { readonly error: unknown } | undefined;
   async function checkedTake(chunk: Uint8Array): Promise<void> {
@@ -73,7 +73,7 @@ export async function downloadRange(
   await download(ranged, what, { transfer, received: () => size, take: checkedTake }).catch((error: unknown) => {
     throw refusal === undefined ? error : refusal.error;
   });
-  if (size < end - start) throw new TransferError(`${what} is shorter than promised`);
+  if (size < end - start) throw new TransferError(`${what} is shorter than its declared size`);
 }
 
 interface Sink {
@@ -99,7 +99,7 @@ async function download({ method, url, headers }: SignedRequest, what: string, {
     await expectOk(response, what);
     if (from > 0 && response.status !== 206) {
       await response.body?.cancel();
-      throw new TransferError(`${what}: the store does not continue a broken download`);
+      throw new TransferError(`${what}: the store cannot resume an interrupted download`);
     }
     for await (const chunk of response.body ?? []) {
       moved();

@@ -45,7 +45,7 @@ export async function persist(transfer: Transfer, attempt: (one: Try) => Promise
   let failures = 0;
   for (;;) {
     const stalled = new AbortController();
-    const stall = (ms: number): Cancellable => transfer.after(ms, () => stalled.abort(new Error(`nothing moved for ${ms} ms`)));
+    const stall = (ms: number): Cancellable => transfer.after(ms, () => stalled.abort(new Error(`no data was transferred for ${ms} ms`)));
     let timer = stall(STALL_MS);
     let over = false;
     const sent = (restMs = STALL_MS): void => {

@@ -5,7 +5,7 @@ import type { JobRunner } from './driver.ts';
 
 const TELL_EVERY_MS = 60_000;
 
-/** Whoever lends a machine can read that it works, once a minute: attempts may be many in a second. */
+/** Logs at most once a minute that the machine is computing, because there may be many attempts per second. */
 export function logActivity(runner: JobRunner, { clock, log }: { clock: Pick<Clock, 'now'>; log: Log }): JobRunner {
   let loggedAt = Number.NEGATIVE_INFINITY;
   let finished = 0;

@@ -191,7 +191,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       case 'outgrown':
         return condemn(
           'OUT_OF_MEMORY',
-          `its process took ${mib(message.usedBytes)} MiB of memory, and may have ${mib(message.allowedBytes)}`,
+          `its process took ${mib(message.usedBytes)} MiB of memory; the limit is ${mib(message.allowedBytes)} MiB`,
         );
       case 'defect':
         return condemn('HOST_LOST', `the inference host failed: ${message.reason}`, true);
@@ -328,7 +328,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   function begin(generation: string, sink: GenerationSink, first: number, message: ToHost): GenerationHandle {
     const own = session;
     if (own?.phase !== 'ready' || running.has(generation)) {
-      const reason = running.has(generation) ? `a generation ${generation} runs already` : `the model ${name} is not loaded here`;
+      const reason = running.has(generation) ? `generation ${generation} is already running` : `the model ${name} is not loaded here`;
       const outcome = { outcome: 'failed', code: 'NOT_READY', reason, promptTokens: 0, completionTokens: 0, retryable: true } as const;
       host.scheduler.microtask(() => sink.ended(outcome)); // never before the caller has its handle
       return { cancel() {}, credit() {} };

@@ -49,7 +49,7 @@ export function sampleToken(raw: Distribution, options: Filters, counts: Readonl
   // Ties are ordered by id, so that the same request gives the same token on every run.
   logits.sort((a, b) => b.logit - a.logit || a.token - b.token);
   const [first] = logits;
-  if (first === undefined) throw new Error('the model gave no distribution');
+  if (first === undefined) throw new Error('the model returned no probability distribution');
   if (options.temperature === 0) return first.token;
   const left = filter(logits, options);
   return draw(left, options.temperature, uniform(options.seed, position));

@@ -42,7 +42,8 @@ export async function sizeOf(file: string): Promise<number> {
 }
 
 async function fetchHashes({ chunks, size }: FileDelivery, file: string, transfer: Transfer): Promise<Uint8Array> {
-  if (chunks.size !== Math.ceil(size / CHUNK_BYTES) * HASH_BYTES) throw new TransferError('the list of chunk hashes does not fit the file');
+  if (chunks.size !== Math.ceil(size / CHUNK_BYTES) * HASH_BYTES)
+    throw new TransferError('the list of chunk hashes does not match the file');
   return fetchSmall(chunks, file, transfer);
 }
 
@@ -84,13 +85,13 @@ async function fetchChunks(order: FileDelivery, target: Target, transfer: Transf
       await expectOk(response, target.what);
       if (response.status !== 206 && received > 0) {
         await response.body?.cancel();
-        throw new TransferError(`${target.what}: the store does not continue a broken download`);
+        throw new TransferError(`${target.what}: the store cannot resume an interrupted download`);
       }
       try {
         for await (const chunk of wholeChunks(response.body ?? [], moved)) {
           if (received >= order.size || !isWanted(chunk, target.hashes, received)) {
             damaged += 1;
-            const message = `${target.what}: the chunk at byte ${received} is not what was promised`;
+            const message = `${target.what}: the chunk at byte ${received} does not match its hash`;
             throw damaged < MAX_DAMAGED_TRIES ? new Error(message) : new TransferError(message);
           }
           await writeChunk(file, chunk);

@@ -138,7 +138,7 @@ export class ModelFiles {
     };
     if (model.adapter !== undefined) checkAdapterFile(model.adapter.file.path, file.path);
     if (model.projector !== undefined) checkProjectorFile(model.projector.path, file.path);
-    if (identityOf(model) !== sha256) throw new TransferError(`model ${name} is made of other files than promised`);
+    if (identityOf(model) !== sha256) throw new TransferError(`model ${name} has other files than the coordinator declared`);
     await writeFile(path.join(folder, `${sha256}.json`), JSON.stringify(model), { mode: 0o600 });
     return model;
   }
@@ -245,9 +245,9 @@ export class ModelFiles {
     const busy = new Set([...keep, ...inUse(), ...this.#slices.keys()]);
     const idle = files.filter((f) => !busy.has(f.sha256)).sort((a, b) => a.usedAt - b.usedAt);
     const reclaimable = idle.reduce((sum, f) => sum + f.size, 0);
-    // Check before deleting anything, so that no file is evicted in vain.
+    // Check before deleting anything, so that no file is evicted needlessly.
     if (taken - reclaimable > quotaBytes)
-      throw new TransferError(`no room: the file has ${bytes} bytes, and --models-disk allows ${quotaBytes} in all`);
+      throw new TransferError(`not enough space: the file has ${bytes} bytes, and --models-disk allows ${quotaBytes} in total`);
     for (const { sha256, size } of idle) {
       if (taken <= quotaBytes) return;
       await this.#delete(sha256);

@@ -123,7 +123,7 @@ export const modelsActor = defineActor({
       });
 
     context.onStop(async () => {
-      for (const { download } of coming.values()) download?.abort(new Error('the agent stops'));
+      for (const { download } of coming.values()) download?.abort(new Error('the agent is stopping'));
       await Promise.all([...hosts.values()].map(({ inference }) => inference.unload()));
     });
 

@@ -25,7 +25,7 @@ export interface Journal {
    * Rejects if the disk is full, and leaves no files behind.
    *
    * @param output the file of an output that is not in the vote; it is moved into the journal
-   * @param dropped called for each older vote that is evicted, whose shard would otherwise wait in vain
+   * @param dropped called for each older vote that is evicted, whose shard would otherwise keep waiting
    */
   add(vote: VoteMessage, output?: string, dropped?: (vote: VoteMessage) => void): Promise<void>;
   /** The grid has stored the vote. It is no longer pending and its output is deleted, but it can be recalled. */
@@ -119,7 +119,8 @@ export async function openJournal(
   async function makeRoom(votes: number, bytes: number, dropped?: (vote: VoteMessage) => void): Promise<void> {
     for (const [key, { at, vote }] of kept) {
       if (clock.wall() - at > KEEP_MS) await drop(key, 'dropped a vote that no coordinator acknowledged for a day');
-      else if (kept.size + votes > maxVotes || held + bytes > maxBytes) await drop(key, 'too many unsettled votes: the oldest dropped');
+      else if (kept.size + votes > maxVotes || held + bytes > maxBytes)
+        await drop(key, 'too many unacknowledged votes: the oldest was dropped');
       else return;
       dropped?.(vote);
     }

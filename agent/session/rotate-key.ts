@@ -73,7 +73,10 @@ async function ask(url: string, request: object): Promise<void> {
   }).catch((cause: unknown) => {
     throw (
       tlsProblem(cause, url) ??
-      new GridError('UNREACHABLE', `no grid answers at ${url}`, { fix: 'start again when it does: the new key is kept', cause })
+      new GridError('UNREACHABLE', `no grid answers at ${url}`, {
+        fix: 'start the agent again when the grid is reachable: the new key is kept',
+        cause,
+      })
     );
   });
   const answer = await response.text();

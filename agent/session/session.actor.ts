@@ -75,7 +75,7 @@ export const sessionActor = defineActor({
       isConnected: () => connected,
       upload: args.upload,
       refused({ fence, job, shard }, reason) {
-        log.warn({ job, shard, fence: fenceText(fence), reason }, 'the store does not take an output');
+        log.warn({ job, shard, fence: fenceText(fence), reason }, 'the object store refused an output');
         tellFailed({ fence, job, shard }, reason.slice(0, REASON_LIMIT));
         settle(fence);
       },
@@ -128,7 +128,8 @@ export const sessionActor = defineActor({
         onMessage(message) {
           const { promise, resolve } = Promise.withResolvers<void>();
           // This makes the link end the session, so the grid takes back what it sent.
-          if (context.self.message({ message, consumed: resolve }) === 'full') throw new Error(`no room for the command ${message.type}`);
+          if (context.self.message({ message, consumed: resolve }) === 'full')
+            throw new Error(`no capacity for the command ${message.type}`);
           return promise;
         },
         onSuspended: () => void context.self.suspended(),
@@ -223,7 +224,7 @@ export const sessionActor = defineActor({
       const admitted = await admits(command.partition, command.fence.epoch);
       if (admitted === null) return tellFailed(command, CANNOT_WRITE, 'machine');
       if (!admitted) {
-        log.warn({ fence: key, partition: command.partition }, 'command of a lower epoch refused');
+        log.warn({ fence: key, partition: command.partition }, 'refused a command with a stale epoch');
         return tellFailed(command, LOWER_EPOCH);
       }
       const ref = context.spawn({

@@ -16,7 +16,7 @@ const Event = z.object({
  * Streams a greedy completion from `/v1/completions` to its end, and returns its number of tokens. The grid and llama-server get the same
  * request.
  *
- * @throws Error if the stream broke off, or the server did not compute exactly the prompt's tokens
+ * @throws Error if the stream was interrupted, or the server did not compute exactly the prompt's tokens
  */
 export async function complete(url: string, key: string, prompt: readonly number[], maxTokens: number): Promise<number> {
   const streamed = { stream: true, stream_options: { include_usage: true } };

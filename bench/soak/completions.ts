@@ -47,7 +47,7 @@ export async function completionLoad(
   const complete = (): Promise<string> =>
     withRetries('a completion', async () => {
       const { content, error, done, receipt } = await stream({ url: urls[tries++ % 2] ?? '', key, headers: RESUMABLE }, REQUEST);
-      if (error !== null || !done) throw new Error(error ?? 'the stream broke off');
+      if (error !== null || !done) throw new Error(error ?? 'the stream was interrupted');
       finished.push({ receipt, at: performance.now() });
       return content;
     });

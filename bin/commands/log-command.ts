@@ -60,7 +60,7 @@ export function logCommand(program: Command): void {
       if (options.json) printJson({ ok: problem === null, problem, log, from: kept?.head.size ?? null });
       else {
         print(`${log.head.size} sealed jobs, root ${log.head.root}, signed by ${log.head.gridKey}`);
-        if (problem !== null) print(`NOT in order: ${problem}`);
+        if (problem !== null) print(`NOT consistent: ${problem}`);
         else if (kept !== null) print(`contains all ${kept.head.size} entries of the saved head`);
       }
       if (problem !== null) process.exitCode = EXIT.failed;

@@ -56,7 +56,7 @@ function logout(given: string | undefined, options: Pick<GridOptions, 'json'>): 
 function requireFile(): string {
   const file = credentialsFile();
   if (file !== undefined) return file;
-  throw new GridError('BAD_CONFIGURATION', 'there is no place for stored credentials', {
+  throw new GridError('BAD_CONFIGURATION', 'no file is configured for stored credentials', {
     path: 'CORPGRID_CREDENTIALS',
     fix: 'set it to the path of a file',
   });

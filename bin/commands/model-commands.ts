@@ -85,7 +85,7 @@ function printModels(models: readonly ModelReport[]): void {
       [`${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`, ...arrivalsOf(m.replicas)].join(', '),
       m.stored
         ? fitsOn(m) || (m.split?.stages ? `${m.split.stages.length} machines together` : 'no connected device')
-        : 'where the file lies',
+        : 'machines that have the file',
       ...(hasSettings ? [settingsText(m) || null] : []),
       ...(hasLoad ? loadOf(m) : []),
     ]),

@@ -80,7 +80,7 @@ export function runCommand(program: Command): void {
     .option('--quorum <n>', 'machines that must compute the same result (default: 1, unverified)')
     .option('--priority <n>', 'from -100 to 100, among the jobs of your tenant (default: 0)')
     .option('--no-wait', 'return as soon as the grid has the job')
-    .option('--print', 'write the equal job file to stdout instead of submitting')
+    .option('--print', 'write the equivalent job file to stdout instead of submitting')
     .option('--local', 'run the first shard on this machine, in the same sandbox, without a grid')
     .optionsGroup('Options:');
   withGrid(command).action(async (operands: string[], options: RunOptions) => {

@@ -33,7 +33,7 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
       fix: 'name the data folder of its coordinator',
     });
   }
-  if (existsSync(file)) throw new GridError('CONFLICT', `${file} is there already`, { fix: 'choose another name' });
+  if (existsSync(file)) throw new GridError('CONFLICT', `${file} already exists`, { fix: 'choose another name' });
   const key = { publicKey: loadOrCreateKey(keys, 'grid').publicKey, pem: await readFile(path.join(keys, 'grid.key'), 'utf8') };
   const log = createLog('export', 'warn');
   const progress = createProgress();

@@ -14,7 +14,7 @@ type Options = GridOptions & { readonly tenant?: string };
 export function secretCommands(program: Command): void {
   const secrets = program.command('secrets').description('manage the secrets that jobs get as environment variables');
   const ofTenant = (command: Command): Command =>
-    withGrid(command.option('--tenant <name>', 'another tenant than that of the key, for admins'));
+    withGrid(command.option('--tenant <name>', 'for admins: a tenant other than that of the key'));
 
   ofTenant(secrets.command('list', { isDefault: true }).description('list the names of secrets; their values cannot be read back')).action(
     async (options: Options) => {

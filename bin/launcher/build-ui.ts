@@ -9,12 +9,12 @@ import { ROOT } from '#runtime/programs/locations.js';
 import { recordOf, staleness, type Inputs } from './ui-staleness.ts';
 
 /**
- * Builds the web pages into `ui/dist`. `npm run build:ui` always builds; the coordinator calls `ensureUiBuilt` at its
- * start, which builds only when a source has changed.
+ * Builds the web UI into `ui/dist`. `npm run build:ui` always builds; the coordinator calls `ensureUiBuilt` at its start, which builds only
+ * when a source has changed.
  */
 
 const OUTPUT = 'ui/dist';
-/** The output, and what stands beside it while it is built and exchanged. */
+/** The output folder, and its temporary siblings during a build. */
 const BUILT = /^ui\/dist(\.\d+(\.old)?)?\//;
 const RECORD = '.inputs';
 /** The inputs of the UI build: ui/, what it may import of other modules, and the dependency versions. */
@@ -74,13 +74,13 @@ export function uiStaleness(root: string = ROOT): string | null {
 }
 
 /**
- * Builds the pages. They appear at once or not at all: the build goes to a folder beside the output and changes places with it.
+ * Builds the web UI atomically: into a temporary folder, which then replaces the output.
  *
- * @throws GridError BAD_CONFIGURATION when the build's tools are not installed
+ * @throws GridError BAD_CONFIGURATION when the build tools are not installed
  */
 export async function buildUi(root: string = ROOT, { output = path.join(root, OUTPUT) } = {}): Promise<void> {
   const tools = await import('vite').catch((cause: unknown) => {
-    throw new GridError('BAD_CONFIGURATION', 'The web pages are not built, and their build tools are not installed.', {
+    throw new GridError('BAD_CONFIGURATION', 'The web UI is not built, and its build tools are not installed.', {
       fix: 'Run `npm ci` with development dependencies, or start where ui/dist was built.',
       cause,
     });
@@ -105,7 +105,7 @@ export async function buildUi(root: string = ROOT, { output = path.join(root, OU
   }
 }
 
-/** Puts a folder in the place of another one, which is there until then and comes back when that fails. */
+/** Replaces `output` with `fresh`, and restores the old folder if that fails. */
 export function exchange(fresh: string, output: string): void {
   const old = `${fresh}.old`;
   const wasThere = existsSync(output);
@@ -120,14 +120,14 @@ export function exchange(fresh: string, output: string): void {
 }
 
 /**
- * Builds the pages when they are missing or stale, and answers whether it did. `tell` hears why before the work starts.
+ * Builds the web UI if it is missing or stale, and returns whether it did. `tell` receives the reason before the build starts.
  *
  * @throws GridError BAD_CONFIGURATION as `buildUi` does
  */
 export async function ensureUiBuilt(tell: (line: string) => void = () => {}, root: string = ROOT): Promise<boolean> {
   const why = uiStaleness(root);
   if (why === null) return false;
-  tell(`Building the web pages: ${why}`);
+  tell(`Building the web UI: ${why}`);
   await buildUi(root);
   return true;
 }

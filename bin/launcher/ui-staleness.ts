@@ -1,8 +1,8 @@
 /**
- * Whether the built pages are those of the sources that lie here. Pure: hashes come in, a reason or null goes out.
+ * Decides whether the built web UI matches its sources. This file is pure.
  *
- * The build leaves a record of every input and its SHA-256 beside its output (`ui/dist/.inputs`). Content decides, not
- * time stamps: a clone, a checkout and a copy all keep the one and lose the other.
+ * The build records every input and its SHA-256 in `ui/dist/.inputs`. Contents are compared instead of timestamps, which a clone, a
+ * checkout or a copy would change.
  */
 
 /** Path of each input, relative to the repository, and the SHA-256 of its bytes. */
@@ -16,7 +16,7 @@ export function recordOf(inputs: Inputs): string {
     .join('');
 }
 
-/** Reads a record back; a line that is none makes the whole record unreadable: null. */
+/** Parses a record. Returns null if any line is malformed. */
 export function parseRecord(text: string): Inputs | null {
   const inputs = new Map<string, string>();
   for (const line of text.split('\n')) {
@@ -29,13 +29,13 @@ export function parseRecord(text: string): Inputs | null {
 }
 
 /**
- * Why the pages must be built anew, as one sentence; null when they are fresh.
+ * Why the web UI must be rebuilt, as one sentence, or null if it is up to date.
  *
  * @param recorded the record beside the output; null when there is none
  * @param complete whether the output's index.html is there
  */
 export function staleness({ current, recorded, complete }: { current: Inputs; recorded: string | null; complete: boolean }): string | null {
-  if (!complete || recorded === null) return 'The pages were never built.';
+  if (!complete || recorded === null) return 'It was never built.';
   const before = parseRecord(recorded);
   if (before === null) return 'The record of the last build cannot be read.';
   for (const [path, hash] of current) {
@@ -43,6 +43,6 @@ export function staleness({ current, recorded, complete }: { current: Inputs; re
     if (old === undefined) return `${path} is new since the last build.`;
     if (old !== hash) return `${path} has changed since the last build.`;
   }
-  for (const path of before.keys()) if (!current.has(path)) return `${path} is gone since the last build.`;
+  for (const path of before.keys()) if (!current.has(path)) return `${path} was removed since the last build.`;
   return null;
 }

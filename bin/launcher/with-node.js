@@ -17,7 +17,7 @@ import { nodeFlags, simulationFlags } from './node-flags.js';
 const modules = path.join(ROOT, 'node_modules');
 const lockfile = path.join(ROOT, 'package-lock.json');
 const stamp = path.join(modules, '.installed-from');
-/** What runs from these packages: one file each, named by its pid, with the time when it began. */
+/** The processes that use these packages: one file each, named by its pid and containing its start time. */
 const users = path.join(modules, '.in-use');
 
 function lockfileHash() {
@@ -30,18 +30,18 @@ function isInstalled() {
   return (existsSync(stamp) && readFileSync(stamp, 'utf8') === lockfileHash()) || isMadeByHand();
 }
 
-/** Whether somebody called npm himself since the lockfile came here: it leaves a list of all that it installed. */
+/** Whether the user ran npm since the lockfile last changed, judged by the list of installed packages that npm writes. */
 function isMadeByHand() {
   const list = path.join(modules, '.package-lock.json');
   if (!existsSync(list) || statSync(list).mtimeMs < statSync(lockfile).mtimeMs) return false;
   const [present, wanted] = [list, lockfile].map((file) => JSON.parse(readFileSync(file, 'utf8')).packages);
   const isWanted = ([name, { version, integrity }]) => wanted[name]?.version === version && wanted[name].integrity === integrity;
-  // Those for other systems are optional. The one without a name is this project.
+  // Packages for other platforms are optional. The entry without a name is this project.
   const isThere = ([name, { optional, peer }]) => name === '' || optional || peer || name in present;
   return Object.entries(present).every(isWanted) && Object.entries(wanted).every(isThere);
 }
 
-/** Who may not write among the packages will not install any either. */
+/** Ignores write errors: a user who cannot write to node_modules cannot install packages either. */
 function note(file, text) {
   try {
     mkdirSync(path.dirname(file), { recursive: true });
@@ -80,7 +80,7 @@ function install() {
 
 function nodeBinary() {
   const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-  // A Node among the packages, as npm finds it there, is gone when they were installed anew.
+  // A reinstall deletes a Node that npm found in node_modules.
   if (major >= 24 && existsSync(process.execPath)) return process.execPath;
   const own = installProgram('node');
   if (own !== undefined) return process.platform === 'win32' ? path.join(own, 'node.exe') : path.join(own, 'bin', 'node');
@@ -97,12 +97,12 @@ if (file === undefined) {
 if (IS_CLONE) installIfNeeded();
 const binary = nodeBinary();
 const searchPath = [pathOfNode(binary), ...(IS_CLONE ? [path.join(modules, '.bin')] : []), process.env.PATH ?? ''];
-// Any other than this one is the Node 24 that was brought.
+// Any other binary is the Node 24 that the launcher downloaded.
 const major = binary === process.execPath ? undefined : 24;
 const flags = file === 'scripts/simulate.ts' ? simulationFlags(major) : nodeFlags(rest, major);
 const args = [...flags, path.join(ROOT, file), ...rest];
 const env = {
-  // Compiled code is kept for the next command: a third of its start.
+  // Caching compiled code saves a third of the next command's start time.
   NODE_COMPILE_CACHE: path.join(IS_CLONE ? path.join(modules, '.cache') : CACHE_FOLDER, 'compile'),
   ...process.env,
   PATH: searchPath.join(path.delimiter),

@@ -129,7 +129,7 @@ async function installRelease(folder: string, options: JoinOptions, known: Machi
   const verified = verifyPackage(await readFile(path.join(options.staging, 'agent.package')), options.gridKey);
   if (known?.release === verified.release) return { release: known.release, entry: known.entry, signedAt: known.signedAt };
   created.push(path.join(folder, releaseFolder(verified.release)));
-  // Unlike in an update, somebody is there to run a line again after a power cut.
+  // Unlike in an update, a user is present to run the join line again after a power cut.
   return unpackRelease(folder, verified, { sync: false });
 }
 

@@ -71,7 +71,7 @@ export const STAGE_COMMANDS = [
   z.strictObject({ type: z.literal('unloadStage'), stage: StageId, model: Label }),
   /** The stage keeps its weights for another pipeline. A head ends its generations. */
   z.strictObject({ type: z.literal('releaseStage'), model: Label }),
-  /** To the head: all stages are ready. It reads its sequences again through them, and goes on. */
+  /** To the head: all stages are ready. The head evaluates its sequences again through them, and continues. */
   z.strictObject({ type: z.literal('routeStages'), model: Label, route: Route, stages: z.array(StagePart).min(2).max(MAX_STAGES) }),
   /** To the head: a stage is being replaced, so its generations wait. */
   z.strictObject({ type: z.literal('holdStages'), model: Label }),

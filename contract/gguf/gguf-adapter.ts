@@ -17,7 +17,10 @@ export function checkAdapter(adapter: GgufFrame, base: GgufFrame): void {
   if (kind !== 'lora') throw new BadGguf('metadata.adapter.type', `adapters of the kind ${kind ?? 'unknown'} are not supported, lora is`);
   // An activated LoRA starts in the middle of a prompt; applied from the start it would give other output.
   if (adapter.entries.has('adapter.alora.invocation_tokens'))
-    throw new BadGguf('metadata.adapter.alora.invocation_tokens', 'adapters that wait for certain tokens are not supported');
+    throw new BadGguf(
+      'metadata.adapter.alora.invocation_tokens',
+      'adapters that are activated by certain tokens (aLoRA) are not supported',
+    );
 
   const pairs = new Map<string, { a?: GgufTensor; b?: GgufTensor }>();
   for (const tensor of adapter.tensors) {
@@ -31,9 +34,9 @@ export function checkAdapter(adapter: GgufFrame, base: GgufFrame): void {
   const shapes = new Map(base.tensors.map(({ name, dimensions }) => [name, dimensions]));
   for (const [name, { a, b }] of pairs) {
     const where = `tensors.${name}`;
-    if (a === undefined || b === undefined) throw new BadGguf(where, 'one half of its pair is missing');
+    if (a === undefined || b === undefined) throw new BadGguf(where, 'its lora_a or lora_b counterpart is missing');
     const shape = shapes.get(name);
-    if (shape === undefined) throw new BadGguf(where, 'the model has no such tensor: the adapter is for another one');
+    if (shape === undefined) throw new BadGguf(where, 'the model has no such tensor: the adapter is for another model');
     checkShapes({ where, shape, a: a.dimensions, b: b.dimensions });
   }
 }
@@ -51,6 +54,6 @@ function checkShapes({ where, shape, a, b }: Shapes): void {
   const ranks = where.endsWith('token_embd.weight') ? [a[0], b[0]] : [a[1], b[0]];
   if (columns !== shape[0] || rows !== shape[1] || ranks[0] !== ranks[1]) {
     const of = (dimensions: readonly number[]): string => dimensions.join(' × ');
-    throw new BadGguf(where, `${of(a)} and ${of(b)} do not fit the model's ${of(shape)}: the adapter is for another one`);
+    throw new BadGguf(where, `${of(a)} and ${of(b)} do not fit the model's ${of(shape)}: the adapter is for another model`);
   }
 }

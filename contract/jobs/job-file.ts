@@ -27,7 +27,7 @@ const ModulePaths = z.union([FilePath, z.array(FilePath).min(1).max(3, 'expected
   error: ({ input }) =>
     input === '' ? 'expected a path, relative to the job file' : 'expected a path, or up to three sources of a kernel',
 });
-const NEEDS_QUOTES = 'expected text or a number (YAML wants quotes around braces: "{shard}")';
+const NEEDS_QUOTES = 'expected text or a number (YAML needs quotes around braces: "{shard}")';
 const Argument = z.union([z.string().max(4096), z.number(), z.boolean()], { error: NEEDS_QUOTES }).transform(String);
 const Arguments = z.array(Argument).max(64).default([]);
 const Pattern = z.string().min(1).max(1000);

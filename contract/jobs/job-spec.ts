@@ -54,14 +54,14 @@ export const Limits = z.strictObject({
     .default(64),
   /** Processes and threads of a program together. */
   processes: z.number().int().min(1).max(32_768).optional(),
-  /** What a program may write to its working directory and to /tmp together. */
+  /** The total size that a program may write to its working directory and /tmp. */
   scratchMiB: z.number().int().min(1).max(16_777_216).optional(),
 });
 export type Limits = z.infer<typeof Limits>;
 
 /**
- * Map shards: a plain count; one for each input object, which is its standard input; one for each combination of parameters, index or
- * table row; or one for each output of another job (a merged result is one), which becomes `inputs` when that job is done.
+ * The source of the map shards: a count; one shard per input object, which is its standard input; one per parameter combination, index or
+ * table row; or one per output of another job (a merged result counts as one), which becomes `inputs` when that job is done.
  */
 export const Shards = z.union(
   [
@@ -76,14 +76,14 @@ export const Shards = z.union(
     z.strictObject({ grid: ParameterGrid }),
     z.strictObject({
       outputsOf: JobId,
-      /** The grid fills it in: as many as the job has outputs. */
+      /** Set by the coordinator to the number of outputs of that job. */
       count: z.number().int().min(1).max(MAX_INLINE_SHARDS).optional(),
     }),
   ],
   { error: 'expected `count`, `inputs`, `array`, `table`, `grid` or `outputsOf`' },
 );
 
-/** Pause before a shard runs again after an attempt failed: doubles with each failure up to the most. */
+/** The backoff before a failed shard is retried. It doubles with each failure, up to the maximum. */
 export const Retry = z.strictObject({
   pauseSeconds: z.number().min(0).max(3_600).default(1),
   maxPauseSeconds: z.number().min(0).max(86_400).default(300),
@@ -102,7 +102,7 @@ export function maxCheckpointBytes({ memoryMiB, outputMiB }: Pick<Limits, 'memor
   return (2 * memoryMiB + outputMiB + 1) * MIB;
 }
 
-/** Jobs that one job may wait for. */
+/** The maximum number of dependencies of a job. */
 export const MAX_NEEDS = 64;
 /** Longest time to a deadline: two weeks. */
 const MAX_DEADLINE_SECONDS = 14 * 86_400;
@@ -119,7 +119,7 @@ export const Merge = z.strictObject({
   kernel: KernelSettings.optional(),
 });
 
-/** How a person may look at the outputs while they appear. */
+/** How the web UI previews the outputs while the job runs. */
 export const View = z.strictObject({
   kind: z.literal('tiles'),
   /** Picture size in pixels; shard i paints tile (i % columns, floor(i / columns)) as 8-bit RGB rows. */
@@ -130,10 +130,12 @@ export const View = z.strictObject({
 export type View = z.infer<typeof View>;
 
 /**
- * When a shard is believed. `maxError`: the most that an accepted result may be wrong with, by the grid's belief in the
- * devices that computed it; a shard runs as often as that takes, once on devices that have earned it. `quorum`: so many
- * equal votes of different devices, whatever is known of them. `comparator`: when two outputs are the same result; their bytes
- * decide when it is left out. `homogeneous`: the attempts of one shard run on machines of one class only, which compute alike.
+ * When a shard's result is accepted.
+ * - `maxError`: the highest allowed probability that an accepted result is wrong, estimated from the reputation of the devices that
+ * computed it. A shard runs as often as that requires, which is once on a device with enough reputation.
+ * - `quorum`: the number of equal votes from different devices, regardless of their reputation.
+ * - `comparator`: decides whether two outputs are equivalent. By default their bytes are compared.
+ * - `homogeneous`: all attempts of a shard run on machines of one class, which round in the same way.
  */
 const SAME = { comparator: Comparator.optional(), homogeneous: ClassBy.optional() };
 export const Trust = z.union([
@@ -142,7 +144,7 @@ export const Trust = z.union([
 ]);
 export type Trust = z.infer<typeof Trust>;
 
-/** WebAssembly's own: 65,536 pages. */
+/** The limit of WebAssembly: 65,536 pages. */
 const MAX_MODULE_MIB = 4096;
 
 /** The rules that only one kind of job has. */
@@ -248,7 +250,7 @@ const Fields = z.strictObject({
   limits: Limits.default({ memoryMiB: 256, timeoutSeconds: 300, outputMiB: 64 }),
   /** How many equal votes from different devices accept a shard. 1 means unverified and is shown as such. */
   quorum: z.number().int().min(1).max(9).default(2),
-  /** Takes the place of `quorum` when it is given. */
+  /** Replaces `quorum`. */
   trust: Trust.optional(),
   /** The number of failed attempts at which a shard fails. */
   maxFailures: z.number().int().min(1).max(100).default(5),
@@ -261,25 +263,25 @@ const Fields = z.strictObject({
   checkpoint: CheckpointRule.optional(),
   /** Higher first, among the jobs of one tenant. */
   priority: z.number().int().min(-100).max(100).default(0),
-  /** After its submission, in seconds. Among jobs of one priority the nearest comes first; past it the job fails. */
+  /** Seconds from submission. Among jobs of equal priority, the earliest deadline goes first. A job fails when its deadline passes. */
   deadlineSeconds: DeadlineSeconds.optional(),
   /** Jobs that must be done before this one begins. It fails when one of them fails or is cancelled. */
   needs: z.array(JobId).max(MAX_NEEDS).optional(),
-  /** Left out: the tenant of the key. Another tenant's name needs an admin key. */
+  /** Default: the tenant of the API key. Naming another tenant requires an admin key. */
   tenant: Label.optional(),
   resources: Resources.optional(),
   constraints: Constraints.optional(),
   view: View.optional(),
 });
 
-/** What the arguments of one shard have at most, in characters, when their placeholders are filled in: as many as they may have without any. */
+/** The limit of a shard's arguments after substitution, in characters. It equals the limit of arguments without placeholders. */
 const MAX_FILLED = 64 * 4096;
 
 const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) => {
   const { shards, args } = spec;
   const path = findUnstorableText(spec);
   if (path !== null)
-    context.addIssue({ code: 'custom', path, message: 'it contains U+0000 or half a surrogate pair, which cannot be stored' });
+    context.addIssue({ code: 'custom', path, message: 'it contains U+0000 or an unpaired surrogate, which cannot be stored' });
   if (spec.kind !== 'process' && writesInputFiles(spec)) {
     context.addIssue({ code: 'custom', path: ['shards'], message: 'only `kind: process` has a working directory for input files' });
   }
@@ -360,17 +362,17 @@ export function continuesOnFailure({ onFailure, run }: Pick<JobSpec, 'onFailure'
   return onFailure === undefined ? run !== undefined : onFailure === 'continue';
 }
 
-/** A submission: the spec and the submitter's own id for it, so that sending it twice makes one job. */
+/** A spec with an id that the client chose, which makes submitting idempotent. */
 export const Submission = z.strictObject({ id: JobId, spec: JobSpec });
 export type Submission = z.infer<typeof Submission>;
 
-/** How outputs of the job are compared; null: by their bytes. A merge shard's are compared likewise. */
+/** The comparator of the job's outputs, including the merge shard's, or null if bytes are compared. */
 export function comparatorOf({ trust }: Pick<JobSpec, 'trust'>): Comparator | null {
   const { comparator } = trust ?? {};
   return comparator === undefined || comparator.type === 'bytes' ? null : comparator;
 }
 
-/** What the machines of one shard have in common; null: any may check each other. */
+/** The property that all machines of one shard must share, or null if any machine may verify another. */
 export function classByOf({ trust }: Pick<JobSpec, 'trust'>): ClassBy | null {
   return trust?.homogeneous ?? null;
 }
@@ -380,17 +382,20 @@ export function needsDistinctOwners(spec: JobSpec): boolean {
   return spec.constraints?.distinctOwners === true && maxErrorOf(spec) === null;
 }
 
-/** The error that a job allows; null when it counts votes instead. */
+/** The job's `maxError`, or null if it uses a fixed quorum. */
 export function maxErrorOf({ trust }: JobSpec): number | null {
   return trust !== undefined && 'maxError' in trust ? trust.maxError : null;
 }
 
-/** Whether results are plain counts of equal bytes, of any machine: no belief, no comparator, no classes. */
+/** Whether the job only counts byte-identical votes, without reputation, a comparator or machine classes. */
 export function isPlainCount(spec: JobSpec): boolean {
   return maxErrorOf(spec) === null && comparatorOf(spec) === null && classByOf(spec) === null;
 }
 
-/** The fewest votes that may accept a shard; attempts that a new shard wants. One, when belief decides how many more. */
+/**
+ * The minimum number of votes that accept a shard, and thus its initial number of attempts. It is 1 under `maxError`, where reputation
+ * decides how many more are needed.
+ */
 export function quorumOf({ quorum, trust }: Pick<JobSpec, 'quorum' | 'trust'>): number {
   if (trust === undefined) return quorum;
   return 'maxError' in trust ? 1 : trust.quorum;
@@ -401,7 +406,7 @@ export function mapShardCount({ shards }: Pick<JobSpec, 'shards'>): number {
   if ('grid' in shards) return gridSize(shards.grid);
   if ('array' in shards) return indexCount(shards.array);
   if ('table' in shards) return shards.table.count;
-  if (shards.count === undefined) throw new Error('a job over the outputs of another one is not counted yet');
+  if (shards.count === undefined) throw new Error('the shard count of a job with outputsOf is not known yet');
   return shards.count;
 }
 
@@ -428,14 +433,14 @@ export function argumentsOf(spec: JobSpec, index: number): string[] {
 
 const PLACEHOLDER = /\{([A-Za-z][A-Za-z0-9_-]*)\}/g;
 
-/** How long an argument becomes at most. Nothing is filled in for it: that is what may be too long. */
+/** The maximum length of an argument after substitution. It is computed without building the string, which may be too long. */
 function filledLength(template: string, longest: ReadonlyMap<string, number>): number {
   let length = template.length;
   for (const [whole, name = ''] of template.matchAll(PLACEHOLDER)) length += (longest.get(name) ?? whole.length) - whole.length;
   return length;
 }
 
-/** In one pass: a value that looks like a placeholder is left as it is. */
+/** Substitutes in one pass, so a value that looks like a placeholder stays unchanged. */
 function filled(template: string, shards: number, index: number, values: ReadonlyMap<string, string> = new Map()): string {
   return template.replaceAll(PLACEHOLDER, (whole, name: string) => {
     if (name === 'shard') return String(index);
@@ -444,7 +449,7 @@ function filled(template: string, shards: number, index: number, values: Readonl
   });
 }
 
-/** Every job that this one waits for, each once. */
+/** The job's dependencies, without duplicates. */
 export function needsOf({ needs = [], shards }: Pick<JobSpec, 'needs' | 'shards'>): string[] {
   return [...new Set([...needs, ...('outputsOf' in shards ? [shards.outputsOf] : [])])];
 }

@@ -2,12 +2,14 @@ import { z } from 'zod';
 
 import { DeviceId, Label } from '../primitives.ts';
 
-/** What a job asks of the machines that run its shards. All of it is optional: a job that asks nothing runs anywhere on mains. */
+/**
+ * A job's requirements on the machines that run its shards. All are optional: a job without any runs on every idle machine on mains power.
+ */
 
 export const JobKind = z.enum(['wasm', 'process', 'kernel', 'inference']);
 export type JobKind = z.infer<typeof JobKind>;
 
-/** What the shards of a job can be: a WebAssembly module, a native program in the operating system's sandbox, or a kernel for GPUs. */
+/** The job kinds: a WebAssembly module, a native program in the operating system's sandbox, or a GPU kernel. */
 export type RunnableKind = Exclude<JobKind, 'inference'>;
 export const RUNNABLE_KINDS: readonly RunnableKind[] = JobKind.exclude(['inference']).options;
 export const RunnableKind = JobKind.transform((kind, context): RunnableKind => {
@@ -39,7 +41,7 @@ export const Resources = z.strictObject({
   gpu: z
     .strictObject({
       count: z.number().int().min(1).max(64).default(1),
-      /** Memory of each of these GPUs; left out: the whole GPU. */
+      /** The memory needed on each GPU. Default: the whole GPU. */
       vramMiB: z.number().int().min(1).max(16_777_216).optional(),
       backend: GpuBackend.optional(),
     })
@@ -48,7 +50,7 @@ export const Resources = z.strictObject({
 });
 export type Resources = z.infer<typeof Resources>;
 
-/** Which machines may run a job's shards, beyond what they need. */
+/** Restrictions on the machines that may run a job's shards, in addition to its resources. */
 export const Constraints = z.strictObject({
   os: z
     .array(z.enum(['linux', 'darwin', 'win32']))
@@ -60,19 +62,19 @@ export const Constraints = z.strictObject({
     .min(1)
     .max(2)
     .optional(),
-  /** `mains` unless the job says otherwise: work drains batteries. */
+  /** `mains` by default, because jobs drain batteries. */
   power: z.enum(['mains', 'any']).default('mains'),
   /** `away` by default: the machine's user has priority. */
   owner: z.enum(['away', 'any']).default('away'),
   /** Degrees Celsius of the hottest sensor; machines without a sensor pass. */
   maxCelsius: z.number().min(20).max(150).default(90),
-  /** Only machines of these sites. */
+  /** Use only machines at these sites. */
   sites: z.array(Label).min(1).max(100).optional(),
   /** Prefer machines of these sites, such as those near the data; use others when they are full. */
   nearSites: z.array(Label).min(1).max(100).optional(),
-  /** Never these machines. */
+  /** Never use these machines. */
   excludeDevices: z.array(DeviceId).min(1).max(10_000).optional(),
-  /** Attempts of one shard on machines of different sites. */
+  /** Run the attempts of one shard at different sites. */
   spread: z.enum(['site']).optional(),
   /** The votes of a quorum come from devices of different owners. An enrolment token without an owner is an owner of its own. */
   distinctOwners: z.boolean().optional(),

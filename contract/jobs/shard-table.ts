@@ -27,7 +27,7 @@ export const ShardTable = z.strictObject({
 });
 export type ShardTable = z.infer<typeof ShardTable>;
 
-const Text = z.string().refine((text) => text.isWellFormed() && !text.includes('\0'), 'the text contains U+0000 or half a surrogate pair');
+const Text = z.string().refine((text) => text.isWellFormed() && !text.includes('\0'), 'the text contains U+0000 or an unpaired surrogate');
 const Offset = z.number().int().min(0).max(OBJECT_LIMIT);
 
 export const TableRow = z.strictObject({

@@ -92,5 +92,5 @@ export function growthProblem(kept: SignedHead, growth: LogGrowth, tools: { sha2
   const from = { size: kept.head.size, root: fromHex(kept.head.root) };
   const to = { size: head.size, root: fromHex(head.root) };
   const grown = verifyConsistency({ from, to, proof: growth.proof.map(fromHex) }, tools.sha256);
-  return grown ? null : 'the log was changed: it does not contain what it contained before';
+  return grown ? null : 'the log was changed: it does not extend the saved head';
 }

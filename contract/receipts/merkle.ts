@@ -108,7 +108,7 @@ export class ProvingTree {
 
   /** @throws RangeError if the tree is complete */
   push(leaf: Uint8Array): void {
-    if (this.#count === this.#size) throw new RangeError(`the tree has its ${this.#size} leaves`);
+    if (this.#count === this.#size) throw new RangeError(`the tree already has all ${this.#size} leaves`);
     let at = this.#count++;
     let node = leaf;
     for (const level of this.#levels) {

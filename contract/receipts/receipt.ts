@@ -40,7 +40,7 @@ export interface VoteStatement {
   readonly fence: Fence;
   /** SHA-256 of the module that ran, which for the merge shard is the merge module's. */
   readonly module: string;
-  /** As `inputDigestOf` makes it. */
+  /** Computed by `inputDigestOf`. */
   readonly inputDigest: string;
   readonly output: ObjectRef;
 }
@@ -65,7 +65,7 @@ export interface InputStatement {
 
 /** One SHA-256 (hex) over arguments and inputs; both the grid and the device compute it. */
 export function inputDigestOf({ args, inputs, framed }: InputStatement, sha256: Sha256Function): string {
-  for (const text of args) if (!text.isWellFormed()) throw new TypeError('an argument contains a surrogate without its partner');
+  for (const text of args) if (!text.isWellFormed()) throw new TypeError('an argument contains an unpaired surrogate');
   return toHex(sha256(encoder.encode(`corpgrid.input.v1\0${JSON.stringify({ args, framed, inputs })}`)));
 }
 
@@ -111,7 +111,7 @@ const MANIFEST = {
   mergeModule: Sha256.nullable(),
   /** The id of the job's environment, if it has one. The votes cover it as part of the job's settings. */
   environment: Sha256.optional(),
-  /** As `specDigestOf` makes it. */
+  /** Computed by `specDigestOf`. */
   spec: Sha256,
   /** The number of shards including the merge shard, which is the size of the tree. */
   shards: z
@@ -134,11 +134,11 @@ export const Manifest = z.discriminatedUnion('version', [
   z.strictObject({
     version: z.literal(2),
     ...MANIFEST,
-    /** The error that the job allowed; null when it counted votes. */
+    /** The job's `maxError`, or null if it used a fixed quorum. */
     maxError: z.number().gt(0).lt(1).nullable(),
-    /** How outputs were compared; left out: by their bytes. */
+    /** How outputs were compared. If absent, their bytes were compared. */
     comparator: Comparator.optional(),
-    /** Only votes of machines that share this were compared. */
+    /** Only votes from machines of the same class by this property were compared. */
     homogeneous: ClassBy.optional(),
   }),
 ]);
@@ -166,7 +166,7 @@ export function specDigestOf(spec: JobSpec, sha256: Sha256Function): string {
   return toHex(sha256(encoder.encode(canonicalJson(spec))));
 }
 
-/** The leaf of a shard, votes in the order of their fences: the same votes always make the same leaf. */
+/** Builds the leaf of a shard. Votes are sorted by fence, so the same votes always give the same leaf. */
 export function leafOf(
   shard: number,
   output: ObjectRef,
@@ -178,7 +178,7 @@ export function leafOf(
   return decided === undefined ? leaf : { ...leaf, by: decided.by, belief: decided.belief };
 }
 
-/** A leaf as the tree of its manifest holds it: the hash of its canonical JSON. */
+/** The hash of a leaf in the Merkle tree, computed over its canonical JSON. */
 export function leafHashOf(leaf: ReceiptLeaf, sha256: Sha256Function): Uint8Array {
   const { shard, output, votes, by, belief, inheritedFrom, reusedFrom } = leaf;
   // Written out for speed, because every sealed shard passes here. A test compares it with canonicalJson.
@@ -189,7 +189,7 @@ export function leafHashOf(leaf: ReceiptLeaf, sha256: Sha256Function): Uint8Arra
   return leafHash(encoder.encode(text), sha256);
 }
 
-/** What the tree of a failed job holds for a shard without a result. No receipt can be made from it. */
+/** The placeholder leaf of a shard without a result in a failed job. No receipt can be made from it. */
 export function emptyLeafHashOf(shard: number, sha256: Sha256Function): Uint8Array {
   return leafHash(encoder.encode(`{"output":null,"shard":${shard}}`), sha256);
 }
@@ -212,7 +212,7 @@ export function manifestBytes(manifest: Manifest): Uint8Array {
   return signedText('corpgrid.manifest.v1', manifest);
 }
 
-/** The receipt of one shard. `tree` is over the leaves of all of them. @throws RangeError when the job has no such shard */
+/** Builds the receipt of one shard from the tree of all shards. @throws RangeError when the job has no such shard */
 export function makeReceipt(
   sealed: { readonly manifest: Manifest; readonly manifestSignature: string; readonly tree: Pick<ProvingTree, 'proof'> },
   leaf: ReceiptLeaf,
@@ -260,7 +260,7 @@ export interface ReceiptCheck {
     | 'output-file'
     | 'audit';
   readonly ok: boolean;
-  /** One sentence for users about what was found. */
+  /** A one-sentence explanation for users. */
   readonly detail: string;
 }
 
@@ -272,9 +272,9 @@ export interface ReceiptVerdict {
 }
 
 /**
- * Checks a receipt against nothing but itself and, when it is pinned, the grid's key. Needs no network and trusts no field
- * before the check that covers it. Never throws on hostile input: what does not fit the schema fails the first check, and the
- * others are not made.
+ * Verifies a receipt offline, using only the receipt and the pinned grid key, if one is given. No field is trusted before the check that
+ * covers it. Never throws on hostile input: a receipt that does not match the schema fails the first check, and the other checks are
+ * skipped.
  */
 export function verifyReceipt(receipt: unknown, tools: ReceiptChecks): ReceiptVerdict {
   const parsed = Receipt.safeParse(receipt);
@@ -310,7 +310,7 @@ function warningsFor(receipt: Receipt, { gridKey }: ReceiptChecks): string[] {
   if (manifest.quorum === 1 && (leaf.by ?? 'quorum') === 'quorum')
     warnings.push('unverified: one device computed this and nobody checked it');
   if (leaf.by === 'core' && manifest.version === 2 && manifest.maxError === null && leaf.votes.length < manifest.quorum)
-    warnings.push(`fewer devices than the ${manifest.quorum} that the job asked for agreed: one that the grid trusts decided`);
+    warnings.push(`fewer devices agreed than the quorum of ${manifest.quorum}: a trusted device decided`);
   if (hasSameOwnerNote(outputs)) warnings.push(SAME_OWNER_WARNING);
   if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with the public key of your grid`);
   return warnings;
@@ -374,7 +374,7 @@ function checkVoteSignatures({ manifest, leaf }: Receipt, { verify, sha256 }: Re
   };
 }
 
-/** The signatures already cover what each voted for; votes count together only when they had one input and, as the job compares, one output. */
+/** Checks that all votes have the same input and, under the job's comparator, equivalent outputs. The signatures are checked separately. */
 function checkAgreement(receipt: Receipt, { sha256 }: ReceiptChecks): ReceiptCheck {
   const { leaf } = receipt;
   const agree = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'votes-agree', ok, detail });
@@ -395,7 +395,7 @@ function checkAgreement(receipt: Receipt, { sha256 }: ReceiptChecks): ReceiptChe
     values.set(name, readComparable(comparator, bytes));
   }
   if (others.some((name) => !values.has(name)) || !values.has(leaf.output.sha256))
-    return agree(true, `one input; according to the grid, ${others.length + 1} outputs are one result (${comparator.type})`);
+    return agree(true, `one input; according to the grid, ${others.length + 1} outputs are equivalent (${comparator.type})`);
   const compared = leaf.votes.map(({ fence, output = leaf.output }) => ({
     fence,
     sha256: output.sha256,
@@ -405,7 +405,7 @@ function checkAgreement(receipt: Receipt, { sha256 }: ReceiptChecks): ReceiptChe
   const what = `${others.length + 1} outputs`;
   return agree(
     ok,
-    ok ? `one input, and ${what} that are one result (${comparator.type})` : `${what} are not one result (${comparator.type})`,
+    ok ? `one input, and ${what} that are equivalent (${comparator.type})` : `${what} are not equivalent (${comparator.type})`,
   );
 }
 
@@ -415,7 +415,7 @@ function otherOutputs({ leaf }: Receipt): string[] {
   return [...names].filter((name) => name !== leaf.output.sha256);
 }
 
-/** Votes of keys that were revoked before the job was sealed do not count; the others must be enough. */
+/** Discounts votes by keys that were revoked before the job was sealed, and checks that enough votes remain. */
 function checkFormerKeys(receipt: Receipt, { list, signature }: SignedKeyList, { verify }: ReceiptChecks): ReceiptCheck {
   const { manifest, leaf, log } = receipt;
   const check = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'former-keys', ok, detail });
@@ -433,7 +433,7 @@ function checkFormerKeys(receipt: Receipt, { list, signature }: SignedKeyList, {
   );
 }
 
-/** One machine must not count twice: not under two names, not with two attempts, and no attempt votes twice. */
+/** Checks that no device, key or fence appears twice, so that no machine or attempt counts twice. */
 function checkDevices({ leaf: { votes } }: Receipt): ReceiptCheck {
   const distinct = (values: readonly string[]): boolean => new Set(values).size === values.length;
   const ok =
@@ -453,15 +453,18 @@ function checkQuorum({ manifest, leaf }: Receipt): ReceiptCheck {
   const decided = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'quorum', ok, detail });
   if (manifest.version === 1) {
     // The grid never wrote these fields under a manifest of version 1.
-    if (leaf.by !== undefined || leaf.belief !== undefined) return decided(false, 'a receipt of version 1 cannot say what decided');
+    if (leaf.by !== undefined || leaf.belief !== undefined) return decided(false, 'a receipt of version 1 cannot record what decided');
     return decided(count >= manifest.quorum, `${votes}, the job asked for ${manifest.quorum}`);
   }
-  if (leaf.by === 'core') return decided(true, `a device that the grid trusts decided, of ${votes}`);
+  if (leaf.by === 'core') return decided(true, `a trusted device decided (${votes})`);
   if (leaf.by === 'belief') {
     const { maxError } = manifest;
     const belief = leaf.belief ?? 0;
     const ok = maxError !== null && belief >= 1 - maxError;
-    return decided(ok, `believed right with ${belief} by ${votes}; the job asked for ${maxError === null ? 'votes' : 1 - maxError}`);
+    return decided(
+      ok,
+      `correct with probability ${belief} after ${votes}; the job asked for ${maxError === null ? 'votes' : 1 - maxError}`,
+    );
   }
   return decided(leaf.by === 'quorum' && count >= manifest.quorum, `${votes}, the job asked for ${manifest.quorum}`);
 }

@@ -32,7 +32,7 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, inHa
   const { data } = parsed;
   const { manifest, statement } = data;
   const stages = statement.stages?.map((stage) => `${stage.device} (${layersText(stage)})`);
-  const checks: Check[] = [{ name: 'schema', ok: true, detail: 'receipt of an answer, version 1' }];
+  const checks: Check[] = [{ name: 'schema', ok: true, detail: 'completion receipt of version 1' }];
   const check = (name: Check['name'], ok: boolean, yes: string, no: string): number => checks.push({ name, ok, detail: ok ? yes : no });
 
   check(
@@ -52,7 +52,7 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, inHa
   check(
     'answer-signature',
     tools.verify(data.signature, answerBytes(statement), manifest.publicKey),
-    `device ${statement.device} signed this answer${stages === undefined ? '' : `, computed by ${stages.join(', ')}`}`,
+    `device ${statement.device} signed this completion${stages === undefined ? '' : `, computed by ${stages.join(', ')}`}`,
     `wrong signature of ${statement.device}`,
   );
   if (text !== undefined) {
@@ -90,7 +90,7 @@ function warningsFor({ manifest, statement }: AnswerReceipt, { gridKey }: Receip
   if (statement.images !== undefined && images === undefined)
     warnings.push('the images of the request were not given, and were not compared');
   if (statement.textFrom > 0)
-    warnings.push(`the answer began on another device: the first ${statement.textFrom} characters of its text are not covered`);
+    warnings.push(`the completion began on another device: the first ${statement.textFrom} characters of its text are not covered`);
   if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with the public key of your grid`);
   return warnings;
 }

@@ -74,7 +74,7 @@ export class WaitMonitor {
     if (this.#isStopped) return;
     this.#timer = this.#args.host.scheduler.after(POLL_MS, () => {
       void this.#poll()
-        .catch((error: unknown) => this.#args.log.debug({ error }, 'waiting jobs were not explained'))
+        .catch((error: unknown) => this.#args.log.debug({ error }, 'the reasons for waiting jobs could not be determined'))
         .then(() => this.start());
     });
   }

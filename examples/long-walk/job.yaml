@@ -1,4 +1,4 @@
-# Four long walks that a lost machine does not begin anew: every 2 seconds the grid keeps where they are.
+# Four long walks that resume after a machine is lost: the grid saves a checkpoint every 2 seconds.
 version: 1
 name: long walk
 module: ./long-walk.wasm

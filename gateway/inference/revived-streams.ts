@@ -100,7 +100,7 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
       revived: { device, ref, note },
     });
     reply.begun(owner);
-    services.log.info({ generation, model, device }, 'stream taken up again');
+    services.log.info({ generation, model, device }, 'stream resumed');
     return owner;
   };
 }

@@ -11,7 +11,7 @@ import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts'
 
 const ASK = { timeoutMs: 10_000 };
 /** An id from `x-corpgrid-receipt`, which lists the first 64 choices of a reply, or the id of a completion. */
-export const ById = z.object({ id: z.string().regex(/^[a-z]{0,10}[-_]?[0-9a-f-]{36}$/, 'expected the name of an answer') });
+export const ById = z.object({ id: z.string().regex(/^[a-z]{0,10}[-_]?[0-9a-f-]{36}$/, 'expected a completion id') });
 const UUID_LENGTH = 36;
 
 /** The signed receipts of completions. */
@@ -24,7 +24,7 @@ export function receiptRoutes(app: FastifyInstance, { tenants, services, answers
     const scope = tenantScope(by);
     // Another tenant's receipt is reported as missing, so that its existence is not revealed.
     if (row === null || (scope !== null && row.tenant !== scope)) {
-      throw new GridError('NOT_FOUND', `there is no receipt of an answer ${id}`, {
+      throw new GridError('NOT_FOUND', `there is no receipt for completion ${id}`, {
         fix: 'a completion is signed only if it finished normally and its engine reports tokens',
       });
     }

@@ -46,7 +46,7 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
       if (device === null || device.state === 'revoked') return { refuse: 'the device is unknown or revoked' };
       return { publicKey: device.publicKey };
     },
-    onFault: (device, error) => services.log.warn({ device, error }, 'agent session broke the protocol'),
+    onFault: (device, error) => services.log.warn({ device, error }, 'agent session violated the protocol'),
     onRefused: (device, reason) => services.log.info({ device, reason }, 'agent refused'),
     onSession(session, payload) {
       const hello = AgentHello.safeParse(payload);

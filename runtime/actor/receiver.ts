@@ -26,7 +26,7 @@ export abstract class Receiver extends Mailbox {
 
   /** @throws {TypeError} if `handlers` is not an object with a function for each message */
   protected install(handlers: unknown): void {
-    if (typeof handlers !== 'object' || handlers === null) throw new TypeError('its start answered no handlers');
+    if (typeof handlers !== 'object' || handlers === null) throw new TypeError('its start function returned no handlers');
     const missing = this.protocol.delivery.missingIn(handlers);
     if (missing !== undefined) throw new TypeError(`no handler for '${missing}'`);
     this.handlers = handlers;

@@ -47,7 +47,7 @@ export class RestartLimitReached extends Error {
   override readonly name = 'RestartLimitReached';
 
   constructor(path: string, restarts: number, cause: unknown) {
-    super(`${path} gave up: ${restarts} restarts of its children are more than its limit allows`, { cause });
+    super(`${path} gave up: ${restarts} restarts of its children exceed its restart limit`, { cause });
   }
 }
 

@@ -182,7 +182,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     onMessageFrom: (peer) => failures.heard(peer),
     onDead: (peer) => failures.dead(peer),
     onRefused: (peer) => failures.refused(peer),
-    onFault: (peer, error) => log.warn({ peer, error }, 'a node broke the protocol'),
+    onFault: (peer, error) => log.warn({ peer, error }, 'a node violated the protocol'),
   });
   const actors = createRemoteActors({
     me: node.id,

@@ -99,7 +99,7 @@ export function createPeers(options: PeersOptions): Peers {
     limits: ACCEPTED,
     async authenticate(peer) {
       const publicKey = await options.publicKeyOf(peer);
-      return publicKey === undefined ? { refuse: 'no node of this cluster' } : { publicKey };
+      return publicKey === undefined ? { refuse: 'not a node of this cluster' } : { publicKey };
     },
     onFault: options.onFault,
     onSession(session, hello) {

@@ -238,7 +238,7 @@ export function createRouter(options: RouterOptions): Router {
   ): Admission {
     counts.deadLettered += 1;
     if (ask !== undefined) {
-      const refusal = refusalOf(ask.question, error, `${kind} ${id} did not take '${name}': ${reason}`);
+      const refusal = refusalOf(ask.question, error, `${kind} ${id} did not accept '${name}': ${reason}`);
       if (from === undefined) asks.refused(ask.question, errorOf(refusal));
       else peers.send(from, refusal);
     }

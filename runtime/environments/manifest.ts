@@ -71,7 +71,7 @@ function entryProblem(entry: Entry, sizes: ReadonlyMap<string, number>): string 
   }
   if (entry.type === 'folder') return null;
   const isConsistent = (sizes.get(entry.sha256) ?? entry.size) === entry.size && (entry.size === 0) === (entry.sha256 === EMPTY_SHA256);
-  return isConsistent ? null : 'its size does not fit its SHA-256';
+  return isConsistent ? null : 'its size is inconsistent with its SHA-256';
 }
 
 /** Links may point anywhere, because only sandboxed programs follow them. No entry is below a link. */

@@ -48,7 +48,7 @@ function write(value: unknown, path: string, depth: number): string {
 }
 
 function writeString(text: string, path: string): string {
-  if (LONE_SURROGATE.test(text)) refuse(path, 'contains a surrogate without its partner');
+  if (LONE_SURROGATE.test(text)) refuse(path, 'contains an unpaired surrogate');
   return JSON.stringify(text);
 }
 

@@ -29,7 +29,7 @@ export class Assembly {
 
   /** Reads the sizes from the first piece, which must then be passed to `add` without its first 8 bytes. Throws `LinkViolation`. */
   constructor(number: number, piece: Uint8Array, limit: number) {
-    if (piece.length <= PREFIX_BYTES) throw new LinkViolation(`A large message starts with ${piece.length} bytes.`);
+    if (piece.length <= PREFIX_BYTES) throw new LinkViolation(`The first piece of a large message has only ${piece.length} bytes.`);
     const view = Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
     this.number = number;
     this.total = view.readUInt32BE(0);
@@ -43,11 +43,11 @@ export class Assembly {
   add(piece: Uint8Array): boolean {
     if (piece.length === 0) throw new LinkViolation('A piece of a large message is empty.');
     this.received += piece.length;
-    if (this.received > this.total) throw new LinkViolation(`A message of ${this.total} bytes has ${this.received}.`);
+    if (this.received > this.total) throw new LinkViolation(`A message of ${this.total} bytes has received ${this.received} bytes.`);
     let from = 0;
     while (from < piece.length) {
       const target = this.#targets[this.#target];
-      if (target === undefined) throw new LinkViolation('A large message has more bytes than places for them.');
+      if (target === undefined) throw new LinkViolation('A large message has more bytes than its head declares.');
       const part = piece.subarray(from, from + target.length - this.#at);
       target.set(part, this.#at);
       this.#at += part.length;
@@ -70,7 +70,7 @@ export class Assembly {
     if (!head.success) throw new LinkViolation('The head of a large message is malformed.');
     const [message, places] = head.data;
     const sum = places.reduce((total, [, size]) => total + size, PREFIX_BYTES + bytes.length);
-    if (sum !== this.total) throw new LinkViolation(`A large message of ${this.total} bytes has places for ${sum}.`);
+    if (sum !== this.total) throw new LinkViolation(`A large message of ${this.total} bytes declares bodies of ${sum} bytes.`);
     this.#whole = [message];
     for (const [path, size] of places) {
       const body = new Uint8Array(size);
@@ -85,13 +85,13 @@ function put(root: unknown[], path: readonly (string | number)[], body: Uint8Arr
   let holder: unknown = root;
   for (const key of path.slice(0, -1)) holder = field(holder, key);
   const last = path.at(-1);
-  if (last === undefined || field(holder, last) !== null) throw new LinkViolation('A large message has no place for a body.');
+  if (last === undefined || field(holder, last) !== null) throw new LinkViolation('A large message has no field for one of its bodies.');
   (holder as Record<string | number, unknown>)[last] = body;
 }
 
 function field(holder: unknown, key: string | number): unknown {
   const fits = Array.isArray(holder) ? typeof key === 'number' : typeof key === 'string';
   if (typeof holder !== 'object' || holder === null || holder instanceof Uint8Array || !fits || !Object.hasOwn(holder, key))
-    throw new LinkViolation('A large message names a place that is not there.');
+    throw new LinkViolation('A large message names a field that does not exist.');
   return (holder as Record<string | number, unknown>)[key];
 }

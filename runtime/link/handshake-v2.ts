@@ -32,7 +32,7 @@ import { LinkViolation } from './violation.ts';
 const Version = z.number().int().min(1).max(255);
 const Position = z
   .strictObject({ seen: Seq, consumed: Seq, partial: z.number().int().min(0).max(0xffff_ffff) })
-  .refine(({ seen, consumed }) => consumed <= seen, 'more is consumed than was seen');
+  .refine(({ seen, consumed }) => consumed <= seen, 'more messages are consumed than were received');
 const Window = z.strictObject({ bytes: z.number().int().min(1), messages: z.number().int().min(1) });
 const Positions = z.strictObject({ control: Position, data: Position });
 const Windows = z.strictObject({ control: Window, data: Window });

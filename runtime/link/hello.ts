@@ -39,7 +39,7 @@ export function decodeHello(frame: Uint8Array): {
     const hello = first.readHello(frame);
     const { protocol, peer, bootId, sessionId, payload } = hello;
     if (protocol > FIRST_VERSION && protocol <= VERSIONS.max)
-      throw new LinkViolation(`A hello of version ${protocol} is written as of version 1.`);
+      throw new LinkViolation(`A hello of version ${protocol} has the format of version 1.`);
     return {
       fields: {
         version: protocol,
@@ -55,7 +55,7 @@ export function decodeHello(frame: Uint8Array): {
     };
   }
   const { hello, provedBy } = second.readHello(frame);
-  if (hello.protocol <= FIRST_VERSION) throw new LinkViolation('A hello of version 1 is written as of a later one.');
+  if (hello.protocol <= FIRST_VERSION) throw new LinkViolation('A hello of version 1 has the format of a later version.');
   return { fields: { ...hello, version: hello.protocol }, provedBy };
 }
 

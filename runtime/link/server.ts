@@ -131,7 +131,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     const existing = sessions.get(peer);
     if (existing !== undefined && authenticated.generation < existing.generation) {
       sendRefusal(socket, 'stale', asked, key);
-      onRefused(peer, 'a newer hello of this peer overtook it');
+      onRefused(peer, 'a newer hello of this peer superseded it');
       return undefined;
     }
     const resumed = existing?.canResume(fields) === true;

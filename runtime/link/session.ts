@@ -84,7 +84,7 @@ export function createSession<In, Out>(options: SessionOptions<In, Out>): Server
 }
 
 function noHandler(): never {
-  throw new Error('The session has no onMessage: set it in the turn of onSession.');
+  throw new Error('The session has no onMessage: set it synchronously in onSession.');
 }
 
 /** A class, because a coordinator has thousands of sessions, and each would have its own copy of every closure. */

@@ -38,7 +38,7 @@ export async function connectRedis(text: string): Promise<Redis> {
       : new Redis({
           ...options,
           ...sentinel,
-          // Not `failoverDetector`: if it fires while ioredis is already reconnecting, the client ends for good. A lost connection or a
+          // Not `failoverDetector`: if it fires while ioredis is already reconnecting, the client closes permanently. A lost connection or a
           // READONLY reply makes the client ask Sentinel again.
           sentinelCommandTimeout: TIMEOUT_MS,
           sentinelRetryStrategy: retryStrategy,

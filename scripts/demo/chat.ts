@@ -41,7 +41,7 @@ export async function chatWith(grid: Grid, model: string): Promise<ChatReport> {
     tokensPerSecond: round(usage.completion_tokens / seconds),
     check: equal ? 'passed' : 'failed',
     detail: equal
-      ? 'the streamed text equals the whole one of the same seed'
-      : 'the streamed text differs from the whole one of the same seed',
+      ? 'the streamed text equals the non-streamed text of the same seed'
+      : 'the streamed text differs from the non-streamed text of the same seed',
   };
 }

@@ -85,7 +85,7 @@ async function main(): Promise<number> {
     const passed = await Promise.race([runDemo(grid), stopped.then(() => null)]);
     if (passed === null) return EXIT.interrupted;
     if (values.keep === true) {
-      out.write(`The grid runs on at ${grid.url}/#key=${grid.adminKey} until Ctrl-C.\n`);
+      out.write(`The grid keeps running at ${grid.url}/#key=${grid.adminKey} until Ctrl-C.\n`);
       await stopped;
     }
     return passed ? EXIT.done : EXIT.failed;

@@ -135,7 +135,7 @@ function inOrder({ jobs }: JobsFile): string[] {
       const circle = [...above.slice(above.indexOf(key)), key].join(' needs ');
       throw new GridError('BAD_SPEC', `${circle}: these jobs depend on each other, so none can start`, {
         path: `jobs.${key}.needs`,
-        fix: 'break the circle',
+        fix: 'remove one of these dependencies',
       });
     }
     for (const other of namedBy(work)) visit(other, [...above, key]);

@@ -29,7 +29,7 @@ export function errorOfProblem(problem: unknown, url: string): GridError | null 
   const [code, message, path, fix] = ['code', 'message', 'path', 'fix'].map((name) => textAt(problem, name));
   if (code === undefined || message === undefined) return null;
   // A user with several grids needs to know which one refused the key.
-  const text = code === 'UNAUTHENTICATED' ? `${message}, says the grid at ${url}` : message;
+  const text = code === 'UNAUTHENTICATED' ? `${message} (from the grid at ${url})` : message;
   return new GridError(isCode(code) ? code : 'INTERNAL', text, { ...(path !== undefined && { path }), ...(fix !== undefined && { fix }) });
 }
 

@@ -41,7 +41,7 @@ const PAINTED = `(() => {
   return most;
 })()`;
 
-const TITLE = findBrowser() === null ? 'the live job page (left out: no Chromium on this machine)' : 'the live job page';
+const TITLE = findBrowser() === null ? 'the live job page (skipped: no Chromium on this machine)' : 'the live job page';
 
 describe.skipIf(findBrowser() === null)(TITLE, () => {
   let grid: Grid;

@@ -14,18 +14,21 @@ const PAGES = path.resolve(import.meta.dirname, '../../ui/dist');
 type Look = Pick<Parameters<typeof visit>[1], 'theme' | 'width' | 'height'>;
 
 export interface PagesUnderTest {
-  /** The one that was served last. */
+  /** The grid that `serve` started last. */
   readonly grid: FakeGrid;
-  /** Starts an invented grid that has the scenes' devices, unless the options say otherwise. */
+  /** Starts a fake grid with the scenes' devices, unless the options override them. */
   readonly serve: (options?: FakeGridOptions) => Promise<void>;
-  /** Opens a page of it in a fresh profile, signed in unless told otherwise. */
+  /** Opens a page in a fresh browser profile, signed in by default. */
   readonly go: (where: string, options?: Look & { signedIn?: boolean }) => Promise<Page>;
 }
 
-/** The pages in a real browser, against a grid that is invented but speaks the contract over real sockets. No test may leave a complaint in the console. */
+/**
+ * Tests the web UI in a real browser, against a fake grid that implements the contract over real sockets. No test may leave an error in the
+ * console.
+ */
 export function describePages(title: string, tests: (pages: PagesUnderTest) => void): void {
   const isHere = findBrowser() !== null;
-  const leftOut = ' (left out: no Chromium on this machine; name one with CORPGRID_CHROMIUM)';
+  const leftOut = ' (skipped: no Chromium on this machine; name one with CORPGRID_CHROMIUM)';
   describe.skipIf(!isHere)(isHere ? title : title + leftOut, () => {
     let browser: Browser;
     let grid: FakeGrid;

@@ -185,7 +185,7 @@ describePages('the pages', (pages) => {
     await page.getByRole('link', { name: 'render-atlas' }).click();
     await main(page).getByText('400 of 640 accepted').waitFor();
     await page.clock.runFor(3_000);
-    // Questions are heard in their order.
+    // Requests are handled in order.
     await page.getByLabel('Go to shard').fill('7');
     await page.keyboard.press('Enter');
     await page.getByText('on shard 7, ').waitFor();

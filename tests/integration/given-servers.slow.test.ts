@@ -75,12 +75,12 @@ describe('a grid on servers that somebody else runs', () => {
       (await grid.client.devices()).map(({ id }) => id).toSorted(),
     );
 
-    // Redis forgets everything; nobody is given up, and a device that really goes is noticed all the same.
+    // Redis loses its data. No device is declared lost, and a device that really disconnects is still detected.
     await presence.flushall();
     await waitUntil('presence is built anew', async () => (await presence.zcard('{corpgrid:presence}:due')) === 2);
     await expectRight(grid, await submitPicture(grid.client, PICTURE), painted);
 
-    // Another coordinator on the same servers goes on, with none of the first one's files but its key.
+    // Another coordinator on the same servers takes over, with none of the first one's files but its key.
     await grid.coordinator.kill();
     await first?.kill();
     await grid.restartCoordinator();

@@ -120,7 +120,9 @@ describe('hosts and secrets', () => {
     };
     writeFileSync(path.join(folder, 'job.json'), JSON.stringify({ ...job, workdir: false, limits: { memoryMiB: 256 } }));
     stdoutOf(await corpgrid('submit', path.join(folder, 'job.json')));
-    expect(stdoutOf(await corpgrid('logs', await idOf('wild'), '--stderr'))).toContain('an address of this machine or its link');
+    expect(stdoutOf(await corpgrid('logs', await idOf('wild'), '--stderr'))).toContain(
+      'an address of this machine or a link-local address',
+    );
   });
 
   it('fail a job when they are withdrawn before its next attempt', async () => {

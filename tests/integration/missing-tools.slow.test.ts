@@ -13,10 +13,10 @@ function testWithoutTools(required: string) {
 }
 
 describe('npm test on a machine without servers', () => {
-  it('leaves out what it says that it leaves out: those tests ran, and failed', () => {
+  it('skips the tests that it reports as skipped, instead of running them and failing', () => {
     const { status, stdout } = testWithoutTools('');
-    expect(stdout).toContain('left out for want of redis-server');
-    expect(stdout).toContain('left out for want of vulkan');
+    expect(stdout).toContain('skipped because redis-server is missing');
+    expect(stdout).toContain('skipped because vulkan is missing');
     expect(stdout).toMatch(/\n[1-9]\d* passed, 0 failed\n$/);
     expect(status).toBe(0);
   });

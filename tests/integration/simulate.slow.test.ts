@@ -16,13 +16,13 @@ describe('npm run simulate', () => {
       expect(JSON.parse(text)).toMatchObject({ schedules: 3, violations: [] });
   });
 
-  it('plays a calm hour for each seed that it is given', () => {
+  it('simulates a fault-free hour for each given seed', () => {
     // Not its exit code: that says how long it took.
     const report: unknown = JSON.parse(simulate('--hour', '--seeds', '2..3', '--json').stdout);
     expect(report).toMatchObject({ schedules: 2, violations: [], worlds: ['hour'], from: 2, to: 3, virtualHours: 2 });
   });
 
-  it('tells wrong usage from a broken promise', () => {
+  it('distinguishes wrong usage from a violated invariant', () => {
     expect(simulate('--seeds', '9..1')).toMatchObject({ status: 2, stdout: '', stderr: expect.stringContaining('--seeds 9..1') });
   });
 });

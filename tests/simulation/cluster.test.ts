@@ -365,7 +365,7 @@ describe('a node that leaves', () => {
     });
   });
 
-  /** Resolves when the node has left for good. */
+  /** Resolves when the node has left permanently. */
   async function expectGone({ database }: World, host: VirtualHost, { id, cluster }: WorldNode, stopped: Promise<void>): Promise<void> {
     await host.advance(10_000);
     await stopped;
@@ -418,7 +418,7 @@ describe('a node whose actors are dead', () => {
       const [b, { store }] = [nodeOf(world, 'b'), world.database];
       const repair = failing(b);
       const drain = store.drain.bind(store);
-      store.drain = () => Promise.reject(new Error('the database is away'));
+      store.drain = () => Promise.reject(new Error('the database is offline'));
       const asked = COUNTERS.map((id) => b.cluster.ask('counter', id, 'peek', undefined, 60_000).catch((error: unknown) => error));
       const stopped = b.cluster.stop().catch((error: unknown) => error);
       await host.advance(2_000);

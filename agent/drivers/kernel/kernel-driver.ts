@@ -47,7 +47,7 @@ export function createKernelDriver(context: DriverContext): Driver {
     run: (request) =>
       completeOutput(request, async () => {
         const { kernel } = request;
-        if (kernel === undefined) return failure('KERNEL_LAUNCH', 'the command does not say how the kernel is launched');
+        if (kernel === undefined) return failure('KERNEL_LAUNCH', 'the command has no launch settings for the kernel');
         const language = chooseLanguage(request);
         if (gpus !== null && language !== undefined) return runKernel({ ...context, gpus }, language, { ...request, kernel });
         const why = languagesOf(kernel).map((each) => `.${each}: ${reasons.get(each) ?? 'the granted GPU is of another vendor'}`);

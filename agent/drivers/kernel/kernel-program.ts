@@ -35,7 +35,7 @@ function scalarsOf({ scalars }: KernelLaunch, args: readonly string[], inputByte
   for (const arg of args) {
     const { name, text = '' } = splitArgument(arg) ?? {};
     if (name === undefined || scalarValue(text) === null)
-      throw new KernelError('KERNEL_LAUNCH', `the argument ${arg} sets no constant to a number`);
+      throw new KernelError('KERNEL_LAUNCH', `the argument ${arg} is not of the form NAME=NUMBER`);
     given.set(name, text);
   }
   // Only WGSL may leave the types out. WebGPU converts each number to the type in the source.

@@ -103,7 +103,7 @@ async function* streamedText(response: Response): AsyncGenerator<string> {
     for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array> | Uint8Array[])
       yield decoder.decode(chunk, { stream: true });
   } catch (cause) {
-    throw new ServedError('UPSTREAM', `the stream broke off: ${causeOf(cause)}`, { cause });
+    throw new ServedError('UPSTREAM', `the stream was interrupted: ${causeOf(cause)}`, { cause });
   }
 }
 
@@ -127,7 +127,7 @@ export function parse<T>(schema: z.ZodType<T>, text: string): T {
   const parsed = schema.safeParse(value);
   if (parsed.success) return parsed.data;
   const [issue] = parsed.error.issues;
-  throw new ServedError('UPSTREAM', `the server's answer is not understood: ${issue?.path.join('.')}: ${issue?.message}`);
+  throw new ServedError('UPSTREAM', `the server's response is invalid: ${issue?.path.join('.')}: ${issue?.message}`);
 }
 
 function errorOf(response: Response, text: string): ServedError {

@@ -86,5 +86,5 @@ function inOrder<T extends { readonly index: number }>(answers: readonly T[], co
 
 function unsupported(error: unknown): never {
   if (!(error instanceof ServedError) || !NOT_MADE_FOR_IT.has(error.status)) throw error;
-  throw new ServedError('UNSUPPORTED', `the server does not compute this with the model: ${error.message}`, { cause: error });
+  throw new ServedError('UNSUPPORTED', `the server does not support this task for the model: ${error.message}`, { cause: error });
 }

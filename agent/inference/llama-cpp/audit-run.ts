@@ -54,7 +54,7 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
   if (kvCache !== (given.kvCache ?? 'f16')) throw new Failure('UNSUPPORTED', `this replica has another KV cache type, ${kvCache}`);
   // The two ways to compute attention round differently, and an honest author must not get a strike for that.
   if (!loaded.model.flashAttentionSupported && given.hasNewAttention !== true)
-    throw new Failure('UNSUPPORTED', 'this replica uses flash attention for the model, and the author did not');
+    throw new Failure('UNSUPPORTED', 'this replica uses flash attention for the model, and the audited replica did not');
   const task = withKnownTokens(given, loaded);
   // A completion that reached the token limit makes no claim about what follows its last token.
   const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;

@@ -62,7 +62,7 @@ function forkNow(env: Record<string, string>, events: EngineEvents, isDedicated:
     if (over) return;
     const message = FromHost.safeParse(raw);
     if (message.success) events.onMessage(message.data);
-    else events.onNonsense(`the inference host sent a message that does not exist: ${message.error.issues[0]?.message ?? 'unknown'}`);
+    else events.onNonsense(`the inference host sent an invalid message: ${message.error.issues[0]?.message ?? 'unknown'}`);
   });
 
   return {

@@ -76,7 +76,7 @@ export class Generations {
       this.#end(command.id, {
         outcome: 'failed',
         code: 'BUSY',
-        reason: `${WAITING} generations wait for this model already`,
+        reason: `${WAITING} generations are already queued for this model`,
         promptTokens: 0,
         completionTokens: 0,
       });
@@ -147,7 +147,7 @@ export class Generations {
     const { resume } = request;
     const { host, loaded } = this.#options;
     const { template, tokenizer, model, purpose } = loaded;
-    if (purpose !== 'text') throw new Failure('UNSUPPORTED', `the model is made for ${purpose} and writes no text`);
+    if (purpose !== 'text') throw new Failure('UNSUPPORTED', `the model is made for ${purpose} and does not generate text`);
     const before = checkTokens(model, resume?.tokens ?? []);
     const { parts, place }: WrittenPrompt =
       request.prompt === undefined ? written(() => chatPrompt(template, request)) : { parts: plainPrompt(model, request), place: 'free' };

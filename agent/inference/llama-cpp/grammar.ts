@@ -56,6 +56,6 @@ function acceptToken(llama: Llama, state: LlamaGrammarEvaluationState, token: To
   const sampler = (llama as unknown as Inside)._bindings?.AddonSampler;
   const inside = (state as unknown as { _state: unknown })._state;
   // The engine aborts the process if it is made to accept a token that the grammar forbids.
-  if (sampler === undefined || !allowsToken(llama, state, token)) throw new Error('the answer so far is not of this grammar');
+  if (sampler === undefined || !allowsToken(llama, state, token)) throw new Error('the completion so far does not match this grammar');
   sampler.acceptGrammarEvaluationStateToken?.(inside, token);
 }

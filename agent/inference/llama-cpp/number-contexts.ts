@@ -28,7 +28,7 @@ export function createNumberContexts(model: LlamaModel, options: LoadOptions, on
 
   async function make<T>(create: () => Promise<T>): Promise<T> {
     // The library's embedding and reranking contexts take no adapter, so the results would be those of the base model.
-    if (adapter !== undefined) throw new Error('with an adapter it only writes text; ask the model without one');
+    if (adapter !== undefined) throw new Error('with an adapter it only generates text; use the base model');
     const made = await create();
     taken.push(takenBy(model, { ...shape, gpuLayers: model.gpuLayers }));
     onMade();

@@ -245,7 +245,7 @@ function nativeTemplateOf(model: LlamaModel, source: string): NativeTemplate | n
 /** @throws Error for a template that the library cannot use */
 function genericTemplateOf(model: LlamaModel, source: string): GenericTemplate {
   const wrapper = resolveChatWrapper(model, { fallbackToOtherWrappersOnJinjaError: false, warningLogs: false });
-  if (wrapper === null) throw new Error('the chat template of the model file is of no kind that the engine knows');
+  if (wrapper === null) throw new Error('the chat template of the model file has a format that the engine does not support');
   return {
     prompt: (messages, toolUse) =>
       partsOf(model, wrapper.generateContextState({ chatHistory: historyOf(withTools(messages, toolUse)) }).contextText),

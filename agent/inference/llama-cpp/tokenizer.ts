@@ -58,7 +58,7 @@ export class Tokenizer {
     const tooLong = (count: number, about = ''): Failure =>
       new Failure(
         'CONTEXT_LENGTH',
-        `The ${name} has ${about}${count} tokens and the model's context holds ${contextSize}${name === 'prompt' ? ', the answer included' : ''}.`,
+        `The ${name} has ${about}${count} tokens and the model's context holds ${contextSize}${name === 'prompt' ? ', including the completion' : ''}.`,
         count,
       );
     const least = size > AT_ONCE ? this.#leastOf(parts) : 0;

@@ -36,7 +36,7 @@ function refuseUnsupported({ deterministic, grammar, resume }: GenerationRequest
   if (deterministic === true) throw new ServedError('UNSUPPORTED', 'llama-server cannot run one request alone in its batch');
   // The server starts a grammar at the first token that it samples, so a resumed completion would restart it midway.
   if (grammar !== undefined && (resume?.tokens.length ?? 0) > 0)
-    throw new ServedError('NOT_READY', 'llama-server cannot go on inside a grammar');
+    throw new ServedError('NOT_READY', 'llama-server cannot resume a completion that has a grammar');
 }
 
 type Body = Readonly<Record<string, unknown>> & { readonly prompt: readonly number[] };
@@ -96,7 +96,7 @@ export async function completeByLlama(
   const before = request.resume?.tokens ?? [];
   let completionTokens = before.length;
   if (prompt.length + before.length >= options.contextSize) {
-    const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, the answer included.`;
+    const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, including the completion.`;
     throw new ServedError('CONTEXT_LENGTH', reason);
   }
   let hasStarted = keepsSpace;
@@ -112,7 +112,7 @@ export async function completeByLlama(
 
   if (before.length > 0) {
     const content = await detokenize(http, before, signal);
-    if (!isWhole(content)) throw new ServedError('NOT_READY', 'llama-server cannot go on inside a character');
+    if (!isWhole(content)) throw new ServedError('NOT_READY', 'llama-server cannot resume a completion in the middle of a character');
     const shown = show(content);
     batcher.addText(shown.text.slice(request.resume?.textLength ?? 0));
     if (shown.stopped) return ended('stop');
@@ -144,7 +144,7 @@ export async function completeByLlama(
     batcher.addText(shownText.end());
     return ended(event.stop_type === 'limit' ? 'length' : 'stop', event.timings?.cache_n);
   }
-  throw new ServedError('UPSTREAM', 'the stream ended before the answer did');
+  throw new ServedError('UPSTREAM', 'the stream ended before the completion did');
 }
 
 /** Yields the server's events after it has read the prompt. The slot's cache is reused only if it belongs to the same tenant. */

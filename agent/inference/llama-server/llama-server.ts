@@ -184,7 +184,7 @@ function createBackend(
       };
     },
     complete(completion) {
-      if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
+      if (http === undefined) throw new ServedError('NOT_READY', 'llama-server is not running');
       // The server would silently ignore a bias on a token outside the vocabulary.
       const problem = biasProblem(completion.request.sampling, file.header.vocabularySize);
       if (problem !== null) throw new ServedError('PROMPT', problem);
@@ -193,7 +193,7 @@ function createBackend(
     },
     living,
     async compute(task) {
-      if (http === undefined) throw new ServedError('NOT_READY', 'llama-server does not run');
+      if (http === undefined) throw new ServedError('NOT_READY', 'llama-server is not running');
       if (task.task.kind === 'tokenize' || task.task.kind === 'detokenize') {
         await runTokenizerTask(http, task.task, { size: file.header.vocabularySize, isSpaced: traits?.isSpaced ?? false }, task);
         return 0;

@@ -8,7 +8,7 @@ const POLL_MS = 50;
 const WITHIN_MS = 10_000;
 
 export const NOT_REAPED = {
-  reason: 'ended processes are not reaped here: after some thousand sandboxes no process can be started any more',
+  reason: 'zombie processes are not reaped here: after a few thousand sandboxes no process can be started any more',
   fix: 'start the container with an init: `docker run --init`, or tini in its image',
 };
 

@@ -191,7 +191,7 @@ class Writer {
         const characters = pattern.parts.findIndex((part) => !isPlace(part));
         const isFirst = (at: number): boolean => first && (characters < 0 || at <= characters);
         if (pattern.parts.some((part, at) => characters >= 0 && at > characters && has(part, 'begin')))
-          throw new UnreadPattern("it has a '^' behind something else");
+          throw new UnreadPattern("it has a '^' that is not at the start");
         return pattern.parts.reduceRight((after, part, at) => this.#written(part, after, isFirst(at)), rest);
       }
       case 'choice':
@@ -207,7 +207,7 @@ class Writer {
       case 'repeat': {
         const { part, min, max } = pattern;
         if (!looksAround(part)) return this.#repeated(this.#written(part, languages.empty, false), pattern, rest);
-        if (max > 1) throw new UnreadPattern('it repeats what depends on its place');
+        if (max > 1) throw new UnreadPattern('it repeats a group that contains an anchor or a lookahead');
         return min === 1 ? this.#written(part, rest, first) : languages.or(this.#written(part, rest, first), rest);
       }
     }

@@ -31,7 +31,7 @@ export class AmbiguousSchema extends UnsupportedSchema {
   constructor() {
     super(
       '',
-      `more than ${MAX_PARSE_PATHS} of its alternatives could fit an answer at the same time. Start each branch of an 'anyOf' or 'oneOf' with ` +
+      `more than ${MAX_PARSE_PATHS} of its alternatives could match a completion at the same time. Start each branch of an 'anyOf' or 'oneOf' with ` +
         "a property that has a 'const' of its own, merge branches that are arrays, or make optional properties required",
     );
   }
@@ -141,8 +141,7 @@ export class SchemaWriter {
     const type = given ?? IMPLIED.find((implied) => KNOWN[implied]?.some((key) => Object.hasOwn(schema, key)));
     const stray = Object.keys(schema).find((key) => key !== 'type' && !WITHOUT_EFFECT.has(key) && !this.#isOf(key, schema, type));
     if (type === undefined && stray === undefined) return this.#anything();
-    if (type !== undefined && (typeof type !== 'string' || !Object.hasOwn(KNOWN, type)))
-      throw wrong(place, 'type', 'expected one of the types of JSON');
+    if (type !== undefined && (typeof type !== 'string' || !Object.hasOwn(KNOWN, type))) throw wrong(place, 'type', 'expected a JSON type');
     if (stray !== undefined) this.#cannot(place, type === undefined ? 'type' : stray);
     switch (type) {
       case 'object':
@@ -184,7 +183,7 @@ export class SchemaWriter {
     const values = ('const' in schema ? [schema['const']] : ((listed ?? []) as unknown[])).filter(
       (value) => types === undefined || types.some((each) => isOfType(value, each)),
     );
-    if (values.length === 0) throw wrong(place, 'const' in schema ? 'const' : 'enum', 'it allows nothing');
+    if (values.length === 0) throw wrong(place, 'const' in schema ? 'const' : 'enum', 'no value satisfies it');
     const texts = values.map((value) => jsonOf(value, effort));
     const { body, paths } = literalTree(texts);
     return this.#gbnf.value('enum', body, { type: 'literal', values: texts, paths });
@@ -234,7 +233,7 @@ export class SchemaWriter {
     const known = this.#shared.get(key);
     if (known !== undefined && known.within !== place.within) return known.name;
     if (known !== undefined) {
-      this.#cannot(place, '', 'it stands for itself');
+      this.#cannot(place, '', 'it refers to itself outside a property or an item');
       return this.#anything();
     }
     const rule = { name: this.#gbnf.reserve('ref'), within: place.within as number | null };
@@ -270,12 +269,12 @@ export class SchemaWriter {
 
   #reference(schema: Schema, place: Place): string {
     const { $ref: pointer, ...more } = schema;
-    if (typeof pointer !== 'string') throw wrong(place, '$ref', 'expected a text');
+    if (typeof pointer !== 'string') throw wrong(place, '$ref', 'expected a string');
     const target = this.#lookUp(pointer);
     if (target === undefined) {
       const isOwn = pointer === '#' || pointer.startsWith('#/');
-      if (isOwn) throw wrong(place, '$ref', `'${pointer.slice(0, 200)}' leads nowhere`);
-      this.#cannot(place, '$ref', 'only references within the schema');
+      if (isOwn) throw wrong(place, '$ref', `'${pointer.slice(0, 200)}' does not resolve to a schema`);
+      this.#cannot(place, '$ref', 'only references within the schema are supported');
       return this.#value(more, place);
     }
     if (Object.keys(more).some((key) => !WITHOUT_EFFECT.has(key))) {
@@ -362,7 +361,7 @@ export class SchemaWriter {
       .slice(0, max)
       .map((item, index) => this.#value(item, under(place, `${isOld ? 'items' : 'prefixItems'}[${index}]`)));
     const isOver = rest === false || (rest === undefined && first.length > 0 && min <= first.length) || max === first.length;
-    if (isOver && min > first.length) throw wrong(place, 'minItems', 'is more than there are items');
+    if (isOver && min > first.length) throw wrong(place, 'minItems', 'is more than the number of allowed items');
     const members = first.map((rule, index) => ({ name: String(index), isRequired: true, rule }));
     const array = (body: string, other?: string): string =>
       this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other, min, max });
@@ -378,7 +377,7 @@ export class SchemaWriter {
     const patterns: readonly unknown[] = Array.isArray(pattern) ? pattern : [pattern];
     const [min, max] = [whole(schema['minLength'], 0, place, 'minLength'), whole(schema['maxLength'], Infinity, place, 'maxLength')];
     if (max < min) throw wrong(place, 'maxLength', "is less than 'minLength'");
-    if (!patterns.every((one) => typeof one === 'string')) throw wrong(place, 'pattern', 'expected a text');
+    if (!patterns.every((one) => typeof one === 'string')) throw wrong(place, 'pattern', 'expected a string');
     this.#gbnf.effort.spend(patterns.reduce((sum, { length }) => sum + 1 + length / CHARACTERS_IN_STEP, 0));
     const limits = { patterns, format, min, max };
     const limited = limitedText(this.#gbnf, limits, (key, why) => this.#cannot(place, key, why));
@@ -430,7 +429,7 @@ function whole(value: unknown, fallback: number, place: Place, key: string): num
 
 /** @throws UnsupportedSchema if the list is longer than the number of JSON types */
 function typesIn(types: readonly unknown[], place: Place): readonly unknown[] {
-  if (types.length > Object.keys(KNOWN).length) throw wrong(place, 'type', 'expected types of JSON');
+  if (types.length > Object.keys(KNOWN).length) throw wrong(place, 'type', 'expected JSON types');
   return [...new Set(types)];
 }
 

@@ -78,7 +78,7 @@ class PathSearch {
       const names = new Set([rule]);
       for (const name of names) {
         const shape = this.#shapes.get(name);
-        if (shape === undefined) throw new Error(`the rule ${name} has no shape`);
+        if (shape === undefined) throw new Error(`the rule ${name} has no recorded shape`);
         if (shape.type !== 'union') found.set(name, shape);
         else for (const branch of shape.branches) names.add(branch);
         this.#effort.spend(shape.type === 'union' ? shape.branches.length : 0);

@@ -56,7 +56,7 @@ class Reader {
 
   whole(): Pattern {
     const read = this.#choice();
-    if (this.#at < this.#chars.length) throw new UnreadPattern("it has a ')' too many");
+    if (this.#at < this.#chars.length) throw new UnreadPattern("it has an unmatched ')'");
     return read;
   }
 
@@ -89,7 +89,7 @@ class Reader {
     if (char === '(') return this.#group();
     if (char === '[') return { type: 'set', ranges: this.#set() };
     if (char === '\\') return { type: 'set', ranges: this.#escape() };
-    if (char === '*' || char === '+' || char === '?') throw new UnreadPattern(`'${char}' has nothing before it`);
+    if (char === '*' || char === '+' || char === '?') throw new UnreadPattern(`'${char}' has nothing to repeat`);
     return { type: 'set', ranges: [only(char)] };
   }
 
@@ -108,16 +108,17 @@ class Reader {
   #repeated(part: Pattern): Pattern {
     const counts = this.#counts();
     if (counts === null) return part;
-    if (part.type === 'begin' || part.type === 'end' || part.type === 'ahead') throw new UnreadPattern('it repeats what has no characters');
+    if (part.type === 'begin' || part.type === 'end' || part.type === 'ahead')
+      throw new UnreadPattern('it repeats an anchor or a lookahead');
     // A lazy quantifier matches the same texts as a greedy one.
     this.#take('?');
     const [min, max] = counts;
-    if (max < min) throw new UnreadPattern('it has a repetition that ends before it begins');
+    if (max < min) throw new UnreadPattern('it has a quantifier whose maximum is below its minimum');
     return this.#counts() === null ? { type: 'repeat', part, min, max } : this.#twice();
   }
 
   #twice(): never {
-    throw new UnreadPattern('it repeats a repetition');
+    throw new UnreadPattern('it has two quantifiers in a row');
   }
 
   #counts(): [min: number, max: number] | null {
@@ -147,7 +148,7 @@ class Reader {
       this.#at += 1;
       const to = this.#member();
       const [first, last] = [from[0]?.[0] ?? 0, to[0]?.[1] ?? 0];
-      if (to.length !== 1 || last < first) throw new UnreadPattern('it has a range of characters that ends before it begins');
+      if (to.length !== 1 || last < first) throw new UnreadPattern('it has a character range that is out of order');
       ranges.add([first, last]);
     }
     const others = without([...ranges]);

@@ -67,7 +67,7 @@ function automatonFor(patterns: readonly string[], effort: Effort, limited: (who
     effort.spend(steps);
     if (typeof automaton === 'string') return automaton;
     const found = limited(automaton);
-    return found.states.length === 0 ? 'no text fits it' : found;
+    return found.states.length === 0 ? 'no string matches it' : found;
   } catch (error) {
     if (error instanceof TooComplex) return TOO_MUCH;
     throw error;

@@ -1,8 +1,8 @@
-// A long walk: `long-walk STEPS ROUNDS SEED` walks STEPS times ROUNDS turns of a generator of numbers and writes where it is after
-// each step. Nothing of it can be computed in another order, so an attempt that is lost near its end loses much.
+// `long-walk STEPS ROUNDS SEED` advances a random number generator STEPS times ROUNDS times, and prints its state after each step. The
+// computation is sequential, so without checkpoints a late failure would lose most of the work.
 //
-// It runs in steps, so that the grid can take a checkpoint between two of them. All that a step needs lies in memory at fixed
-// places, where a checkpoint finds it: variables of AssemblyScript would be globals, which `corpgrid_checkpoint` had to save.
+// It runs in steps, so that the grid can take a checkpoint between two of them. All state is in linear memory at fixed addresses, which a
+// checkpoint includes. AssemblyScript variables would be globals, which `corpgrid_checkpoint` would have to save.
 
 import { fail, programArguments } from "../../wasi/assembly/process";
 
@@ -35,7 +35,7 @@ function writePosition(position: u64): void {
   if (fd_write(1, VECTOR, 1, VECTOR + 8) != 0) fail("standard output cannot be written");
 }
 
-/** One step of the walk; 0 when it was the last. */
+/** Runs one step. Returns 0 after the last one. */
 export function corpgrid_step(): i32 {
   let position = load<u64>(STATE);
   const rounds = load<u32>(STATE, 12);
@@ -53,7 +53,7 @@ export function corpgrid_step(): i32 {
   return left > 0 ? 1 : 0;
 }
 
-/** Everything lies in memory already. */
+/** All state is already in linear memory. */
 export function corpgrid_checkpoint(): void {}
 
 export function corpgrid_restore(): void {}

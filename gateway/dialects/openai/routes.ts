@@ -43,7 +43,7 @@ export function openaiRoutes(app: FastifyInstance, context: StreamingContext): v
         throw new BadChatRequest(
           'unsupported_value',
           'stream',
-          "Unsupported value: 'stream' is false for an answer that is over: ask for all of it.",
+          "Unsupported value: 'stream' is false for a finished response: request the whole response.",
         );
       const kept = responses.find(id, by.keyId);
       if (kept === null) throw new GridError('NOT_FOUND', `Response with id '${id}' not found.`);

@@ -71,12 +71,12 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
   const prompts: readonly (string | number[])[] = typeof prompt === 'string' || isTokens(prompt) ? [prompt] : prompt;
   const answers = prompts.length * (data.n ?? 1);
   if (answers > MAX_CHOICES_PER_REQUEST)
-    refuse('n', `${prompts.length} prompts with so many each are ${answers} answers, and one request gets ${MAX_CHOICES_PER_REQUEST}`);
+    refuse('n', `${prompts.length} prompts make ${answers} choices, and the limit of a request is ${MAX_CHOICES_PER_REQUEST}`);
   const echo = data.echo ?? false;
-  if (echo && prompts.some((each) => typeof each !== 'string')) refuse('echo', 'is served for prompts that are text');
-  if (echo && data.logprobs != null) refuse('echo', "is not served together with 'logprobs'");
+  if (echo && prompts.some((each) => typeof each !== 'string')) refuse('echo', 'is supported only for text prompts');
+  if (echo && data.logprobs != null) refuse('echo', "is not supported together with 'logprobs'");
   const suffix = data.suffix ?? '';
-  if (suffix !== '' && prompts.some((each) => typeof each !== 'string')) refuse('suffix', 'is served for prompts that are text');
+  if (suffix !== '' && prompts.some((each) => typeof each !== 'string')) refuse('suffix', 'is supported only for text prompts');
   const sampling = samplingOf(data, { maxTokens: data.max_tokens ?? 16, logprobs: data.logprobs ?? undefined, randomSeed, ignored });
   return {
     model: data.model,

@@ -27,7 +27,7 @@ export function checkFinal<T>(schema: z.ZodType<T>, made: T, named: (path: reado
   const param = named(issue.path);
   const max = issue.code === 'too_big' ? Number(issue.maximum).toLocaleString('en') : null;
   const unit = issue.code === 'too_big' && issue.origin === 'string' ? ' characters' : '';
-  const why = max === null ? issue.message : `what the model gets of it may have ${max}${unit} at most`;
+  const why = max === null ? issue.message : `it may have at most ${max}${unit} as the model receives it`;
   throw new BadChatRequest('invalid_value', param, `Invalid value for '${param}': ${why}.`);
 }
 
@@ -41,5 +41,5 @@ function checkSize(made: unknown): void {
 }
 
 export function tooLarge(): GridError {
-  return new GridError('TOO_LARGE', `The request is too large: a model gets ${MAX_BYTES / 1024 / 1024} MiB at most.`);
+  return new GridError('TOO_LARGE', `The request is too large: a model accepts at most ${MAX_BYTES / 1024 / 1024} MiB.`);
 }

@@ -34,7 +34,7 @@ export class TableWriter {
     for (const value of row.values ?? []) {
       if (Buffer.byteLength(value) > MAX_VALUE_BYTES) throw refuse(`has a value longer than ${sizeText(MAX_VALUE_BYTES)}`, PASS_AS_FILES);
       if (value.includes('\0') || !value.isWellFormed()) {
-        throw refuse('has a value with U+0000 or half a surrogate pair, which no argument can hold', 'remove that character');
+        throw refuse('has a value with U+0000 or an unpaired surrogate, which no argument can hold', 'remove that character');
       }
     }
     const bytes = Buffer.from(`${JSON.stringify(row)}\n`);

@@ -78,7 +78,7 @@ export class ResultsCheck {
     for (const { savedAs } of files) this.#claimed.add(savedAs);
     for (const { path: name, savedAs, size } of files) {
       if (savedAs !== name && savedAs !== `${shardName(leaf.shard)}/${name}`)
-        return outputCheck(false, `${savedAs} is not the place of ${name}`);
+        return outputCheck(false, `${savedAs} is not the expected path of ${name}`);
       const there = await stat(path.join(this.#folder, savedAs)).catch(() => null);
       if (there === null) return outputCheck(false, `${savedAs} is missing`);
       if (!there.isFile() || there.size !== size) return outputCheck(false, `${savedAs} is not the accepted output`);

@@ -46,7 +46,7 @@ describe('a model with an adapter', () => {
     expect(await pull('base', '--json')).toMatchObject({ code: 0 });
     expect(await pull('fox')).toMatchObject({ code: 2, stderr: expect.stringContaining('--base') });
     expect(await pull('fox', '--scale', '1')).toMatchObject({ code: 2, stderr: expect.stringContaining('--base') });
-    expect(await pull('foreign', '--base', 'base')).toMatchObject({ code: 2, stderr: expect.stringContaining('for another one') });
+    expect(await pull('foreign', '--base', 'base')).toMatchObject({ code: 2, stderr: expect.stringContaining('for another model') });
     expect(await pull('base', '--base', 'base', '--name', 'twice')).toMatchObject({
       code: 2,
       stderr: expect.stringContaining('not an adapter'),

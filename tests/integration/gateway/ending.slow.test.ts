@@ -48,7 +48,7 @@ function expectOrder({ output }: Started): void {
 }
 
 it.skipIf(!hasTerminal)(
-  `Ctrl-C in the terminal of npm start shuts the grid down gracefully${hasTerminal ? '' : ' (left out: no script)'}`,
+  `Ctrl-C in the terminal of npm start shuts the grid down gracefully${hasTerminal ? '' : ' (skipped: no script)'}`,
   async () => {
     const grid = await startByNpm((npm) => ['script', '--quiet', '--flush', '--return', '--command', npm.join(' '), '/dev/null']);
     grid.child.stdin?.write(CTRL_C);

@@ -49,7 +49,7 @@ it.runIf(process.platform !== 'win32')(
       const ended = new Promise<number | null>((resolve) => child.once('close', resolve));
       await read(async () => {
         child.kill(name);
-        await waitUntil('it has heard the signal', () => output.includes('stopping'));
+        await waitUntil('it has received the signal', () => output.includes('stopping'));
       });
       return ended;
     }
@@ -107,7 +107,7 @@ it('a grid moves to a new folder: seals still verify, its machines reconnect, an
   expect((await stat(file)).mode & 0o077).toBe(0);
   expect(await grid.corpgrid('db', 'export', file, '--data', data)).toMatchObject({
     code: 1,
-    stderr: expect.stringContaining('there already'),
+    stderr: expect.stringContaining('already exists'),
   });
   expect(await grid.corpgrid('db', 'import', file, '--data', data)).toMatchObject({
     code: 1,
@@ -121,7 +121,7 @@ it('a grid moves to a new folder: seals still verify, its machines reconnect, an
   await grid.coordinator.stop();
   const away = { S3_ENDPOINT: 'http://127.0.0.1:1', S3_BUCKET: 'grid', S3_ACCESS_KEY_ID: 'key', S3_SECRET_ACCESS_KEY: 'secret' };
   const failed = await runCorpgrid(['db', 'export', `${file}.none`, '--data', data], away);
-  expect(failed, 'it said so, and never ended').toMatchObject({ code: 3, stderr: expect.stringContaining('S3_ENDPOINT') });
+  expect(failed, 'it printed the error, but did not exit').toMatchObject({ code: 3, stderr: expect.stringContaining('S3_ENDPOINT') });
   await rename(data, `${data}.old`);
   expect(await grid.corpgrid('db', 'import', file, '--data', data, '--json')).toMatchObject({ code: 0 });
   await grid.restartCoordinator();

@@ -60,7 +60,7 @@ describe('a model with an adapter', () => {
     const end = await new Promise<GenerationOutcome>((ended) => {
       model.compute({ generation: randomUUID(), task: { kind: 'embedding', inputs: ['one'] } }, { tokens() {}, ended });
     });
-    expect(end).toMatchObject({ outcome: 'failed', code: 'UNSUPPORTED', reason: expect.stringContaining('without') });
+    expect(end).toMatchObject({ outcome: 'failed', code: 'UNSUPPORTED', reason: expect.stringContaining('use the base model') });
   });
 
   it('is not loaded if the adapter file was replaced', async () => {

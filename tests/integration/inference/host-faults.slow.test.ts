@@ -28,7 +28,7 @@ describe('a host that is killed', () => {
         outcome: 'failed', code: 'HOST_LOST', reason: 'the inference host ended by SIGKILL', promptTokens: 0, completionTokens: ids.length, retryable: true,
       }); // prettier-ignore
     }
-    await waitUntil('the state is told', () => states.at(-1)?.[0] === 'failed');
+    await waitUntil('the state is reported', () => states.at(-1)?.[0] === 'failed');
     expect(model.memoryBytes).toBe(0);
     await model.load();
     expect(await generate('again', { maxTokens: 3 }).ended).toMatchObject({ outcome: 'length' });
@@ -60,7 +60,7 @@ describe('a model that takes more memory than it may', () => {
   it('is not loaded', async () => {
     const { model, states } = await modelOnTrial({}, { limits: { overheadBytes: 0 } });
     await expect(model.load()).rejects.toMatchObject({ code: 'MODEL_FAILED', message: expect.stringMatching(/took \d+ MiB of memory/) });
-    expect(states.at(-1)).toEqual(['failed', 0, expect.stringMatching(/and may have \d+/)]);
+    expect(states.at(-1)).toEqual(['failed', 0, expect.stringMatching(/the limit is \d+ MiB/)]);
     expect(model.pid).toBeUndefined();
   });
 
@@ -107,7 +107,7 @@ describe('a host that falls silent', () => {
     const answer = generate('a', { maxTokens: 8 }, { credit: false });
     await answer.arrived(4);
     const from = performance.now();
-    await waitUntil('a silence has passed twice', () => performance.now() - from > 2 * SILENCE_MS);
+    await waitUntil('the silence timeout has passed twice', () => performance.now() - from > 2 * SILENCE_MS);
     answer.handle.credit(100);
     expect(await answer.ended).toMatchObject({ outcome: 'length', completionTokens: 8 });
     expect(model.pid).toBe(pid);

@@ -163,7 +163,7 @@ describe('sampling', () => {
     expect(outcome).toMatchObject({ outcome: 'failed', code: 'CONTEXT_LENGTH', retryable: false, completionTokens: 0 });
     expect(outcome).toHaveProperty(
       'reason',
-      `The prompt has ${outcome.promptTokens} tokens and the model's context holds 256, the answer included.`,
+      `The prompt has ${outcome.promptTokens} tokens and the model's context holds 256, including the completion.`,
     );
     expect(outcome.promptTokens).toBeGreaterThan(400);
   });

@@ -47,7 +47,7 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
     void reply.headers(ignoredHeader(ignored));
     const { input_file_id: input, endpoint, completion_window: window, metadata } = data;
     if (!batches.serves(endpoint))
-      throw new BadChatRequest('invalid_value', 'endpoint', `Invalid value for 'endpoint': '${endpoint}' is not served in batches.`);
+      throw new BadChatRequest('invalid_value', 'endpoint', `Invalid value for 'endpoint': '${endpoint}' is not supported in batches.`);
     await findFile(context, input, by);
     const now = nowInSeconds(context);
     const batch: BatchObject = {

@@ -88,7 +88,7 @@ export class Batches {
       for (const [id, running] of this.#running) if (!held.has(id)) running.leave();
       for (const row of rows) this.#take(row);
     } catch (error) {
-      services.log.warn({ error }, 'batches not held');
+      services.log.warn({ error }, 'batch leases could not be renewed');
     }
     if (!this.#closing) this.#next = host.scheduler.after(AGAIN_MS, () => void this.hold());
   }
@@ -284,7 +284,7 @@ export class Batches {
   async #ask(running: RunningBatch, call: Call): Promise<Answered & { readonly ignored?: string | undefined }> {
     try {
       const whole = await this.#endpoints[running.batch.endpoint]?.(this.#context, call);
-      if (whole === undefined) throw new Error(`nothing serves ${running.batch.endpoint}`);
+      if (whole === undefined) throw new Error(`no handler for ${running.batch.endpoint}`);
       return { ...(await running.wait(whole)), ignored: whole.headers[IGNORED_HEADER] };
     } catch (error) {
       // An exhausted budget is not retried: it lasts for a month, and a batch only for a day.

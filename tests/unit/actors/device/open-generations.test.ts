@@ -18,7 +18,7 @@ it('a completion that arrives at a device being vacated looks for another replic
       leave: (id: string) => void reported.push(`${id === uuid(n) ? n : id} leaves`),
       makeWay: () => void reported.push(`${n} makes way`),
       back: () => void reported.push(`${n} stays`),
-    } as unknown as GenerationRef; // it hears no more here
+    } as unknown as GenerationRef; // it receives no other messages in this test
     open.begin(owner, { type: 'generate', generation: uuid(n), model: 'm', ...REQUEST }, () => true);
   };
   begin(1);
@@ -42,7 +42,7 @@ async function readFor(readMs: number | null): Promise<{ host: VirtualHost; open
     routeOf: () => undefined,
     onUse() {}, watch: () => () => {}, after: (ms, run) => host.scheduler.after(ms, run), now: () => host.clock.now(),
   }); // prettier-ignore
-  const owner = { leave: () => reported.push('leave'), back: () => reported.push('back'), tokens() {} } as unknown as GenerationRef; // it hears no more here
+  const owner = { leave: () => reported.push('leave'), back: () => reported.push('back'), tokens() {} } as unknown as GenerationRef; // it receives no other messages in this test
   open.begin(owner, { type: 'generate', generation: uuid(1), model: 'm', ...REQUEST }, () => true);
   await host.advance(readMs ?? 300);
   if (readMs !== null) open.report({ type: 'tokens', generation: uuid(1), from: 0, tokens: [1], text: 'a' });
@@ -76,8 +76,8 @@ it('the timeout restarts when a connection returns and is lost again', async () 
 });
 
 it.each([
-  { what: 'has died at that moment, or later', waits: 0, expected: [{ type: 'reattach', generation: uuid(1) }] },
-  { what: 'dies when nobody can want it any more', waits: 300_000, expected: [] },
+  { what: 'has died at that moment or later', waits: 0, expected: [{ type: 'reattach', generation: uuid(1) }] },
+  { what: 'dies when no client can resume it any more', waits: 300_000, expected: [] },
 ])('a retained completion that has ended is picked up when its coordinator $what', async ({ waits, expected }) => {
   await withSystem(async (stage) => {
     const { device, sent } = session(stage, { features: ['generation-2'] });
@@ -105,8 +105,8 @@ it.each([
 });
 
 it.each([
-  { note: 'its note', order: 'reattach', what: 'taken up here: its client came back for the rest, and found nothing' },
-  { note: undefined, order: 'cancelGeneration', what: 'computed no further: it went on to its end, beside those who had got its slot' },
+  { note: 'its note', order: 'reattach', what: 'resumed here when its client reconnects for the rest' },
+  { note: undefined, order: 'cancelGeneration', what: 'cancelled, so that it does not run beside the generations that got its slot' },
 ])('a completion of a coordinator that died is $what', async ({ note, order }) => {
   await withSystem(async (stage) => {
     const { device, sent } = session(stage, { features: ['generation-2'] });

@@ -78,7 +78,7 @@ describe('a waiting completion whose model file is replaced', () => {
       play.replaced([after]);
       await stage.host.settle();
       after.emit(6);
-      after.end({ receipt: {} as SignedAnswer }); // nobody here reads it
+      after.end({ receipt: {} as SignedAnswer }); // this test does not read it
       await stage.host.settle();
       expect(waiting.result).toMatchObject({ finish: 'length', device: 'after' });
       expect(kept.map(({ seen }) => seen.model)).toEqual(['b'.repeat(64)]);

@@ -53,7 +53,7 @@ describe('an agent', () => {
     const [context, folder] = [await contextOf(), await temporaryFolder('share')];
     symlinkSync(context.stateFolder, `${folder}/link`);
     const open = (name: string) => openJobAccess({ hosts: [], folders: [{ name, path: `${folder}/${name}`, tenants: ['*'] }] }, context);
-    await expect(open('missing')).rejects.toThrow('is no folder');
+    await expect(open('missing')).rejects.toThrow('is not a folder');
     await expect(open('link')).rejects.toThrow('state folder');
   });
 

@@ -35,7 +35,7 @@ it('a checkpoint that exceeds the maximum object size is not offered', async () 
   subject.made({ file: large, steps: 1 });
   subject.made({ file: next, steps: 2 });
   for (const piped of work) await piped;
-  expect(String(warnings)).toMatch(/stores none of more than/);
+  expect(String(warnings)).toMatch(/the limit of an object is/);
   expect(existsSync(large)).toBe(false);
   expect(reported).toEqual([
     { type: 'checkpoint', fence, event: 'offered', checkpoint: { sha256: sha256Hex(Buffer.from('next')), size: 4 }, steps: 2 },

@@ -100,15 +100,15 @@ async function fetchFrom(transfer: Transfer): Promise<Buffer> {
 }
 
 it.each([
-  ['a line that is dead from the start', silence],
-  ['a line that breaks in the middle', half],
-  ['a line that goes dead in the middle', halfThenSilence],
-  ['a server that starts', status(503)],
+  ['a connection that is silent from the start', silence],
+  ['a connection that breaks midway', half],
+  ['a connection that goes silent midway', halfThenSilence],
+  ['a server that is starting', status(503)],
 ])('a download survives %s', async (_, trouble) => {
   const { transfer, ranges } = await storeThat(trouble, trouble === silence ? silence : whole, whole);
   expect((await fetchFrom(transfer)).equals(BYTES)).toBe(true);
   const inTheMiddle = trouble === half || trouble === halfThenSilence;
-  if (inTheMiddle) expect(ranges.at(-1), 'goes on where it broke').toMatch(/^bytes=[1-9]\d*-$/);
+  if (inTheMiddle) expect(ranges.at(-1), 'resumes where it was interrupted').toMatch(/^bytes=[1-9]\d*-$/);
 });
 
 it('a download that is refused or has the wrong bytes is not retried', async () => {
@@ -121,7 +121,7 @@ it('a download that is refused or has the wrong bytes is not retried', async () 
 
 it('a dead connection ends the download after a bounded number of attempts', async () => {
   const { transfer, ranges } = await storeThat(silence);
-  await expect(fetchFrom(transfer)).rejects.toThrow(/nothing moved/);
+  await expect(fetchFrom(transfer)).rejects.toThrow(/no data was transferred/);
   expect(ranges.length).toBe(8);
 });
 
@@ -161,8 +161,8 @@ it('an upload that the store cannot accept ends after a bounded number of attemp
 });
 
 it.each([
-  ['a store that takes long to write a large upload down is not sent all of it again', 20_000_000, 12_000],
-  ['a line that died behind a small upload was noticed after two minutes', 300_000, 10_030],
+  ['a large upload is not sent again when the store takes long to write it', 20_000_000, 12_000],
+  ['a connection that dies after a small upload is detected in less than two minutes', 300_000, 10_030],
 ])('%s', async (_, size, timeoutMs) => {
   const file = await output();
   await truncate(file, size);

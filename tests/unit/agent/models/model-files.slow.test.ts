@@ -116,13 +116,13 @@ describe('model files from the grid', () => {
   it('are abandoned and not offered if the same chunk stays corrupt', async () => {
     server.spoil = (bytes, at) =>
       at === 0 ? bytes.map((b, i) => (i === CHUNK + 5 ? b ^ 1 : b)) : bytes.map((b, i) => (i === 5 ? b ^ 1 : b));
-    await expect(fetchModel()).rejects.toThrow('not what was promised');
+    await expect(fetchModel()).rejects.toThrow('does not match its hash');
     expect(await files.list()).toEqual([]);
   });
 
   it('are refused when the list of hashes does not fit the file', async () => {
     const wrong = { ...order(), size: model.length + CHUNK };
-    await expect(files.fetch('tiny', sha256Of(model), wrong, transfer(), () => {})).rejects.toThrow('does not fit');
+    await expect(files.fetch('tiny', sha256Of(model), wrong, transfer(), () => {})).rejects.toThrow('does not match the file');
     expect(server.requests).toEqual([]);
   });
 
@@ -150,7 +150,7 @@ describe('model files from the grid', () => {
     expect((await small.list()).map((m) => m.file.sha256).sort()).toEqual([sha256Of(a), sha256Of(c)].sort());
 
     busy.add(sha256Of(a)).add(sha256Of(c));
-    await expect(fetchModel(b, small)).rejects.toThrow('no room');
+    await expect(fetchModel(b, small)).rejects.toThrow('not enough space');
     expect(await small.list()).toHaveLength(2);
   });
 
@@ -165,7 +165,9 @@ describe('model files from the grid', () => {
       small.fetch('second', sha256Of(second), order(second), elsewhere, () => {}),
     ]);
     expect(both.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
-    expect(both.flatMap((one) => (one.status === 'rejected' ? [String(one.reason)] : []))).toEqual([expect.stringContaining('no room')]);
+    expect(both.flatMap((one) => (one.status === 'rejected' ? [String(one.reason)] : []))).toEqual([
+      expect.stringContaining('not enough space'),
+    ]);
     // A finished download holds no reservation, so the previous file is evicted.
     expect(await small.fetch('second', sha256Of(second), order(second), elsewhere, () => {})).toMatchObject(hashes(second));
     expect(readdirSync(folder).filter((name) => name.endsWith('.gguf'))).toEqual([`${sha256Of(second)}.gguf`]);

@@ -55,7 +55,7 @@ describe('commands from the grid', () => {
     const flood = (): void => {
       while (taken.length <= MAILBOX) taken.push(events.onMessage({ type: 'drain', on: true }));
     };
-    expect(flood).toThrow('no room for the command drain');
+    expect(flood).toThrow('no capacity for the command drain');
     await Promise.all(taken.map(async (consumed) => consumed));
     expect(await running(session)).toBe(0);
   });

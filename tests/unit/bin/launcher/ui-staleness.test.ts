@@ -20,8 +20,8 @@ describe('staleness of the pages', () => {
   });
 
   it.each<[string, Partial<Parameters<typeof staleness>[0]>, string]>([
-    ['no output', { complete: false }, 'The pages were never built.'],
-    ['no record', { recorded: null }, 'The pages were never built.'],
+    ['no output', { complete: false }, 'It was never built.'],
+    ['no record', { recorded: null }, 'It was never built.'],
     ['a broken record', { recorded: 'half a li' }, 'The record of the last build cannot be read.'],
     [
       'a changed file',
@@ -29,7 +29,7 @@ describe('staleness of the pages', () => {
       'ui/src/main.ts has changed since the last build.',
     ],
     ['a new file', { current: new Map([...current, ['ui/src/new.ts', hash('c')]]) }, 'ui/src/new.ts is new since the last build.'],
-    ['a removed file', { current: new Map([['ui/src/main.ts', hash('a')]]) }, 'ui/src/a file.svelte is gone since the last build.'],
+    ['a removed file', { current: new Map([['ui/src/main.ts', hash('a')]]) }, 'ui/src/a file.svelte was removed since the last build.'],
   ])('names the reason: %s', (_, change, reason) => {
     expect(staleness({ current, recorded, complete: true, ...change })).toBe(reason);
   });

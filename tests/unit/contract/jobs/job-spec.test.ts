@@ -71,7 +71,7 @@ it('a job that uses the outputs of another depends on it', () => {
   const spec = JobSpec.parse({ ...LEAST, shards: { outputsOf: OTHER }, needs: [THIRD, OTHER] });
   expect(needsOf(spec)).toEqual([THIRD, OTHER]);
   expect(needsOf({ ...spec, needs: [] })).toEqual([OTHER]);
-  expect(() => mapShardCount(spec)).toThrow('not counted');
+  expect(() => mapShardCount(spec)).toThrow('not known yet');
   expect(mapShardCount({ ...spec, shards: { outputsOf: OTHER, count: 3 } })).toBe(3);
 });
 
@@ -81,7 +81,7 @@ it.each([
   ['shards.grid.a[0]', { args: ['{a}'], shards: { grid: { a: ['\udc00'] } } }],
 ])('text that the database cannot read is refused in %s', (path, wrong) => {
   const { error } = JobSpec.safeParse({ ...LEAST, shards: { count: 1 }, ...wrong });
-  expect(error && explainIssues(error)).toEqual({ path, message: 'it contains U+0000 or half a surrogate pair, which cannot be stored' });
+  expect(error && explainIssues(error)).toEqual({ path, message: 'it contains U+0000 or an unpaired surrogate, which cannot be stored' });
 });
 
 it('upper-case ids equal their lower-case form', () => {

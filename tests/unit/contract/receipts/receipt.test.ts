@@ -295,7 +295,7 @@ describe('what is not a receipt', () => {
     ['a proof of great length', { ...receipt, proof: Array.from({ length: 33 }, () => MODULE) }],
     ['a fraction of a shard', { ...receipt, leaf: { ...receipt.leaf, shard: 0.5 } }],
     ['an infinite time', { ...receipt, manifest: { ...receipt.manifest, sealedAt: Number.POSITIVE_INFINITY } }],
-    ['half a character', { ...receipt, manifest: { ...receipt.manifest, tenant: '\ud800' } }],
+    ['an unpaired surrogate', { ...receipt, manifest: { ...receipt.manifest, tenant: '\ud800' } }],
   ])('fails as %s, without a throw', (_name, value) => {
     const verdict = check(value, grid.publicKey);
     expect(verdict.ok).toBe(false);
@@ -414,7 +414,7 @@ describe('a receipt of version 2', () => {
   it('warns if a trusted device decided instead of the quorum', () => {
     const warned = (votes: number[]): boolean =>
       checked(decided('core', null, votes), { version: 2, maxError: null, quorum: 2 }).warnings.some((text) =>
-        text.includes('one that the grid trusts decided'),
+        text.includes('a trusted device decided'),
       );
     expect([warned([0]), warned([0, 1])]).toEqual([true, false]);
   });

@@ -27,7 +27,7 @@ function scene(living: readonly string[] = []) {
   const revive = (args: Revived): GenerationRef => {
     const one = { ...args, cancelled: false };
     revived.push(one);
-    return { cancel: () => void (one.cancelled = true) } as unknown as GenerationRef; // nobody here asks for more
+    return { cancel: () => void (one.cancelled = true) } as unknown as GenerationRef; // this test calls nothing else
   };
   const incarnations = (coordinator: string): boolean => living.includes(coordinator);
   const take = reviver(
@@ -105,8 +105,8 @@ it('a response whose coordinator is alive continues there only', async () => {
 
 it.each([
   ['whose coordinator is lost', 'second', false],
-  ['whose coordinator did not say its name', undefined, false],
-  ['that somebody reads here', 'first', true],
+  ['whose coordinator did not report its name', undefined, false],
+  ['that a client is reading here', 'first', true],
 ])('a reply %s resumes here', async (_which, coordinator, isRead) => {
   const { host, revived, comes, listen } = scene(['first']);
   expect([comes(0, coordinator), comes(1, coordinator)]).toEqual([true, true]);

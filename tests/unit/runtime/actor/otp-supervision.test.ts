@@ -120,7 +120,7 @@ const CASES: readonly Case[] = [
     left: ['a', 'c'],
   },
   {
-    name: 'a transient one that crashed takes its siblings along',
+    name: 'a transient one that crashed restarts its siblings',
     strategy: 'one-for-all',
     members: { ...permanent, b: 'transient' },
     fails: 'b',
@@ -171,7 +171,7 @@ type Row = readonly [type: Restart, exit: Exit, oneForOne: string, oneForAll: st
 
 /**
  * OTP's whole table for the middle one of three, the others permanent: restart type by kind of exit (`supervisor.erl`, `do_restart/3`), then
- * who is restarted by strategy (`restart/2`). A letter is restarted, `-` none is; `x` means that the child is gone for good.
+ * who is restarted by strategy (`restart/2`). A letter is restarted, `-` none is; `x` means that the child is removed.
  */
 const TABLE: readonly Row[] = [
   ['permanent', 'crash', 'b', 'abc', 'bc'],
@@ -242,7 +242,7 @@ describe('restart intensity', () => {
       expect(log).toEqual(['-b', '-c', '-a', '-top', '+top', '+a', '+b', '+c']);
       expect(reportOf(stage, top)).toMatchObject({
         restarts: 1,
-        lastError: 'RestartLimitReached: /top gave up: 3 restarts of its children are more than its limit allows',
+        lastError: 'RestartLimitReached: /top gave up: 3 restarts of its children exceed its restart limit',
       });
       expect(stage.takeCrashes().map(({ path, outcome, restartsInPeriod }) => [path, outcome, restartsInPeriod])).toEqual([
         ['/top/b', 'restart', 1],

@@ -28,7 +28,7 @@ it('a slow response is not cut off while data keeps arriving', async () => {
   const response = await asked();
   expect(host.pendingTimers).toBe(1);
   response.write('[');
-  await waitUntil('the answer has begun', () => host.pendingTimers === 0);
+  await waitUntil('the response has started', () => host.pendingTimers === 0);
   response.end(']');
   expect(await receipts).toEqual([]);
 });
@@ -83,7 +83,7 @@ it('commands reach a coordinator when several addresses are configured', async (
   expect(await client.post('/api/keys', {})).toEqual({});
   expect(await client.devices()).toEqual([]);
   expect([asked, client.url]).toEqual([['one', 'one'], one]);
-  await expect(client.cluster()).rejects.toMatchObject({ message: `the key is unknown or revoked, says the grid at ${one}` });
+  await expect(client.cluster()).rejects.toMatchObject({ message: `the key is unknown or revoked (from the grid at ${one})` });
   const none = createGridClient({ url: `${nobody},http://127.0.0.1:3`, key: 'cg_test' });
   await expect(none.devices()).rejects.toMatchObject({
     message: `no grid answers at ${nobody} or http://127.0.0.1:3`,

@@ -63,13 +63,13 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     ],
     ['a constant that it does not have', 'KERNEL_LAUNCH: the shader cannot be launched: ', COPY, { args: ['rate=1'] }],
     [
-      'a word as long as a book',
+      'a very long identifier',
       'KERNEL_SOURCE: the shader has an error in line 1: ',
       `@compute @workgroup_size(1) fn main() { ${'x'.repeat(300_000)} = 1; }`,
       {},
     ],
-    ['more memory than there is', 'KERNEL_MEMORY: the GPU has no memory left', COPY, { kernel: { outputBytes: 1024 * MIB } }],
-    ['an argument that is no number', 'the argument rate=fast sets no constant to a number', COPY, { args: ['rate=fast'] }],
+    ['more memory than the GPU has', 'KERNEL_MEMORY: the GPU has no memory left', COPY, { kernel: { outputBytes: 1024 * MIB } }],
+    ['an argument that is not a number', 'the argument rate=fast is not of the form NAME=NUMBER', COPY, { args: ['rate=fast'] }],
     ['another entry point', 'KERNEL_LAUNCH: the shader cannot be launched: ', COPY, { kernel: { entry: 'other' } }],
   ] satisfies [string, string, string, KernelAttempt][])('fails with a clear reason: %s', async (_what, reason, shader, options) => {
     const reported = await run(shader, options);

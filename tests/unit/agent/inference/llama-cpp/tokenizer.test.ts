@@ -54,7 +54,7 @@ describe('the tokens of a long prompt', () => {
   it('are not counted if there must be too many, and counting stops at the limit', async () => {
     const hopeless = scene();
     const about = expect.stringMatching(
-      /^The prompt has about \d+ tokens and the model's context holds 513, the answer included/,
+      /^The prompt has about \d+ tokens and the model's context holds 513, including the completion/,
     ) as string;
     await expect(hopeless.read(LONG, 512)).rejects.toMatchObject({ code: 'CONTEXT_LENGTH', message: about });
     expect(hopeless.asked).toEqual([]);

@@ -29,8 +29,8 @@ describe('a tree whose branches are merged', () => {
     expect(matches(grammar, '{"left":{"right":1}}')).toBe(false);
   });
 
-  it.each([{ allOf: [{ $ref: '#' }] }, { $ref: '#' }, { anyOf: [{ $ref: '#' }, { type: 'null' }] }])('%j stands for itself, and no engine reads such a grammar', (schema) => {
-    expect(() => jsonSchemaGrammar(schema)).toThrow(/stands for itself/);
+  it.each([{ allOf: [{ $ref: '#' }] }, { $ref: '#' }, { anyOf: [{ $ref: '#' }, { type: 'null' }] }])('%j is left-recursive, which no engine supports', (schema) => {
+    expect(() => jsonSchemaGrammar(schema)).toThrow(/refers to itself/);
     expect(matches(jsonSchemaGrammar(schema, false), 'null')).toBe(true);
   }); // prettier-ignore
 });

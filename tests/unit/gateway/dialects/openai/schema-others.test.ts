@@ -7,9 +7,7 @@ describe('a completion request', () => {
     const parse = (prompts: number, n: number) =>
       parseCompletionRequest({ model: 'm', prompt: Array.from({ length: prompts }, () => 'x'), n }, () => 1);
     expect(parse(128, 8)).toMatchObject({ n: 8, requests: { length: 128 } });
-    expect(() => parse(128, 9)).toThrow(
-      "Invalid value for 'n': 128 prompts with so many each are 1152 answers, and one request gets 1024.",
-    );
+    expect(() => parse(128, 9)).toThrow("Invalid value for 'n': 128 prompts make 1152 choices, and the limit of a request is 1024.");
   });
 
   it('may name control tokens, as infill clients do, and otherwise also suits older agents', () => {
