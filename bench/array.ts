@@ -37,7 +37,7 @@ export const array: Benchmark = {
       for (let n = 0; n < DEVICES; n++) agents.push(await startInstantAgent({ url: grid.url, token, name: `bench-${n}`, slots: SLOTS }));
       const module = await uploadWordCount(grid.client);
       const wanted = quick ? 5_000 : 50_000;
-      note(`running ${wanted} shards of a job that has no more`);
+      note(`running a job of only ${wanted} shards`);
       const alone = watchOf(grid);
       const warm = await submit(grid, module, wanted);
       await until(grid, warm, ({ state }) => state === 'done');
@@ -111,7 +111,7 @@ async function until(grid: Grid, id: string, isSo: (job: JobSummary) => boolean)
   for (;;) {
     const job = (await grid.client.get(`/api/jobs/${id}`)) as JobSummary;
     if (isSo(job)) return job;
-    if (performance.now() > deadline) throw new Error(`the job did not come so far: ${JSON.stringify(job)}`);
+    if (performance.now() > deadline) throw new Error(`the job did not reach the expected progress: ${JSON.stringify(job)}`);
     await sleep(POLL_MS);
   }
 }

@@ -50,11 +50,11 @@ export const audit: Benchmark = {
       const random = path.join(folder, 'random.gguf');
       writeRandomModel(random);
       const { auditToAnswer, figures } = await largerModel(random, HASH, { rounds: quick ? 1 : 20, share });
-      note(`an audit takes ${auditToAnswer} of the time of its answer`);
+      note(`an audit takes ${auditToAnswer} of the time of its completion`);
       const ratios = { auditToAnswer };
       const trained = FOLDERS.map((each) => each && path.resolve(each, TRAINED)).find((each) => each !== undefined && existsSync(each));
       if (trained === undefined) {
-        const absent = { [TRAINED]: 'set CORPGRID_TEST_MODELS to the folder where it lies' };
+        const absent = { [TRAINED]: 'set CORPGRID_TEST_MODELS to the folder that contains it' };
         return { figures, ratios, targets: TARGETS, absent };
       }
       const fileOf = (weights: Variant | null): string => (weights === null ? trained : path.join(folder, `${weights}.gguf`));

@@ -51,7 +51,7 @@ export function median(values: readonly number[]): number {
   const sorted = values.toSorted((a, b) => a - b);
   const upper = sorted[Math.floor(sorted.length / 2)];
   const lower = sorted[Math.floor((sorted.length - 1) / 2)];
-  if (upper === undefined || lower === undefined) throw new Error('the median of nothing');
+  if (upper === undefined || lower === undefined) throw new Error('an empty list has no median');
   return (upper + lower) / 2;
 }
 

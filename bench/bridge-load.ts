@@ -120,7 +120,7 @@ export async function besideGreed<T>(greedy: Target, shape: Shape, work: () => P
       while (!run.over) await client.ask();
     });
     // A refused stream would reduce the load, so it fails the run. Closed clients never settle.
-    const failed = Promise.all(busy).then(() => Promise.reject(new Error('the greedy key stopped asking')));
+    const failed = Promise.all(busy).then(() => Promise.reject(new Error('the greedy key stopped sending requests')));
     await Promise.race([sleep(1_000), failed]);
     return await Promise.race([work(), failed]);
   } finally {

@@ -27,7 +27,7 @@ async function trivialCommands({ grid, cwd, quick }: Scene): Promise<Part> {
   const xargs = await shell(`seq ${count} | xargs -P ${SLOTS} -n 1 /bin/echo`, cwd);
   const ours = await measureCorpgrid(grid, ['run', '--no-workdir', '--array', `1-${count}`, '--', '/bin/echo', '{index}'], { cwd });
   const expected = Array.from({ length: count }, (_, n) => `${n + 1}\n`).join('');
-  if (ours.stdout !== expected) throw new Error('the commands printed something else than their indexes in order');
+  if (ours.stdout !== expected) throw new Error('the commands did not print their indexes in order');
   const figures = {
     trivialPerSecond: count / ours.seconds,
     trivialCpuMs: ours.cpuMs / count,

@@ -156,7 +156,7 @@ async function shardsPerSecond(socket: Socket, module: ObjectRef, { shards, quor
   try {
     const started = performance.now();
     const answer = (await socket.timeout(JOB_LIMIT_MS).emitWithAck('submit', { id, spec })) as Answer<JobSummary>;
-    if (!answer.ok) throw new Error(`the grid does not take the job: ${answer.error.message}`);
+    if (!answer.ok) throw new Error(`the grid refused the job: ${answer.error.message}`);
     await over.promise;
     return shards / ((performance.now() - started) / 1_000);
   } finally {

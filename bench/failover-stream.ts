@@ -61,7 +61,7 @@ function faultOf({ kind, logprobs, tokens: wanted }: Asked, answer: Streamed, wh
   if (!done) return 'the stream ended without [DONE]';
   if (kind === 'tool call') {
     const [call, ...more] = calls;
-    if (call === undefined || more.length > 0 || finish !== 'tool_calls') return `no one call but ${JSON.stringify({ calls, finish })}`;
+    if (call === undefined || more.length > 0 || finish !== 'tool_calls') return `expected one tool call, got ${JSON.stringify({ calls, finish })}`;
     if (!isList(call.arguments, wanted)) return `arguments are not valid: ${call.arguments}`;
   } else if (kind === 'JSON schema') {
     if (finish !== 'stop' || !isList(content, wanted)) return `${finish}: not valid: ${content}`;
@@ -71,12 +71,12 @@ function faultOf({ kind, logprobs, tokens: wanted }: Asked, answer: Streamed, wh
 
 function faultOfTokens(answer: Streamed): string | null {
   const { tokens, completionTokens } = answer;
-  if (completionTokens !== tokens.length) return `${tokens.length} tokens came, and usage says ${completionTokens}`;
+  if (completionTokens !== tokens.length) return `${tokens.length} tokens arrived, and usage reports ${completionTokens}`;
   // A call is converted from the model's own syntax, which keeps its numbers.
   const numbers = (text: string): string => String(text.match(/\d+/g));
-  if (answer.calls.length > 0) return numbers(writtenOf(answer)) === numbers(textOf(tokens)) ? null : 'the call is not what the tokens say';
+  if (answer.calls.length > 0) return numbers(writtenOf(answer)) === numbers(textOf(tokens)) ? null : 'the tool call does not match the tokens';
   // The space before the first word is not sent.
-  return writtenOf(answer).trimStart() === textOf(tokens).trimStart() ? null : 'the text is not what the tokens say';
+  return writtenOf(answer).trimStart() === textOf(tokens).trimStart() ? null : 'the text does not match the tokens';
 }
 
 function differenceOf(answer: Streamed, whole: Streamed): string | null {
@@ -84,10 +84,10 @@ function differenceOf(answer: Streamed, whole: Streamed): string | null {
   if (text !== unfailed || textOf(answer.tokens) !== textOf(whole.tokens)) {
     let at = 0;
     while (at < text.length && text[at] === unfailed[at]) at += 1;
-    return `not the unfailed run: at ${at} it has ${[text, unfailed].map((each) => JSON.stringify(each.slice(at, at + 20))).join(' for ')}`;
+    return `differs from the fault-free run: at ${at} it has ${[text, unfailed].map((each) => JSON.stringify(each.slice(at, at + 20))).join(' for ')}`;
   }
   const count = (['promptTokens', 'completionTokens'] as const).find((name) => answer[name] !== whole[name]);
-  return count === undefined ? null : `usage says ${answer[count]} ${count}, and ${whole[count]} in the unfailed run`;
+  return count === undefined ? null : `usage reports ${answer[count]} ${count}, and ${whole[count]} in the fault-free run`;
 }
 
 /**
@@ -98,7 +98,7 @@ function faultAgainst(statement: AnswerStatement, answer: Streamed): string | nu
   if (textDigestOf(writtenOf(answer).slice(statement.textFrom), sha256) !== statement.text)
     return 'the text is not the one that was signed';
   const count = (['promptTokens', 'completionTokens'] as const).find((name) => answer[name] !== statement[name]);
-  return count === undefined ? null : `usage says ${answer[count]} ${count}, and ${statement[count]} were signed`;
+  return count === undefined ? null : `usage reports ${answer[count]} ${count}, and ${statement[count]} were signed`;
 }
 
 function isList(text: string, tokens: number): boolean {
@@ -138,7 +138,7 @@ async function judge({ url, key }: Endpoint, answer: Streamed): Promise<Judged> 
       return { objection: audit.verdict === 'right' ? faultAgainst(statement, answer) : `${audit.verdict}: ${audit.why}`, movedAt };
     await sleep(50);
   }
-  return { objection: 'nobody computed it again', movedAt };
+  return { objection: 'no device audited it', movedAt };
 }
 
 const COUNTS = ['requests', 'promptTokens', 'completionTokens'] as const;

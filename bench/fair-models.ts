@@ -47,7 +47,7 @@ export const fairModels: Benchmark = {
         alone.push(await firstWords(modest, questions()));
         beside.push(await besideGreed(greedy, GREEDY, () => firstWords(modest, questions())));
         const shown = [alone, beside].map((times) => `${rounded(median(times.at(-1) ?? []))} (${rounded(p95(times.at(-1) ?? []))})`);
-        note(`round ${n} of ${rounds}: first word after ${shown[0]} ms alone, ${shown[1]} ms beside ${GREEDY_STREAMS} streams`);
+        note(`round ${n} of ${rounds}: first token after ${shown[0]} ms alone, ${shown[1]} ms beside ${GREEDY_STREAMS} streams`);
       }
       const figures = {
         aloneP50Ms: rounded(median(alone.flat())),

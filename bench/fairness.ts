@@ -62,8 +62,8 @@ export const fairness: Benchmark = {
       note(`${load}: timers ${late.timerP99Ms} ms, sockets ${late.readP99Ms} ms late at p99, ${late.millionsPerS} M messages/s`);
     }
     // The starved process cannot exit by itself, because it runs nothing but messages.
-    if (await starves()) note('a loop that never gives way starves both');
-    else absent['starving loop'] = 'the probes ran in a loop that never gives way';
+    if (await starves()) note('a loop that never yields starves both');
+    else absent['starving loop'] = 'the probes ran in a loop that never yields';
     return { figures, ratios: {}, targets, absent };
   },
 };

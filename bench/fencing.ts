@@ -65,7 +65,7 @@ async function entityWrites(sql: SqlClient): Promise<{ function: Kind; statement
   const [source] = await sql.query<{ text: string }>("select pg_get_functiondef('cluster_write'::regproc) as text");
   const plainSource = source?.text.replace('cluster_write', 'plain_write').replace(FENCE, '') ?? '';
   if (!fenced.includes('cluster_write') || plainSource.length + FENCE.length + 2 !== source?.text.length)
-    throw new Error('the write of the entity store has changed: it has no fence where one is looked for');
+    throw new Error('the write statement of the entity store has changed: its fence condition was not found');
   await sql.query(plainSource);
   const run = (statement: string): string => `for n in 1..${ROWS} loop ${execute(statement, PARAMETERS)} commit; end loop;`;
   const bare = 'update cluster_entities set version = version + 1, state = $5 where kind = $1 and id = $2';
@@ -146,13 +146,13 @@ async function leaseStatements(partitions: number): Promise<number> {
     protocols: [],
     log: SILENT,
     dial() {
-      throw new Error('there is nobody to dial');
+      throw new Error('this benchmark has no peer to connect to');
     },
   });
   const started = cluster.start();
   await host.advance(SECONDS * 1_000);
   await started;
-  if (cluster.owned.size !== partitions) throw new Error('the node does not own what it should');
+  if (cluster.owned.size !== partitions) throw new Error('the node does not own the expected partitions');
   const perSecond = renewals / SECONDS;
   const ended = cluster.stop().then(() => system.shutdown());
   await host.advance(5_000);

@@ -93,7 +93,7 @@ async function measure(
     const prompts = Array.from({ length: streams }, () => prompt(PROMPT_TOKENS));
     await each(contenders, results, `Tokens${streams}`, async (contender) => {
       const counts = await Promise.all(prompts.map((p) => contender.generate(p, answer)));
-      if (counts.some((count) => count !== answer)) throw new Error(`answers of ${counts.join(', ')} tokens, not of ${answer}`);
+      if (counts.some((count) => count !== answer)) throw new Error(`completions of ${counts.join(', ')} tokens instead of ${answer}`);
       return streams * answer;
     });
   };

@@ -116,7 +116,7 @@ class Agent {
   }
 
   #connect(): SocketLike {
-    if (this.#isGone) throw new Error('the line is cut');
+    if (this.#isGone) throw new Error('the connection is cut');
     const address = new URL('/agent', url);
     address.protocol = 'ws:';
     const socket = wsSocket(new WebSocket(address, { perMessageDeflate: false }));

@@ -41,10 +41,10 @@ export const leases: Benchmark = {
       const everywhere = fleet;
       await until(() => everywhere.running.size === count, 'every shard runs');
 
-      note(`cutting ${count} lines that come back at once`);
+      note(`cutting ${count} connections that reconnect at once`);
       for (let round = 0; round < ROUNDS && fleet.inTime.length < count; round++) {
         await fleet.cut(range(0, count), 'blip');
-        await until(() => everywhere.cutNow.size === 0, 'every line is back');
+        await until(() => everywhere.cutNow.size === 0, 'every connection is restored');
         // An attempt that was wrongly considered lost would be leased again within this time.
         await sleep(1_000);
       }
@@ -53,14 +53,14 @@ export const leases: Benchmark = {
       figures['cutsRunAgain'] = fleet.runAgainInTime();
 
       const lost = range(0, Math.floor(count / 5));
-      note(`cutting ${lost.length} lines for good`);
+      note(`cutting ${lost.length} connections permanently`);
       const afterLoss = await fleet.lose(lost, 'lost');
       figures['lostP50Ms'] = percentile(afterLoss, 0.5);
       figures['lostP99Ms'] = percentile(afterLoss, 0.99);
       figures['lostShards'] = afterLoss.length;
 
       const silent = range(lost.length, lost.length + Math.floor(count / 10));
-      note(`silencing ${silent.length} lines`);
+      note(`dropping all traffic of ${silent.length} connections`);
       const afterSilence = await fleet.lose(silent, 'silent');
       figures['silentP50Ms'] = percentile(afterSilence, 0.5);
       figures['silentP99Ms'] = percentile(afterSilence, 0.99);
@@ -73,7 +73,7 @@ export const leases: Benchmark = {
       const started = now();
       await grid.restartCoordinator();
       const ready = now();
-      await until(() => everywhere.opened.size === alive, 'every device is back');
+      await until(() => everywhere.opened.size === alive, 'every device has reconnected');
       figures['restartSeconds'] = rounded((ready - started) / 1_000);
       figures['recoveredSeconds'] = rounded((Math.max(...fleet.opened.values()) - ready) / 1_000);
       fleet.order({ order: 'finish' });
@@ -221,7 +221,7 @@ class Fleet {
       this.order({ order: 'cut', agents: agents.slice(n, n + WAVE), fault });
       await sleep(WAVE_MS);
     }
-    await until(() => this.#cuts >= due, 'every line was cut');
+    await until(() => this.#cuts >= due, 'every connection was cut');
   }
 
   /** Cuts off these devices, and returns the milliseconds until each of their shards was leased to another. */
@@ -263,7 +263,7 @@ async function sealed(grid: Grid, id: string): Promise<void> {
 async function until(isSo: () => boolean, what: string): Promise<void> {
   const deadline = now() + LIMIT_MS;
   while (!isSo()) {
-    if (now() > deadline) throw new NotInTime(`waited ${LIMIT_MS} ms in vain until ${what}`);
+    if (now() > deadline) throw new NotInTime(`timed out after ${LIMIT_MS} ms waiting until ${what}`);
     await sleep(10);
   }
 }

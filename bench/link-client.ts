@@ -230,7 +230,7 @@ async function measure(quick: boolean): Promise<Findings> {
 
   // Measure memory before the large bodies, whose garbage may be freed at any time and would hide growth.
   const seconds = quick ? 6 : 60;
-  note(`an owner that is ${SLOWER} times slower, for ${seconds} s`);
+  note(`a consumer that is ${SLOWER} times slower, for ${seconds} s`);
   const [upCost, downCost, bareUpCost, bareDownCost] = [costs.up, costs.down, costs.bareUp, costs.bareDown].map(medianCost) as [
     Cost,
     Cost,

@@ -12,6 +12,6 @@ export const link: Benchmark = {
     new Promise((resolve, reject) => {
       const client = fork(new URL('link-client.ts', import.meta.url), [quick ? 'quick' : 'whole'], { execArgv: nodeFlags(['agent']) });
       client.once('message', (findings) => resolve(findings as Findings));
-      client.once('close', (code, signal) => reject(new Error(`the client's process ended with ${code ?? signal} and found nothing`)));
+      client.once('close', (code, signal) => reject(new Error(`the client's process ended with ${code ?? signal} and reported no result`)));
     }),
 };

@@ -400,7 +400,7 @@ class World {
     await this.#host.settle();
     const deadline = this.#host.clock.now() + 600_000;
     while (this.#stormed !== null && crowd.some(waits)) {
-      if (this.#host.clock.now() > deadline) throw new Error(`a stampede for ${pool.name} is neither served nor refused`);
+      if (this.#host.clock.now() > deadline) throw new Error(`a burst of requests for ${pool.name} is neither served nor refused`);
       await this.#host.advance(250);
     }
     if (crowd.every(waits)) this.counts.stampedes += 1;

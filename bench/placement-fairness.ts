@@ -64,7 +64,7 @@ export function simulateFairness({ seconds, random }: { seconds: number; random:
       });
       for (const lease of leases) {
         const backlog = backlogs.get(lease.job);
-        if (backlog === undefined) throw new Error('a lease of no job');
+        if (backlog === undefined) throw new Error('a lease belongs to no job');
         backlog.left -= 1;
         inversions += [...backlogs.values()].some(
           ({ job, left }) => job.tenant === backlog.job.tenant && job.priority > backlog.job.priority && left > 0,

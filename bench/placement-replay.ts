@@ -37,7 +37,7 @@ export function arrivals(tasks: readonly TraceTask[], gpus: number, random: () =
   const list: TraceTask[] = [];
   for (let asked = 0; asked < gpus * 1.3;) {
     const task = tasks[Math.floor(random() * tasks.length)];
-    if (task === undefined) throw new Error('a trace without tasks');
+    if (task === undefined) throw new Error('the trace has no tasks');
     list.push(task);
     asked += (task.gpus * task.milli) / 1_000;
   }

@@ -22,7 +22,7 @@ export const placement: Benchmark = {
     const absent: Record<string, string> = {};
     const folder = process.env['CORPGRID_TRACES'] ?? TRACES;
     const trace = await readTrace(folder).catch((error: unknown) => {
-      absent['replay of a production trace'] = `a generated one took its place: ${error instanceof Error ? error.message : String(error)}`;
+      absent['replay of a production trace'] = `a generated trace was used instead: ${error instanceof Error ? error.message : String(error)}`;
       return generatedTrace();
     });
     note(`deciding on ${PENDING} pending shards over ${trace.nodes.length} machines`);
@@ -83,7 +83,7 @@ function decide({ nodes, tasks }: Trace, pending: number): number[] {
   let ids = 0;
   for (let n = 0; n < 100; n++) {
     const task = tasks[Math.floor(random() * tasks.length)];
-    if (task === undefined) throw new Error('a trace without tasks');
+    if (task === undefined) throw new Error('the trace has no tasks');
     const job = jobOf(task, n, { tenant: `tenant-${n % 10}`, priority: n % 3 });
     state.openJob(job);
     shards.set(
@@ -145,7 +145,7 @@ function generatedTrace(): Trace {
   const random = seededRandom(11);
   const pick = <T>(list: readonly T[]): T => {
     const one = list[Math.floor(random() * list.length)];
-    if (one === undefined) throw new Error('a choice of nothing');
+    if (one === undefined) throw new Error('cannot choose from an empty list');
     return one;
   };
   const kinds: readonly TraceNode[] = [

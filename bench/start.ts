@@ -21,7 +21,7 @@ export const start: Benchmark = {
   about: 'the time from starting `up --with-agent` on existing data to the UI, and to the receipt of a first job',
   async run({ quick, note }) {
     const rounds: Round[] = [];
-    note('making the data folder with a first start');
+    note('creating the data folder with a first start');
     const grid = await startGrid({ ui: true, withAgent: true });
     try {
       // Also enrols the agent and fills its cache with the module.

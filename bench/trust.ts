@@ -89,7 +89,7 @@ export const trust: Benchmark = {
         figure(`${name}At${share}ExecutionsPerShard`, perShard, quick ? undefined : sabotage.whitewash ? 2.3 : RARE.has(name) ? 2 : 1.55);
         if (name === 'collude10' && share === 30) collusion = sum;
         note(
-          `${name} at ${share} %: error ${error.toExponential(1)}, ${perShard.toFixed(3)} executions per shard, ${sum.honestExpelled} honest expelled, ${sum.saboteursLeft} saboteurs left`,
+          `${name} at ${share} %: error ${error.toExponential(1)}, ${perShard.toFixed(3)} executions per shard, ${sum.honestExpelled} honest devices quarantined, ${sum.saboteursLeft} saboteurs left`,
         );
       }
     }

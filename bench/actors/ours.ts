@@ -381,7 +381,7 @@ export async function bytesPerIdleActor(scale: number): Promise<number> {
   const before = await heap();
   const system = await idleActors(count);
   const bytes = ((await heap()) - before) / count;
-  if (system.inspect().children.length !== count) throw new Error('not all are alive');
+  if (system.inspect().children.length !== count) throw new Error('not all actors are alive');
   return bytes;
 }
 

@@ -51,7 +51,7 @@ export async function honestAnswers({ quick, model: hash, fileOf, note, share }:
         );
         all.push(verdicts);
         const { worstMax = 0, likelihoodsMax = 0 } = distributionsOf('', [verdicts]);
-        const name = `${asked.length} honest answers of ${weights ?? 'the trained model'}, ${threads} threads, ${sequences} at once`;
+        const name = `${asked.length} honest completions of ${weights ?? 'the trained model'}, ${threads} threads, ${sequences} at once`;
         note(`${name}: ${wrongOf(verdicts)} false alarms; at most ${worstMax} and ${likelihoodsMax} off`);
       }
     });

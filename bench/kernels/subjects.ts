@@ -63,7 +63,7 @@ export async function findSubjects(folder: string, note: (text: string) => void)
     const substitute = SUBSTITUTES[report.backend];
     try {
       add(substitute.name, await substitute.open(machine, folder));
-      note(`${substitute.name} takes its place: it computes on the CPU, and shows only CorpGrid’s own overhead`);
+      note(`${substitute.name} is used instead: it computes on the CPU, and shows only CorpGrid’s own overhead`);
     } catch (error) {
       note(`${substitute.name} is not available: ${messageOf(error).replaceAll('\n', ' ').slice(-200)}`);
     }
