@@ -264,7 +264,7 @@ describe('the official openai client', () => {
     const input: OpenAI.Responses.ResponseInput = [{ role: 'user', content: [{ type: 'input_text', text: 'add' }] }];
     const first = await openai.responses.create({ model: SCRIPTED, input, tools });
     const [call] = first.output;
-    if (call?.type !== 'function_call') throw new Error(`no call but ${JSON.stringify(first.output)}`);
+    if (call?.type !== 'function_call') throw new Error(`expected a tool call, got ${JSON.stringify(first.output)}`);
     expect(JSON.parse(call.arguments)).toEqual({ a: 2, b: 3 });
     const result = { type: 'function_call_output' as const, call_id: call.call_id, output: '5' };
     const second = await openai.responses.create({
@@ -297,7 +297,7 @@ describe('the official openai client', () => {
     const first = await openai.responses.create({ ...body, input });
     const [thought, call] = first.output;
     expect(call).toMatchObject({ type: 'function_call', namespace: 'sums', name: 'add' });
-    if (thought?.type !== 'reasoning' || call?.type !== 'function_call') throw new Error(`no call but ${JSON.stringify(first.output)}`);
+    if (thought?.type !== 'reasoning' || call?.type !== 'function_call') throw new Error(`expected a tool call, got ${JSON.stringify(first.output)}`);
     // Many clients send back no more of the reasoning than this.
     const { content: _content, ...kept } = thought;
     input.push(kept, call, { type: 'function_call_output', call_id: call.call_id, output: '5' });

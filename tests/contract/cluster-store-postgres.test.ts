@@ -54,7 +54,7 @@ describe('the PostgreSQL cluster store', () => {
 
   it.each([
     ['is declared dead', async ({ store }: OpenedCluster, incarnation: NodeIncarnation) => void (await store.expire(incarnation))],
-    ['let its lease run out', ({ pass }: OpenedCluster) => pass(10_000)],
+    ['let its lease expire', ({ pass }: OpenedCluster) => pass(10_000)],
   ])('terminates the transactions of a node that %s, so that they do not lock its partitions for ever', async (_how, die) => {
     const opened = await open();
     const { db, store, close } = opened;
@@ -98,7 +98,7 @@ describe('the PostgreSQL cluster store', () => {
     await other.query('begin');
     await lock('a');
     const joined = store.join({ ...node, id: 'a' }, 60_000);
-    await waitUntil('it waits for the first', async () => {
+    await waitUntil('the second transaction waits for the first', async () => {
       const { rows } = await sql`select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'`.execute(
         db,
       );

@@ -47,13 +47,13 @@ it('reports a coordinator that stops its heartbeats as absent, and none while Re
   expect(here.isAbsent('there')).toBe(false);
   expect(here.isAbsent('never seen')).toBe(false);
   there.close();
-  await waitUntil('it is missed', async () => here.isAbsent('there'));
+  await waitUntil('the node is reported missing', async () => here.isAbsent('there'));
   expect([here.isAbsent('here'), here.isAbsent('never seen')]).toEqual([false, false]);
 
   server.freeze();
-  await waitUntil('what was read is too old', async () => !here.isAbsent('there'));
+  await waitUntil('the cached state is stale', async () => !here.isAbsent('there'));
   server.thaw();
-  await waitUntil('it is missed again', async () => here.isAbsent('there'));
+  await waitUntil('the node is reported missing again', async () => here.isAbsent('there'));
   await node('there');
-  await waitUntil('it is back', async () => !here.isAbsent('there'));
+  await waitUntil('the node is present again', async () => !here.isAbsent('there'));
 });

@@ -260,7 +260,7 @@ describe('when Redis fails', () => {
     await until('all are back', async () => (await direct.zcard('{corpgrid:presence}:due')) === 1_101);
     expect(Number(await stored('orphan')) - Date.now()).toBeGreaterThan(20_000);
     expect(await direct.hget('{corpgrid:presence}:token', 'd5')).toBe('t');
-    await until('it is in step', () => test.logged.some((line) => line.startsWith('presence is in sync')));
+    await until('presence is in sync', () => test.logged.some((line) => line.startsWith('presence is in sync')));
     expect(await test.presence.renew([{ id: 'd1099', token: 't', ttlMs: 60_000 }])).toEqual([true]);
     expect(test.due).toEqual([]);
   });
@@ -288,7 +288,7 @@ describe('when Redis fails', () => {
     await test.presence.remove('ended', 't');
     await waitUntil('it would be due', async () => Number(await stored('a')) < Date.now());
     proxy.repair();
-    await until('it is in step again', () => test.logged.filter((line) => line.startsWith('presence is in sync')).length === 1);
+    await until('presence is in sync again', () => test.logged.filter((line) => line.startsWith('presence is in sync')).length === 1);
     expect(await stored('ended')).toBeNull();
     await until('it is due after a whole time to live', () => test.due.length > 0);
     expect(test.due).toEqual([{ id: 'a', token: 't' }]);
@@ -335,7 +335,7 @@ describe('when Redis fails', () => {
     }
     expect([test.due, refusals()]).toEqual([[{ id: 'silent', token: 't' }], 1]);
     await direct.replicaof('NO', 'ONE');
-    await until('it is in step again', () => test.logged.some((line) => line.startsWith('presence is in sync')));
+    await until('presence is in sync again', () => test.logged.some((line) => line.startsWith('presence is in sync')));
     expect([await stored('silent'), await stored('beating')]).toEqual([null, expect.any(String)]);
   });
 
@@ -356,11 +356,11 @@ describe('when Redis fails', () => {
       await redis.kill();
       await waitUntil('it is noticed', () => test.client.status !== 'ready');
       await redis.restart();
-      await waitUntil('it is back', () => test.client.status === 'ready');
+      await waitUntil('it is present again', () => test.client.status === 'ready');
     }
     meanwhile = () => (again ??= restart());
     await restart();
-    await until('it is in step', () => test.logged.some((line) => line.startsWith('presence is in sync')));
+    await until('presence is in sync', () => test.logged.some((line) => line.startsWith('presence is in sync')));
     expect(await stored('a')).not.toBeNull();
   });
 
@@ -370,7 +370,7 @@ describe('when Redis fails', () => {
     const renewed = test.presence.renew([{ id: 'a', token: 't', ttlMs: 60_000 }]);
     expect(await renewed).toEqual([true]);
     redis.thaw();
-    await until('it is in step again', () => test.logged.some((line) => line.startsWith('presence is in sync')));
+    await until('presence is in sync again', () => test.logged.some((line) => line.startsWith('presence is in sync')));
     expect(await test.presence.renew([{ id: 'a', token: 't', ttlMs: 60_000 }])).toEqual([true]);
   });
 
@@ -382,7 +382,7 @@ describe('when Redis fails', () => {
       time: SERVER_TIME,
       known: async () => {
         calls += 1;
-        if (calls === 2) throw new Error('the database is away');
+        if (calls === 2) throw new Error('the database is offline');
         return [{ id: 'orphan', token: '1', ttlMs: 30_000 }];
       },
     });

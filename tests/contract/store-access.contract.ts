@@ -122,7 +122,7 @@ export function storeAccessContract(open: OpenStore): void {
       expect(await store.findEnrolmentToken('old')).toMatchObject({ usesLeft: 2, expiresAt: 1_000 });
       expect(await store.findEnrolmentToken('none')).toBeNull();
       expect(await store.enrol('token', device(2), 1_000)).toBeNull();
-      expect(await store.enrol('token', device(1), 1_000), 'it is in already').toMatchObject({ id: 'dev-1' });
+      expect(await store.enrol('token', device(1), 1_000), 'it is already enrolled').toMatchObject({ id: 'dev-1' });
     });
 
     it('refuses a revoked machine without consuming a use', async () => {

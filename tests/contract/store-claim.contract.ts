@@ -89,7 +89,7 @@ export function storeClaimContract(open: OpenStore): void {
             },
           });
         const [first, second, third] = await claim('a');
-        if (!first || !second || !third) throw new Error('three were to be leased');
+        if (!first || !second || !third) throw new Error('three leases were expected');
         await scene.store.commit([scene.vote(first, 'accept'), scene.end(second, 'suspect')]);
         expect(await claim('b')).toHaveLength(2);
         expect(await claim('c')).toEqual([]);

@@ -280,7 +280,7 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
     if (dice < 0.8) return { description: `session of ${device}`, run: (t) => t.store.openSession(device, CAPABILITIES, now) };
     if (dice < 0.85) {
       const sessionEpoch = below(4);
-      return { description: `beat of ${device}`, run: (t) => t.store.renewSessions([{ device, sessionEpoch }], now) };
+      return { description: `heartbeat of ${device}`, run: (t) => t.store.renewSessions([{ device, sessionEpoch }], now) };
     }
     if (dice < 0.9) {
       const state = pick(['absent', 'draining', 'present'] as const);

@@ -41,7 +41,7 @@ describe('a connection that fails in the middle of a job', () => {
     await untilMidJob(grid.client, job);
     let cutAt = 0;
     for (let cuts = 1; cuts <= 3; cuts++) {
-      await waitUntil('the agent is in mid-shard', async () => (await grid.client.device(far.device)).running > 0);
+      await waitUntil('the agent is running a shard', async () => (await grid.client.device(far.device)).running > 0);
       proxy.cut();
       cutAt = Date.now();
       proxy.repair();
@@ -58,11 +58,11 @@ describe('a connection that fails in the middle of a job', () => {
     const { grid, proxy, agents, far } = await startBehindProxy();
     const job = await submitPicture(grid.client, PICTURE);
     await untilMidJob(grid.client, job);
-    await waitUntil('the agent is in mid-shard', async () => (await grid.client.device(far.device)).running > 0);
+    await waitUntil('the agent is running a shard', async () => (await grid.client.device(far.device)).running > 0);
     proxy.swallow();
-    await waitUntil('the agent has noticed', () => times(far.output(), 'connection lost') === 1);
+    await waitUntil('the agent has detected the disconnection', () => times(far.output(), 'connection lost') === 1);
     // The grid ends the session when the lease has expired, which takes longer than the connection timeout.
-    await waitUntil('the grid has given it up', () => times(grid.coordinator.output(), `"device":"${far.device}"`, 'session ended') === 1);
+    await waitUntil('the grid has declared the device lost', () => times(grid.coordinator.output(), `"device":"${far.device}"`, 'session ended') === 1);
     expect(times(far.output(), CONNECTED)).toBe(1);
     proxy.repair();
 

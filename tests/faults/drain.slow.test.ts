@@ -21,7 +21,7 @@ describe('a machine that is drained', () => {
     expect((await grid.corpgrid('devices')).stdout).toMatch(/ drained /);
     // There is no other machine, and a drained one gets no work.
     const attempts = async (): Promise<string[][]> => (await grid.client.shard(id, 0)).attempts.map((a) => [a.device, a.state]);
-    await waitUntil('its shard was given back', async () => (await attempts())[0]?.[1] === 'released');
+    await waitUntil('its shard was released', async () => (await attempts())[0]?.[1] === 'released');
     expect([await attempts(), (await grid.client.job(id)).state]).toEqual([[[device, 'released']], 'running']);
 
     const second = await grid.startAgent('b');

@@ -44,10 +44,10 @@ export async function expectRight(grid: Grid, job: string, painted: Painted): Pr
 function expectOneResult(shard: ShardDetail | undefined): void {
   const counted = shard?.votes.filter((vote) => vote.state === 'accepted') ?? [];
   const agreeing = counted.filter((vote) => vote.agrees);
-  expect(agreeing.length, 'the vote that reaches the quorum is the last that counts').toBe(shard?.quorum);
+  expect(agreeing.length, 'no vote counts after the quorum is reached').toBe(shard?.quorum);
   expect(new Set(counted.map((vote) => vote.device)).size, 'no device counts twice').toBe(counted.length);
   const open = shard?.attempts.filter((attempt) => attempt.state === 'voted').length;
-  expect(open, 'each vote that counts used up its own attempt').toBe(counted.length);
+  expect(open, 'each counted vote belongs to its own attempt').toBe(counted.length);
 }
 
 /** Attempts of one device, over all shards. */

@@ -17,14 +17,14 @@ it('a frozen agent loses its lease, others do its work, and its late messages do
   if (frozen === undefined) throw new Error('the third agent did not start');
   const job = await submitPicture(grid.client, PICTURE);
   await untilMidJob(grid.client, job);
-  await waitUntil('the agent is in mid-shard', async () => (await grid.client.device(frozen.device)).running > 0);
+  await waitUntil('the agent is running a shard', async () => (await grid.client.device(frozen.device)).running > 0);
   frozen.freeze();
   const ended = (): boolean =>
     grid.coordinator
       .output()
       .split('\n')
       .some((line) => line.includes('session ended') && line.includes(frozen.device));
-  await waitUntil('its lease has run out', ended);
+  await waitUntil('its lease has expired', ended);
   frozen.thaw();
 
   const shards = await expectRight(grid, job, painted);

@@ -31,7 +31,7 @@ describe('kill -9 in the middle of a job', () => {
     // A kill may fall between a vote and the next lease; then it hit nothing, and the agent is killed again.
     let lost: string[] = [];
     while (lost.length === 0) {
-      await waitUntil('the agent is in mid-shard', async () => (await grid.client.device(device)).running > 0);
+      await waitUntil('the agent is running a shard', async () => (await grid.client.device(device)).running > 0);
       await agent?.kill();
       agent = await grid.startAgent('a');
       await untilPresent(grid, [device]);

@@ -44,7 +44,7 @@ describe('an agent that lies', () => {
     const started = await begin(name);
     const { liar, job, command } = started;
     await liar.leave();
-    await waitUntil('others have settled the shard', async () => {
+    await waitUntil('other devices have accepted the shard', async () => {
       const { state } = await grid.client.shard(job, command.shard);
       return state === 'provisional' || state === 'sealed';
     });
@@ -149,7 +149,7 @@ describe('an agent that lies', () => {
 
   async function leaseOfAnother(device: string, job: string): Promise<{ device: string; shard: number; fence: RunCommand['fence'] }> {
     let found: { device: string; shard: number; fence: RunCommand['fence'] } | undefined;
-    await waitUntil('an honest agent is in mid-shard', async () => {
+    await waitUntil('an honest agent is running a shard', async () => {
       for (let shard = 0; shard < painted.tiles.length && found === undefined; shard++) {
         const { attempts } = await grid.client.shard(job, shard);
         const lease = attempts.find((attempt) => attempt.device !== device && attempt.state === 'leased');
@@ -157,7 +157,7 @@ describe('an agent that lies', () => {
       }
       return found !== undefined;
     });
-    if (found === undefined) throw new Error('the lease was there a moment ago');
+    if (found === undefined) throw new Error('the lease has disappeared');
     return found;
   }
 

@@ -57,7 +57,7 @@ describe('a stream whose model host is hit', () => {
   async function listen(strike: (struck: Struck) => void): Promise<{ text: string; struck: Struck; error: unknown }> {
     const { data, response } = await openai.chat.completions.create({ ...REQUEST, messages: MESSAGES }).withResponse();
     const agent = grid.agents.find(({ device }) => device === response.headers.get('x-corpgrid-device'));
-    if (agent === undefined) throw new Error('nobody serves it');
+    if (agent === undefined) throw new Error('no device serves the model');
     const [host = 0] = childrenOf(agent.pid);
     const struck = { agent, host };
     let text = '';

@@ -23,7 +23,7 @@ it('a paused machine releases its shard with a checkpoint, stays paused over a r
   const paused = await grid.corpgrid('agent', 'pause', '--for', '1h', ...state, '--json');
   expect([paused.code, JSON.parse(paused.stdout)]).toMatchObject([0, { name: 'desk', device, paused: { until: expect.any(Number) } }]);
   await waitUntil('nothing of the grid runs there', () => childrenOf(first.pid).length === 0);
-  await waitUntil('its shard was given back', async () => (await attempts()).join() === 'released');
+  await waitUntil('its shard was released', async () => (await attempts()).join() === 'released');
   expect((await grid.corpgrid('devices')).stdout).toMatch(/ paused by its owner until /);
   expect((await grid.corpgrid('jobs', id, '--why')).stdout).toContain('were paused by their owner');
 

@@ -42,8 +42,8 @@ it.runIf(process.platform === 'linux')(
       (await readdir(path.join(grid.folder, 'laptop/work'), { recursive: true })).some((name) => name.endsWith('output'));
     await waitUntil('its module runs', started);
     await plug(0);
-    await waitUntil('it stands still', () => attempt().includes('T'));
-    await waitUntil('its checkpoint is kept', () => grid.coordinator.output().includes('checkpoint kept'));
+    await waitUntil('the process is suspended', () => attempt().includes('T'));
+    await waitUntil('its checkpoint is stored', () => grid.coordinator.output().includes('checkpoint kept'));
     await plug(1);
     expect((await untilOver(grid.client, id)).state).toBe('done');
     expect(Buffer.from(await (await grid.client.output(id, 0)).arrayBuffer()).equals(runModule(bytes, ARGS).output)).toBe(true);
@@ -64,7 +64,7 @@ it.runIf(process.platform === 'linux')('a completion leaves a machine that is un
     expect(await grid.corpgrid('models', 'load', 'tiny', '--device', device)).toMatchObject({ code: 0 });
   }
   const ready = async (): Promise<number> => JSON.stringify(await grid.client.get('/api/models')).split('"ready"').length - 1;
-  await waitUntil('both have it', async () => (await ready()) === 2);
+  await waitUntil('both devices have the model', async () => (await ready()) === 2);
   const { key } = await newKey(grid, 'writers');
   const response = await fetch(`${grid.url}/v1/completions`, {
     method: 'POST',
@@ -75,6 +75,6 @@ it.runIf(process.platform === 'linux')('a completion leaves a machine that is un
   const first = machines.get(response.headers.get('x-corpgrid-device') ?? '');
   await first?.plug(0);
   await waitUntil('it moves', () => grid.coordinator.output().includes('generation moves'));
-  await waitUntil('its model is gone', () => first !== undefined && childrenOf(first.pid).length === 0);
+  await waitUntil('its model is unloaded', () => first !== undefined && childrenOf(first.pid).length === 0);
   expect(await text).toContain('data: [DONE]');
 });

@@ -13,7 +13,7 @@ function cutDatabase({ database: { store } }: World, host: VirtualHost, outage: 
   const there: ClusterStore = { ...store };
   async function fail(): Promise<never> {
     if (outage === 'is silent') await pause(host, CLUSTER_TIMEOUT_MS);
-    throw new Error('the database is away');
+    throw new Error('the database is offline');
   }
   Object.assign(store, Object.fromEntries(Object.keys(there).map((method) => [method, fail])));
   return () => void Object.assign(store, there);

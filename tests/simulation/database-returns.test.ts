@@ -85,7 +85,7 @@ describe('a database that returns in the middle of votes', () => {
       grid.refs.jobs.reload();
       await host.settle();
       const leased = (await grid.store.attemptsOf(JOB, null)).filter((attempt) => attempt.state === 'leased');
-      expect(leased.length, 'leases that no device has heard of').toBeGreaterThan(0);
+      expect(leased.length, 'leases that no device has received').toBeGreaterThan(0);
 
       await beatUntil(stage, grid, 60_000, async () => (await grid.store.findJob(JOB))?.state === 'done');
       await expectAllSlots(stage, grid);

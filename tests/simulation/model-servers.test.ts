@@ -12,14 +12,14 @@ async function addModelServer({ host }: Stage, grid: SimulatedGrid): Promise<voi
   await host.advance(100);
   device.cut({ loseWork: true });
   const capabilities = (await grid.store.findDevice(device.id))?.capabilities;
-  if (!capabilities) throw new Error('it has said what it can do');
+  if (!capabilities) throw new Error('it has reported its capabilities');
   await grid.store.openSession(device.id, { ...capabilities, kinds: ['inference'], slots: 0 }, host.clock.wall());
 }
 
 it.each<{ name: string; trusted: boolean; trust: Trust; end: object }>([
-  { name: 'is no reason to doubt the only one that runs jobs', trusted: true, trust: { quorum: 2 }, end: { state: 'done' } },
+  { name: 'is no reason to distrust the only device that runs jobs', trusted: true, trust: { quorum: 2 }, end: { state: 'done' } },
   {
-    name: 'is no voice that could still be heard',
+    name: 'does not count as a possible voter',
     trusted: false,
     trust: { maxError: 0.001 },
     end: { state: 'failed', reason: expect.stringContaining('target unreachable') },

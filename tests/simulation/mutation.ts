@@ -11,6 +11,6 @@ export interface Mutation {
 /** The source with the defect. Throws if the text is missing or ambiguous, in which case the mutation needs an update. */
 export function mutate(source: string, { name, file, find, replace }: Mutation): string {
   const places = source.split(find).length - 1;
-  if (places !== 1) throw new Error(`the mutation '${name}' finds its place ${places} times in ${file}`);
+  if (places !== 1) throw new Error(`the text of the mutation '${name}' occurs ${places} times in ${file}`);
   return source.replace(find, () => replace);
 }

@@ -19,7 +19,7 @@ describe('the simulation', () => {
     const play = { worlds: [world], threads: 1, mutation, stopAtFailure: true };
     const known = await runSeeds({ ...play, from: seed, to: seed });
     const seen = known.told.length > 0 ? known : await runSeeds({ ...play, from: 1, to: OTHERS });
-    expect(seen.told.length, `no seed of 1..${OTHERS} of ${world} notices it`).toBeGreaterThan(0);
+    expect(seen.told.length, `no seed of 1..${OTHERS} of ${world} detects it`).toBeGreaterThan(0);
   });
 
   it('runs the unchanged source when no mutation is requested', async () => {

@@ -7,10 +7,10 @@ export interface KnownMutation extends Mutation {
   readonly seed: number;
 }
 
-/** What the promises rest on. Each is taken away once, and some seed must see that it is gone. */
+/** Each mutation removes one mechanism that the guarantees depend on. Some seed must detect it. */
 export const MUTATIONS: readonly KnownMutation[] = [
   {
-    name: 'the database takes writes of any epoch',
+    name: 'the database accepts writes of any epoch',
     world: 'grid',
     seed: 13,
     file: 'store/memory/tables.ts',
@@ -18,7 +18,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: '  if (current === undefined)\n',
   },
   {
-    name: 'a partition is taken with an epoch that was given before',
+    name: 'a partition is acquired with an epoch that was already issued',
     world: 'grid',
     seed: 46,
     file: 'store/memory/cluster.ts',
@@ -50,7 +50,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: "      turns.hold(index);\n      vote.from.voteSettled({ fence: message.fence, outcome: 'accepted' });\n",
   },
   {
-    name: 'an agent does not send again the votes that a fail-over has lost',
+    name: 'an agent does not resend the votes that a failover has lost',
     world: 'grid',
     seed: 28,
     file: 'agent/session/session.actor.ts',
@@ -58,7 +58,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: 'return;',
   },
   {
-    name: 'one vote is enough, whatever the job asks for',
+    name: 'one vote is accepted regardless of the quorum',
     world: 'grid',
     seed: 2,
     file: 'actors/quorum/quorum.state.ts',
@@ -66,7 +66,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: 'if (best !== null && count >= 1)',
   },
   {
-    name: 'a shard that lost an attempt wants no other',
+    name: 'a shard that lost an attempt is not scheduled again',
     world: 'grid',
     seed: 1,
     file: 'store/shard-rules.ts',
@@ -74,7 +74,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: "    if (change.state === 'failed')",
   },
   {
-    name: 'jobs that are open again after a fail-over are left asleep',
+    name: 'jobs that a failover has reopened are not activated',
     world: 'grid',
     seed: 135,
     file: 'actors/job/jobs.actor.ts',
@@ -82,7 +82,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: 'void result.value;',
   },
   {
-    name: 'a coordinator relies on its lease after it ran out',
+    name: 'a coordinator relies on its lease after it expired',
     world: 'grid',
     seed: 117,
     file: 'runtime/cluster/lease.ts',
@@ -90,7 +90,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: "if (state === 'held' && deadline < 0) {",
   },
   {
-    name: 'a lease has no margin for clocks that go slower than the one of the database',
+    name: 'a lease has no margin for clocks that run slower than the database clock',
     world: 'grid',
     seed: 116,
     file: 'runtime/cluster/lease.ts',
@@ -106,7 +106,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: 'if (!admitted && command.fence.epoch < 0) {',
   },
   {
-    name: 'a commit locks its shards in another order than that of their ids',
+    name: 'a commit does not lock its shards in id order',
     world: 'grid',
     seed: 1,
     file: 'store/memory/commit.ts',
@@ -114,7 +114,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: '[...ids].sort((a, b) => b - a)',
   },
   {
-    name: 'a job that goes by belief takes the most believed result, however little that is',
+    name: 'a job with maxError accepts the most probable result, however low its probability',
     world: 'grid',
     seed: 5,
     file: 'actors/quorum/quorum.state.ts',
@@ -122,7 +122,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: 'if (best !== null && best.belief > 0)',
   },
   {
-    name: 'messages overtake what was sent to the owner of before',
+    name: 'messages overtake those that were sent to the previous owner',
     world: 'cluster',
     seed: 21,
     file: 'runtime/cluster/router.ts',
@@ -138,7 +138,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: 'if (row === undefined) return false;',
   },
   {
-    name: 'repeated frames are read again',
+    name: 'duplicate frames are processed again',
     world: 'link',
     seed: 1,
     file: 'runtime/link/channel.ts',
@@ -146,7 +146,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: 'if (header.generation !== this.#generation) return;',
   },
   {
-    name: 'a resumed link goes on where it was cut, not where the other side is',
+    name: 'a resumed link continues where it was cut, not at the position of the peer',
     world: 'link',
     seed: 1,
     file: 'runtime/link/outbox.ts',
@@ -154,7 +154,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: '',
   },
   {
-    name: 'a resumed link sends a message that was cut in two from its middle, whatever arrived',
+    name: 'a resumed link continues a partly sent message regardless of how much arrived',
     world: 'link',
     seed: 1,
     file: 'runtime/link/outbox.ts',
@@ -162,7 +162,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: '    this.#offset = partial > 0 ? partial + 1 : 0;\n',
   },
   {
-    name: 'messages are forgotten when they are sent, not when they are consumed',
+    name: 'messages are dropped from the outbox when they are sent, not when they are consumed',
     world: 'link',
     seed: 1,
     file: 'runtime/link/outbox.ts',

@@ -96,7 +96,7 @@ export async function runSeeds(options: SeedsOptions): Promise<Tally> {
           go();
         });
         worker.on('error', reject);
-        worker.on('exit', () => reject(new Error('a thread ended before its work')));
+        worker.on('exit', () => reject(new Error('a thread ended before finishing its seeds')));
         go();
       });
     } finally {

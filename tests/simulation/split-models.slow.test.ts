@@ -109,7 +109,7 @@ describe.each([
   it.each<[string, (machine: Machine, world: SplitWorld) => unknown]>([
     ['dies', (machine) => machine.kill()],
     ['goes on battery', (machine) => machine.report({ power: 'battery' })],
-    ['is wanted by its user', (machine) => machine.report({ owner: 'present' })],
+    ['is reclaimed by its user', (machine) => machine.report({ owner: 'present' })],
     ['is paused', (machine) => machine.report({ paused: { until: null } })],
     ['is drained', (machine, world) => world.drain(machine)],
   ])('%s continues on a spare, and the other stages keep their weights', (__, disturb) =>

@@ -98,7 +98,7 @@ describe('a job that is accepted by belief', () => {
       await expectRight(stage, grid);
       for (const { index } of await grid.store.shardsOf(JOB)) {
         const devices = (await grid.store.votesOf(JOB, index)).map((v) => v.device.slice(4, 6));
-        expect(devices.filter((d) => d === 'aa' || d === 'bb').length, 'two devices of one owner are one voice').toBeLessThan(2);
+        expect(devices.filter((d) => d === 'aa' || d === 'bb').length, 'two devices of one owner count as one vote').toBeLessThan(2);
       }
     });
   });
@@ -283,7 +283,7 @@ describe('a job that counts votes', () => {
   });
 });
 
-describe('a job whose second machine has left for good', () => {
+describe('a job whose second machine has left permanently', () => {
   it('continues as soon as that machine is revoked', async () => {
     await play(42, async (stage, grid) => {
       await grid.addDevice('core', honest, { trusted: true });

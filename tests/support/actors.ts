@@ -40,7 +40,7 @@ export async function withSystem(play: (stage: Stage) => Promise<void>, options:
   await host.settle();
   await play({ host, system, deadLetters, takeCrashes: () => crashes.splice(0), gaveUp });
   await host.settle();
-  expect(crashes, 'crashes that the test did not take').toEqual([]);
+  expect(crashes, 'crashes that the test did not expect').toEqual([]);
   expectBalance(system);
   await shutDown(host, system);
   expectBalance(system);

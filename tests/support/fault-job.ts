@@ -103,9 +103,9 @@ function framed(parts: readonly Uint8Array[]): Uint8Array {
 
 /** Waits until some shards are accepted and others are running, which is when a fault should be injected. */
 export async function untilMidJob(client: GridClient, id: string): Promise<void> {
-  await waitUntil('the job is under way', async () => {
+  await waitUntil('the job is running', async () => {
     const { state, counts } = await client.job(id);
-    if (state !== 'queued' && state !== 'running') throw new Error(`the job is ${state} before anything could happen to it`);
+    if (state !== 'queued' && state !== 'running') throw new Error(`the job is ${state} before the fault could be injected`);
     return counts.provisional >= 2 && counts.leased + counts.voting > 0;
   });
 }
@@ -116,7 +116,7 @@ export async function untilOver(client: GridClient, id: string): Promise<JobSumm
   let trouble = '';
   try {
     await waitUntil(
-      'the job is over',
+      'the job has ended',
       async () => {
         try {
           last = await client.job(id);
@@ -132,6 +132,6 @@ export async function untilOver(client: GridClient, id: string): Promise<JobSumm
   } catch (error) {
     throw new Error(`the job did not end: ${JSON.stringify(last)} ${trouble}`, { cause: error });
   }
-  if (last === undefined) throw new Error('nobody said how the job ended');
+  if (last === undefined) throw new Error('the final state of the job was not reported');
   return last;
 }

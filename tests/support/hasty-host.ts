@@ -59,7 +59,7 @@ export function hastyHost(meanwhile: () => Promise<unknown>): HastyHost {
         () => true,
       );
       for (let passed = 0; !(await Promise.race([over, Promise.resolve(false)])); passed += STEP_MS) {
-        if (passed > withinMs) throw new Error(`not over after ${withinMs} ms of its time`);
+        if (passed > withinMs) throw new Error(`not finished after ${withinMs} ms of virtual time`);
         await step(STEP_MS);
       }
       return work;

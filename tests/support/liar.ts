@@ -93,7 +93,7 @@ export async function startLiar(grid: Grid, name: string): Promise<Liar> {
       const wanted = (command: RunCommand): boolean => command.job === job;
       await waitUntil(`${name} has a command`, () => commands.some(wanted));
       const [command] = commands.splice(commands.findIndex(wanted), 1);
-      if (command === undefined) throw new Error('the command was there a moment ago');
+      if (command === undefined) throw new Error('the command has disappeared');
       return command;
     },
     voteFor({ fence, job, shard, module, inputDigest }, bytes) {
@@ -102,19 +102,19 @@ export async function startLiar(grid: Grid, name: string): Promise<Liar> {
       return { type: 'vote', fence, job, shard, output, bytes, seconds: 0.1, signature };
     },
     send(message) {
-      if (link.send(message) !== 'accepted') throw new Error(`${name} could not say its ${message.type}`);
+      if (link.send(message) !== 'accepted') throw new Error(`${name} could not send its ${message.type}`);
     },
     async settled(fence, nth = 1) {
       const mine = (): Settlement[] => settlements.filter((s) => fenceText(s.fence) === fenceText(fence));
       await waitUntil(`answer ${nth} to the vote of ${fenceText(fence)}`, () => mine().length >= nth);
       const settlement = mine()[nth - 1];
-      if (settlement === undefined) throw new Error('the answer was there a moment ago');
+      if (settlement === undefined) throw new Error('the acknowledgement has disappeared');
       return settlement;
     },
     async leaveToUpload(sha256) {
-      await waitUntil(`leave to store ${sha256}`, () => leaves.has(sha256));
+      await waitUntil(`permission to upload ${sha256}`, () => leaves.has(sha256));
       const leave = leaves.get(sha256);
-      if (leave === undefined) throw new Error('the leave was there a moment ago');
+      if (leave === undefined) throw new Error('the upload permission has disappeared');
       return leave;
     },
     async leave() {

@@ -45,7 +45,7 @@ export const LIMIT_CASES: readonly (readonly [name: string, command: Command, re
       'the program exceeded its time limit of 1 s: raise it with --time or limits.timeoutSeconds',
     ],
     ['a daemon that is left behind', { run: `(setsid sh -c 'trap "" TERM HUP; exec sleep 100' &); (sleep 0.1; echo late) &` }, null],
-    ['folders that nobody may enter', { module: '#!/bin/sh\nmkdir -p a/b; touch a/b/c; chmod 0 a/b a /dev/stdout; echo done' }, null],
+    ['folders without any permissions', { module: '#!/bin/sh\nmkdir -p a/b; touch a/b/c; chmod 0 a/b a /dev/stdout; echo done' }, null],
   ] satisfies [string, Command, string | null][]
 ).map(([name, command, reason]) => [name, { job: 'limits', ...command, limits: { ...limits, ...(command as Command).limits } }, reason]);
 

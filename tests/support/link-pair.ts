@@ -144,7 +144,7 @@ export function openPair(options: PairOptions = {}): LinkPair {
       return onClientMessage?.(note);
     },
     onSuspended: (reason) => void events.push(`suspended ${reason}`),
-    onRefused: (reason, final) => void events.push(`refused ${reason}${final ? ' for good' : ''}`),
+    onRefused: (reason, final) => void events.push(`refused ${reason}${final ? ' permanently' : ''}`),
     onLost: (notes) => void lost.push(...notes),
     onRoom: () => void events.push('room'),
     onUnreachable: () => void events.push('unreachable'),

@@ -72,7 +72,7 @@ describe.runIf(root)('root', () => {
     const again = await run({ dataFolder, modes: ['nobody'], relocationFolder, binaries }, 'select value from kept');
     expect(again).toEqual(moved);
     const back = await run({ dataFolder, modes: ['namespace'], relocationFolder, binaries }, 'select value from kept');
-    expect(back, 'the place is kept when a better way is open again').toMatchObject({
+    expect(back, 'the location is kept when a preferred way to run PostgreSQL becomes available').toMatchObject({
       rows: [{ value: 5 }],
       folder: moved.folder,
       owners: [0],

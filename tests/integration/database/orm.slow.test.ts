@@ -113,7 +113,7 @@ it('the pool can be closed after the database was lost during a migration', asyn
   const watcher = await connectSql(url, 30_000);
   await waitUntil('it migrates', async () => (await watcher.query(END_SLEEP)).length === 1);
   await watcher.close();
-  expect(await applied, 'and then it showed a stack trace').toMatchObject({
+  expect(await applied, 'it printed a stack trace').toMatchObject({
     code: 'DATABASE',
     message: expect.stringContaining('terminating connection'),
     fix: expect.stringContaining('Start again'),
@@ -185,7 +185,7 @@ it('bigint is returned as an exact number or fails, and arrays and entities roun
     { at: 1_767_225_600_123, rows: 2 },
   ]);
   await expect(sql`select 9007199254740993::bigint as big`.execute(kysely)).rejects.toThrow('does not fit');
-  expect((await sql`select 1 as one`.execute(kysely)).rows, 'the connection is still good').toEqual([{ one: 1 }]);
+  expect((await sql`select 1 as one`.execute(kysely)).rows, 'the connection is still usable').toEqual([{ one: 1 }]);
 });
 
 it('random_page_cost is lowered, so that key lookups do not scan unanalysed tables', async () => {

@@ -133,7 +133,7 @@ it('a server on our port with our password, but other data, is refused', async (
   const [ours, theirs] = [await temporaryFolder('token'), await temporaryFolder('imposter')];
   const foreign = await start(theirs);
   const state = await readClusterState(clusterFolder(theirs).state);
-  if (state === null) throw new Error('a running cluster has a memory');
+  if (state === null) throw new Error('a running cluster must have a shared memory segment');
   const password = await readFile(clusterFolder(theirs).secret, 'utf8');
   const port = Number(new URL(foreign.server.url).port);
   const known = { folder: clusterFolder(theirs), data: foreign.data, password, state };

@@ -61,7 +61,7 @@ it('a killed backend drops all connections, the server recovers by itself, and c
   expect(await withDatabaseRetry(() => execute('select value from kept'), { host })).toEqual([{ value: 1 }]);
   await returned;
   expect(seen).toEqual(['lost', 'back']);
-  expect(await server(), 'the main process lived on').toBe(main);
+  expect(await server(), 'the main process survived').toBe(main);
 });
 
 it.runIf(process.platform === 'linux')(

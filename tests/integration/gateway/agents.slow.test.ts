@@ -135,7 +135,7 @@ describe('the agent endpoints', () => {
         onOpen: () => void events.push('open'),
         onMessage: () => undefined,
         onSuspended: (reason) => void events.push(`suspended: ${reason}`),
-        onRefused: (reason, final) => void events.push(final ? `refused for good: ${reason}` : 'refused'),
+        onRefused: (reason, final) => void events.push(final ? `refused permanently: ${reason}` : 'refused'),
       });
       onTestFinished(() => client.close());
       return { events, sockets };
@@ -158,14 +158,14 @@ describe('the agent endpoints', () => {
 
     it('refuses a device that is not enrolled, and finally does so permanently', async () => {
       const { events } = dial('dev-0000000000', generateKeyPair());
-      await waitUntil('it is refused for good', () => events.at(-1) === 'refused for good: unauthenticated');
+      await waitUntil('the agent is refused permanently', () => events.at(-1) === 'refused permanently: unauthenticated');
       expect(events).not.toContain('open');
     });
 
     it('refuses another key than the enrolled one', async () => {
       const device = await enrolled(generateKeyPair());
       const { events } = dial(device, generateKeyPair());
-      await waitUntil('it is refused for good', () => events.at(-1) === 'refused for good: unauthenticated');
+      await waitUntil('the agent is refused permanently', () => events.at(-1) === 'refused permanently: unauthenticated');
       expect(events).not.toContain('open');
       expect((await grid.client.device(device)).state).toBe('enrolled');
     });
@@ -177,7 +177,7 @@ describe('the agent endpoints', () => {
       await waitUntil('the link is open', () => events.includes('open'));
       await waitUntil('the grid sees the device', async () => (await grid.client.device(device)).state === 'present');
       expect(await grid.client.deviceAction(device, 'revoke')).toMatchObject({ id: device, state: 'revoked' });
-      await waitUntil('it is refused for good', () => events.at(-1) === 'refused for good: unauthenticated');
+      await waitUntil('the agent is refused permanently', () => events.at(-1) === 'refused permanently: unauthenticated');
       expect(events.filter((event) => event === 'open')).toHaveLength(1);
       expect((await grid.client.device(device)).state).toBe('revoked');
     });
@@ -185,7 +185,7 @@ describe('the agent endpoints', () => {
     it('does not talk to an agent that pinned another grid', async () => {
       const key = generateKeyPair();
       const { events } = dial(await enrolled(key), key, { serverKey: generateKeyPair().publicKey });
-      await waitUntil('the agent turns away', () => events.length > 0);
+      await waitUntil('the agent disconnects', () => events.length > 0);
       expect(events[0]).toBe('refused');
       expect(events).not.toContain('open');
     });

@@ -82,23 +82,23 @@ describe('the command line', () => {
     const good = `version: 1\nname: test\nmodule: ${WORD_COUNT}\nargs: [count]\nshards: { count: 1 }\n`;
 
     it.each([
-      ['is not there', null, [/NOT_FOUND|cannot be read/, /fix: check the path/]],
-      ['is no YAML', 'name: [', [/line 2 .* not valid YAML or JSON/]],
-      ['is of a version to come', good.replace('version: 1', 'version: 2'), [/version: .*expected 1/]],
+      ['does not exist', null, [/NOT_FOUND|cannot be read/, /fix: check the path/]],
+      ['is not YAML', 'name: [', [/line 2 .* not valid YAML or JSON/]],
+      ['has a future version', good.replace('version: 1', 'version: 2'), [/version: .*expected 1/]],
       ['has a wrong quorum', `${good}quorum: 99\n`, [/quorum/]],
-      ['has a field that is none', `${good}colour: red\n`, [/colour/]],
-      ['has shards of no known form', good.replace('{ count: 1 }', '{}'), [/shards: .*count: 100/]],
+      ['has an unknown field', `${good}colour: red\n`, [/colour/]],
+      ['has shards of an unknown form', good.replace('{ count: 1 }', '{}'), [/shards: .*count: 100/]],
       ['is of a kind that jobs do not run', `${good}kind: inference\n`, [/kind: prompts do not run as job shards/, /fix: /]],
-      ['needs a job that there is not', `${good}needs: [other]\n`, [/needs\[0\]: there is no job other/, /fix: name a job of this file/]],
-      ['is for another tenant’s', `${good}tenant: ''\n`, [/tenant/]],
-      ['wants too much memory', `${good}limits: { memoryMiB: 1000000 }\n`, [/limits\.memoryMiB/]],
+      ['needs a job that does not exist', `${good}needs: [other]\n`, [/needs\[0\]: there is no job other/, /fix: name a job of this file/]],
+      ['has an invalid tenant', `${good}tenant: ''\n`, [/tenant/]],
+      ['asks for too much memory', `${good}limits: { memoryMiB: 1000000 }\n`, [/limits\.memoryMiB/]],
       [
-        'names a module that is not there',
+        'names a missing module',
         good.replace(WORD_COUNT, './none.wasm'),
         [/module: .*none\.wasm/, /fix: paths are relative to the job file/],
       ],
       [
-        'names input that is not there',
+        'names a missing input',
         good.replace('{ count: 1 }', '{ files: { root: ./none } }'),
         [/shards\.files\.root: .*none does not exist/, /fix: paths are relative to the job file/],
       ],

@@ -166,7 +166,7 @@ describe('FailoverBench, with agents that', () => {
     isUp = false;
     flapping.fall();
     // A request that arrives before its report is still routed to it.
-    await waitUntil('the grid hears of it', async () => {
+    await waitUntil('the coordinator receives the report', async () => {
       const { body } = await call(grid.url, 'GET', '/api/models', { key: grid.key });
       return JSON.stringify(body).includes('"failed"');
     });

@@ -180,9 +180,9 @@ describe('the HTTP API', () => {
     for (const one of started) one.on('error', () => undefined).flushHeaders();
     // One that is too large in any case is answered at once.
     const answer = async (): Promise<number> => (await announce('/v1/files', ours.key, 10 ** 12)).status;
-    await waitUntil('there is no room for another', async () => (await answer()) === 429);
+    await waitUntil('the limit is reached', async () => (await answer()) === 429);
     for (const one of started) one.destroy();
-    await waitUntil('there is room again', async () => (await answer()) === 413);
+    await waitUntil('a request is accepted again', async () => (await answer()) === 413);
   });
 
   it('refuses a job whose objects are missing or have another size', async () => {

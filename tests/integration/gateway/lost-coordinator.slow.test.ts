@@ -45,7 +45,7 @@ it('a stream whose coordinator is killed resumes on the other one, to which its 
     const stream = response.headers.get('x-corpgrid-stream') ?? '';
     const events: Part['events'][number][] = [];
     const first = read(response, events);
-    await waitUntil('the answer has begun', () => events.length > 5);
+    await waitUntil('the completion has started', () => events.length > 5);
     await second.kill();
     const cut = await first;
     expect(cut.whole).toBe(false);

@@ -21,7 +21,7 @@ it('access to the data folder is enough to replace a lost admin key, with the co
     stderr: expect.stringMatching(/created the admin key .*\nstill valid: .*"first admin"/) as string,
   });
   expect(await whoami(first.stdout.trim())).toMatchObject({ role: 'admin', name: expect.stringMatching(/^recovered by /) as string });
-  await waitUntil('the coordinator tells of it', () => grid.coordinator.output().includes('created by `corpgrid keys recover` is in use'));
+  await waitUntil('the coordinator logs it', () => grid.coordinator.output().includes('created by `corpgrid keys recover` is in use'));
 
   await grid.coordinator.stop();
   const second = await recover();

@@ -60,12 +60,12 @@ describe('models that are pulled', () => {
 
     const second = devices.find((d) => d !== first) ?? '';
     expect(await grid.corpgrid('models', 'load', 'tiny', '--device', second)).toMatchObject({ code: 0 });
-    await waitUntil('both have it', async () => (await readyOn('tiny')).length === 2);
+    await waitUntil('both devices have the model', async () => (await readyOn('tiny')).length === 2);
     // One more byte, for the request that asks for the file's size.
     expect(hub.sent).toBeLessThanOrEqual(readFileSync(file).length + 1);
 
     expect(await grid.corpgrid('models', 'unload', 'tiny')).toMatchObject({ code: 0 });
-    await waitUntil('none has it', async () => (await readyOn('tiny')).length === 0);
+    await waitUntil('no device has the model', async () => (await readyOn('tiny')).length === 0);
     expect((await openai.chat.completions.create(request)).usage?.completion_tokens).toBe(8);
   });
 
@@ -132,7 +132,7 @@ describe('models that are pulled', () => {
     const whole = { sha256: createHash('sha256').update(bytes).digest('hex'), size: bytes.length };
     const { id } = (await grid.client.post('/api/models/parts', { name: 'large', file: whole, parts })) as PullReport;
     const pull = async (): Promise<PullReport> => (await grid.client.get(`/api/models/pulls/${id}`)) as PullReport;
-    await waitUntil('it is there', async () => (await pull()).state === 'done');
+    await waitUntil('the pull is done', async () => (await pull()).state === 'done');
     expect((await models()).find((m) => m.name === 'large')).toMatchObject({ ...whole, stored: true });
   });
 

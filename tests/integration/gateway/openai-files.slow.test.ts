@@ -75,7 +75,7 @@ describe('files and batches', () => {
 
   async function ended(id: string): Promise<OpenAI.Batch> {
     let batch = await openai.batches.retrieve(id);
-    await waitUntil(`batch ${id} is over`, async () => {
+    await waitUntil(`batch ${id} has finished`, async () => {
       batch = await openai.batches.retrieve(id);
       return ENDS.has(batch.status);
     });
@@ -216,7 +216,7 @@ describe('files and batches', () => {
     hold = promise;
     const before = agent.asked.length;
     const created = await batchOf(Array.from({ length: 40 }, (_, n) => line(`n${n}`, 'x')));
-    await waitUntil('its lines are asked', () => agent.asked.length >= before + 1);
+    await waitUntil('its requests are sent', () => agent.asked.length >= before + 1);
     expect((await openai.batches.cancel(created.id)).status).toBe('cancelling');
     hold = null;
     resolve();
@@ -230,7 +230,7 @@ describe('files and batches', () => {
     hold = promise;
     const before = agent.asked.length;
     const created = await batchOf(Array.from({ length: 45 }, (_, n) => line(`n${n}`, `word ${n}`)));
-    await waitUntil('some lines are asked', () => agent.asked.length > before);
+    await waitUntil('some requests are sent', () => agent.asked.length > before);
     await grid.coordinator.kill();
     hold = null;
     resolve();

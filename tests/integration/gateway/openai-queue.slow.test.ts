@@ -44,7 +44,7 @@ describe('a queue in front of a model', () => {
       }
     });
     const over = Promise.allSettled(answers);
-    await waitUntil('a second replica is there', async () => (await replicas()).filter(({ state }) => state === 'ready').length === 2);
+    await waitUntil('a second replica is ready', async () => (await replicas()).filter(({ state }) => state === 'ready').length === 2);
     await waitUntil('both serve', async () => (await replicas()).every(({ active }) => active === 1));
     leave.abort();
     await over;

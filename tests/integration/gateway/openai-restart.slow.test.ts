@@ -72,7 +72,7 @@ describe('a stream whose coordinator is killed', () => {
     const first = read(response, events).finally(() => (isOver = true));
     const hears = async (more: number): Promise<void> => {
       const enough = events.length + more;
-      await waitUntil('more of the answer is there', () => events.length >= enough || isOver);
+      await waitUntil('more of the completion has arrived', () => events.length >= enough || isOver);
     };
     await hears(4);
     await meanwhile(response.headers.get('x-corpgrid-device') ?? '');
@@ -140,7 +140,7 @@ describe('a stream whose coordinator is killed', () => {
     const drained: string[] = [];
     // The drained device computes nothing, so the completion may finish before that device has found the new coordinator.
     const undrain = async (device: string): Promise<void> =>
-      waitUntil(`${device} lends again`, async () => {
+      waitUntil(`${device} is available again`, async () => {
         const answer = await grid.client.deviceAction(device, 'undrain').catch((error: unknown) => error);
         if (answer instanceof GridError && answer.code === 'CONFLICT') return false;
         expect(answer).toMatchObject({ state: 'present' });

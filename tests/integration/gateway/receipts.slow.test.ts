@@ -77,7 +77,7 @@ describe('completion receipts, with every completion audited', () => {
 
   async function audited(name: string): Promise<AnswerReceipt> {
     let receipt = await receiptOf(name);
-    await waitUntil('the answer is audited', async () => {
+    await waitUntil('the completion is audited', async () => {
       receipt = await receiptOf(name);
       return receipt.manifest.audit !== null;
     });

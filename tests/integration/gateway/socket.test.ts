@@ -56,7 +56,7 @@ describe('the socket.io API', () => {
   it.each([
     ['no key', {}],
     ['a wrong key', { key: `cg_${'x'.repeat(16)}_${'y'.repeat(32)}` }],
-    ['a key that is no text', { key: { toString: 'cg_' } }],
+    ['a key that is not a string', { key: { toString: 'cg_' } }],
   ])('refuses %s with a message and a fix', async (_, auth) => {
     const socket = connect(auth);
     const error = await new Promise<Error & { data?: ProblemJson }>((resolve) => socket.once('connect_error', resolve));
@@ -81,7 +81,7 @@ describe('the socket.io API', () => {
     const first = JobSnapshot.parse(await value(socket, 'watch', { job: submission.id }));
     expect(first.summary.counts).toMatchObject({ sealed: 0 });
     for (const device of devices) await grid.client.deviceAction(device, 'undrain');
-    await waitUntil('the feed says that the job is done', () => deltas.at(-1)?.summary.state === 'done');
+    await waitUntil('the feed reports that the job is done', () => deltas.at(-1)?.summary.state === 'done');
 
     const states = Uint8Array.from(first.states);
     let { seq } = first;
@@ -116,7 +116,7 @@ describe('the socket.io API', () => {
     expect(await ask(outsider, 'submit', submission)).toMatchObject(refusal('OBJECT_MISSING', { path: 'module' }));
     await wordCount(clientOf(grid, theirs), ['a secret'], 2);
     expect(await ask(outsider, 'submit', submission)).toMatchObject(refusal('CONFLICT', { path: 'id' }));
-    await waitUntil('the administrator hears of its end', () => seen.some((summary) => summary.id === job && summary.state === 'done'));
+    await waitUntil('the administrator receives its end', () => seen.some((summary) => summary.id === job && summary.state === 'done'));
     expect(overheard).toEqual([]);
   });
 

@@ -98,7 +98,7 @@ describe('models of two coordinators', () => {
     // Asked of the coordinator that does not know the device.
     await createGridClient({ url: second.url, key: grid.adminKey }).post('/api/models/scripted/load', { device: half.device });
     const there = agents[0]?.asked.length ?? 0;
-    await waitUntil('an answer began here', async () => {
+    await waitUntil('a completion started on this coordinator', async () => {
       expect(await ask(grid.url)).toBe(WORDS.join(''));
       return half.asked.length > 0;
     });

@@ -13,7 +13,7 @@ import type { Grid } from '#tests/support/grid.ts';
 export const EXAMPLES = path.join(import.meta.dirname, '..', '..', '..', 'examples');
 const MODULE = path.join(EXAMPLES, 'word-count', 'word-count.wasm');
 
-/** So many different words that the output is an object, not inline. */
+/** Enough different words that the output is stored as an object, not inline. */
 export const MANY_WORDS = Array.from(
   { length: 2_000 },
   (_, n) => `w${n.toString(26).replaceAll(/\d/g, (digit) => 'qrstuvwxyz'[Number(digit)] ?? '')}`,
@@ -27,12 +27,12 @@ export interface Answered {
 export interface Request {
   readonly key?: string;
   readonly body?: unknown;
-  /** The body as it goes over the wire, instead of `body` as JSON. */
+  /** A raw body, sent instead of `body` as JSON. */
   readonly raw?: string;
   readonly headers?: Record<string, string>;
 }
 
-/** One HTTP request, well formed or not, and the JSON that came back. */
+/** Sends one HTTP request, which may be malformed, and returns the JSON response. */
 export async function call(url: string, method: string, at: string, { key, body, raw, headers = {} }: Request = {}): Promise<Answered> {
   const content = raw ?? (body === undefined ? undefined : JSON.stringify(body));
   const response = await fetch(new URL(at, url), {
@@ -52,7 +52,7 @@ export interface Visitor {
   readonly key: string;
 }
 
-/** A key of a tenant's own, as an administrator makes it. */
+/** Creates an API key for a tenant, using the admin key. */
 export async function newKey({ client }: Grid, tenant: string, role: 'admin' | 'submitter' = 'submitter'): Promise<Visitor> {
   return (await client.post('/api/keys', { name: `${role} of ${tenant}`, tenant, role })) as Visitor;
 }

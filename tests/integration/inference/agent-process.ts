@@ -28,6 +28,6 @@ const answer = model.generate(
       if (!announced) process.stdout.write(`${model.pid}\n`);
       announced = true;
     },
-    ended: ({ outcome }) => process.stderr.write(`the answer ended: ${outcome}\n`),
+    ended: ({ outcome }) => process.stderr.write(`the completion ended: ${outcome}\n`),
   },
 );

@@ -68,19 +68,19 @@ const REPETITION = {
 const REQUESTS: Record<string, Partial<GenerationRequest>> = {
   'the likeliest tokens': {},
   'seeded draws': { sampling: sampling({ temperature: 1, seed: 7, seedPerPosition: true }) },
-  'draws from tokens that are not sorted': { sampling: sampling({ temperature: 1, seed: 7, seedPerPosition: true, unsortedDraws: true }) },
-  'such draws among the likelier ones': {
+  'sampling from unsorted tokens': { sampling: sampling({ temperature: 1, seed: 7, seedPerPosition: true, unsortedDraws: true }) },
+  'unsorted sampling among the likelier tokens': {
     sampling: sampling({ temperature: 0.7, minP: 0.05, frequencyPenalty: 0.5, seed: 3, seedPerPosition: true, unsortedDraws: true }),
   },
-  'such draws where a filter sorts them': {
+  'unsorted sampling with a filter that sorts': {
     sampling: sampling({ temperature: 1, topP: 0.8, seed: 8, seedPerPosition: true, unsortedDraws: true }),
   },
-  'such draws under a grammar that refuses many': {
+  'unsorted sampling under a grammar that rejects many tokens': {
     grammar: 'root ::= [^e]+',
     sampling: sampling({ temperature: 1, seed: 4, maxTokens: 60, seedPerPosition: true, unsortedDraws: true }),
   },
-  'draws among a few': { sampling: sampling({ temperature: 0.8, topK: 20, topP: 0.9, minP: 0.01, seed: 9, seedPerPosition: true }) },
-  'draws that are reported': { sampling: sampling({ temperature: 1, topP: 0.9, seed: 11, logprobs: 2, seedPerPosition: true }) },
+  'sampling among a few tokens': { sampling: sampling({ temperature: 0.8, topK: 20, topP: 0.9, minP: 0.01, seed: 9, seedPerPosition: true }) },
+  'sampling with reported probabilities': { sampling: sampling({ temperature: 1, topP: 0.9, seed: 11, logprobs: 2, seedPerPosition: true }) },
   'penalties and biases': {
     sampling: sampling({
       frequencyPenalty: 0.5,
@@ -96,10 +96,10 @@ const REQUESTS: Record<string, Partial<GenerationRequest>> = {
     grammar: 'root ::= [^e]+',
     sampling: sampling({ ...REPETITION, temperature: 1, seed: 4, seedPerPosition: true, unsortedDraws: true }),
   },
-  'a repetition penalty with reported draws': {
+  'a repetition penalty with reported probabilities': {
     sampling: sampling({ ...REPETITION, temperature: 1, seed: 11, logprobs: 2, seedPerPosition: true }),
   },
-  'a grammar that refuses and allows many': {
+  'a grammar that rejects and allows many tokens': {
     grammar: 'root ::= [^e]+',
     sampling: sampling({ temperature: 1, seed: 4, maxTokens: 60, seedPerPosition: true }),
   },
@@ -164,7 +164,7 @@ describe('audits of completions', () => {
       ['the likeliest tokens', {}],
       ['seeded draws', { temperature: 1, unsortedDraws: true }],
       ['cold draws from a nucleus', { temperature: 0.2, topP: 0.7 }],
-      ['draws that are reported', { temperature: 1, logprobs: 0 }],
+      ['sampling with reported probabilities', { temperature: 1, logprobs: 0 }],
     ])('confirms an honest completion with suppression by %s', async (_name, changes) => {
       const { model } = await modelOnTrial({ seed: 1 });
       await model.load();

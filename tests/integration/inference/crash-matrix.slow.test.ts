@@ -21,9 +21,9 @@ const FAULTS: Readonly<Record<string, { readonly code: string; readonly strike: 
     // No agent sends this, and it crashes the worker.
     strike: (engine) => engine.send({ type: 'generate', id: 'x', request: null, credit: 1 } as unknown as ToHost),
   },
-  'an engine that gives itself up': { code: 'HOST_LOST', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGABRT') },
-  'the killer of a machine without memory': { code: 'HOST_LOST', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGKILL') },
-  'a process that stands still': { code: 'HOST_SILENT', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGSTOP') },
+  'an engine that aborts': { code: 'HOST_LOST', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGABRT') },
+  'the out-of-memory killer': { code: 'HOST_LOST', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGKILL') },
+  'a frozen process': { code: 'HOST_SILENT', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGSTOP') },
 };
 
 /** The device's ledger after all the agent's reports about the model. */

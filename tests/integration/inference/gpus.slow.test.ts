@@ -102,7 +102,7 @@ describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
 
     await grid.corpgrid('models', 'unload', 'tiny');
     await writeFile(path.join(systemRoot, 'sys/bus/pci/devices/0000:04:00.0/mem_info_vram_used'), '0\n');
-    await waitUntil('the second has room', async () => (await grid.client.device(device)).gpus[1]?.usedBytes === 0);
+    await waitUntil('the second model fits', async () => (await grid.client.device(device)).gpus[1]?.usedBytes === 0);
     await load();
     expect(await answer(grid)).toBe('abcdefgh');
     expect(await lies()).toEqual([1]);

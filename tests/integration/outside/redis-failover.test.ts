@@ -33,7 +33,7 @@ async function server(): Promise<RedisServer & { readonly admin: Redis }> {
 async function replicatedPair(): Promise<Record<'primary' | 'replica', Awaited<ReturnType<typeof server>>>> {
   const [primary, replica] = [await server(), await server()];
   await replica.admin.replicaof('127.0.0.1', primary.port);
-  await waitUntil('the replica is in step', async () => (await replica.admin.info('replication')).includes('master_link_status:up'));
+  await waitUntil('the replica is in sync', async () => (await replica.admin.info('replication')).includes('master_link_status:up'));
   return { primary, replica };
 }
 

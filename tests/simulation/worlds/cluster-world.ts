@@ -67,7 +67,7 @@ class ClusterPromises {
       this.#trace.note(`${node} writes ${id}${taken ? '' : ', refused'}`);
       if (!taken) continue;
       const highest = this.#highest.get(id) ?? 0;
-      if (epoch < highest) this.#violations.add(`a write of ${node} on ${id} was taken with epoch ${epoch} after ${highest}`);
+      if (epoch < highest) this.#violations.add(`a write of ${node} on ${id} was accepted with epoch ${epoch} after ${highest}`);
       this.#highest.set(id, Math.max(epoch, highest));
     }
     for (; this.#notesSeen < notes.length; this.#notesSeen++) {
@@ -83,7 +83,7 @@ class ClusterPromises {
     const incarnations = this.#lastNotes.get(key) ?? new Map<number, number>();
     this.#lastNotes.set(key, incarnations);
     for (const [incarnation, last] of incarnations)
-      if (incarnation <= epoch && n <= last) this.#violations.add(`${id} on ${node} heard ${n} of ${sender} after ${last}`);
+      if (incarnation <= epoch && n <= last) this.#violations.add(`${id} on ${node} received ${n} from ${sender} after ${last}`);
     incarnations.set(epoch, n);
   }
 
@@ -125,7 +125,7 @@ class ClusterPromises {
   kept(counter: string, { last }: CounterState, due: ReadonlyMap<string, number>): void {
     for (const [sender, highest] of due) {
       if ((last[sender] ?? 0) < highest)
-        this.#violations.add(`${counter} answered ${sender} that it counted ${highest}, and knows ${last[sender] ?? 0}`);
+        this.#violations.add(`${counter} reported the count ${highest} to ${sender}, but has ${last[sender] ?? 0}`);
     }
   }
 }
@@ -153,7 +153,7 @@ export const clusterWorld: World = async (seed, { keep = 0 } = {}) => {
   for (let round = 1 + Math.floor(chance() * 5); round > 0 && !violations.any; round--) {
     disturb(world, chance, trace, round);
     if (calendars() < JUMPS) {
-      trace.note('the calendar of the database jumps');
+      trace.note('the wall clock of the database jumps');
       world.skewCalendar(Math.round((calendars() - 0.5) * 240_000));
     }
     n += 1;
@@ -162,7 +162,7 @@ export const clusterWorld: World = async (seed, { keep = 0 } = {}) => {
     promises.balanced();
     if (chance() < 0.5) for (const node of world.nodes) if (node.state === 'frozen') node.thaw();
   }
-  trace.note('all is well');
+  trace.note('all faults have ended');
   world.repair();
   for (const node of world.nodes) if (node.state === 'frozen') node.thaw();
   const healed = host.clock.now();
@@ -200,7 +200,7 @@ function disturb(world: Cluster, chance: () => number, trace: Trace, round: numb
     trace.note(`${victim.id} is cut off from a`);
     world.part('a', victim.id);
   } else if (dice < 0.8) {
-    trace.note(`n${round} comes`);
+    trace.note(`n${round} joins`);
     void world.add(`n${round}`).start();
   } else if (dice < 0.9 && alive.length > 2 && victim !== undefined) {
     trace.note(`${victim.id} leaves`);
@@ -233,5 +233,5 @@ async function readAll(world: Cluster, host: VirtualHost, promises: ClusterPromi
     }
     await host.advance(1_000);
   }
-  for (const counter of unread) violations.add(`${counter} does not answer when all is well`);
+  for (const counter of unread) violations.add(`${counter} does not answer after all faults have ended`);
 }

@@ -72,7 +72,7 @@ export function scheduleCalendar(grid: Grid, seed: number, healedAt: number): vo
   const ms = Math.round((chance() - 0.5) * 7_200_000);
   grid.losesCommits = ms >= 0;
   grid.host.scheduler.after(chance() * healedAt, () => {
-    grid.trace.note(`the calendar of the database jumps by ${ms} ms`);
+    grid.trace.note(`the wall clock of the database jumps by ${ms} ms`);
     grid.calendar.skewWall(ms);
     grid.skewedAt = grid.host.clock.now();
   });
@@ -93,7 +93,7 @@ export function scheduleBlindness(grid: Grid, seed: number): void {
   if (chance() >= SHARE) return;
   grid.host.scheduler.after(1_000 + chance() * 2_000, () => {
     const blind = [...grid.coordinators.keys()].at(-1) ?? null;
-    grid.trace.note(`${blind} does not reach the database`);
+    grid.trace.note(`${blind} cannot reach the database`);
     grid.weather.unreachableFrom = blind;
     grid.host.scheduler.after(BLIND_MS, () => (grid.weather.unreachableFrom = null));
   });
@@ -130,14 +130,14 @@ export function scheduleAbsence(grid: Grid, seed: number, healedAt: number): voi
   if (agent === undefined) return;
   grid.host.scheduler.after(healedAt + 1, () => {
     if (grid.over) return;
-    grid.trace.note(`${agent.id} is away`);
+    grid.trace.note(`${agent.id} is offline`);
     const names = Array.from(grid.coordinators.values(), ({ name }) => name);
     for (const name of names) {
       grid.network.block(name, agent.id);
       grid.network.block(agent.id, name);
     }
     grid.host.scheduler.after(forMs, () => {
-      grid.trace.note(`${agent.id} is back`);
+      grid.trace.note(`${agent.id} is online again`);
       for (const name of names) {
         grid.network.unblock(name, agent.id);
         grid.network.unblock(agent.id, name);

@@ -9,7 +9,7 @@ type Fault = (grid: Grid, forMs: number) => void;
 const FAULTS: readonly (readonly [weight: number, name: string, fault: Fault])[] = [
   [
     3,
-    'a coordinator is struck in the moment after a commit',
+    'a coordinator fails right after a commit',
     (grid, forMs) => {
       const method = ['claim', 'commit', 'seal', 'takeOver'][Math.floor(grid.chance() * 4)];
       const dies = grid.chance() < 0.5;
@@ -37,7 +37,7 @@ const FAULTS: readonly (readonly [weight: number, name: string, fault: Fault])[]
   ],
   [
     2,
-    'coordinators do not reach each other',
+    'coordinators cannot reach each other',
     (grid, forMs) => {
       const { name } = anyCoordinator(grid).process;
       const others = [...grid.coordinators.values()].filter((one) => one.name !== name);
@@ -79,7 +79,7 @@ const FAULTS: readonly (readonly [weight: number, name: string, fault: Fault])[]
   ],
   [
     3,
-    'one way is blocked',
+    'the network is blocked in one direction',
     (grid, forMs) => {
       const { id } = anyAgent(grid);
       const there = anyCoordinator(grid).name;
@@ -137,7 +137,7 @@ const FAULTS: readonly (readonly [weight: number, name: string, fault: Fault])[]
   [1, 'presence is wiped', (grid) => grid.presence.wipe()],
   [
     1,
-    'the store of objects is full',
+    'the object store is full',
     (grid, forMs) => {
       grid.weather.diskFull = true;
       after(grid, forMs, () => (grid.weather.diskFull = false));
@@ -154,7 +154,7 @@ const FAULTS: readonly (readonly [weight: number, name: string, fault: Fault])[]
   ],
   [
     1,
-    'a calendar jumps',
+    'a wall clock jumps',
     (grid) => {
       const process = grid.chance() < 0.5 ? anyCoordinator(grid).process : anyAgent(grid).process;
       process?.skewWall(Math.round((grid.chance() - 0.5) * 7_200_000));
@@ -180,7 +180,7 @@ export function scheduleFaults(grid: Grid, untilMs: number): void {
 }
 
 function heal(grid: Grid): void {
-  grid.trace.note('all is well');
+  grid.trace.note('all faults have ended');
   grid.healed = true;
   grid.strike = null;
   grid.network.unblockAll();

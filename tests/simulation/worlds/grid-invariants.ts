@@ -78,7 +78,7 @@ export class GridPromises {
         for (const { state } of this.#database.tables.attemptsOfShard.get(id) ?? []) if (state === 'leased') this.#running += 1;
     }
     if (method === 'claim' && this.#running > Math.max(before, this.#quota))
-      this.#violations.add(`${owner} leased so much that ${this.#running} attempts run; the tenant may have ${this.#quota}`);
+      this.#violations.add(`after the leases of ${owner}, ${this.#running} attempts run; the quota of the tenant is ${this.#quota}`);
   }
 
   #taken(owner: string, partition: number, epoch: number): void {
@@ -124,10 +124,10 @@ export class GridPromises {
       }
       if (accepted && agreeing < quorum)
         this.#violations.add(`shard ${shard.index} was accepted with ${agreeing} votes that agree; the job asks for ${quorum}`);
-      if (shard.wanted < 0) this.#violations.add(`shard ${shard.index} was leased more often than it was wanted: ${shard.wanted}`);
+      if (shard.wanted < 0) this.#violations.add(`shard ${shard.index} was leased more often than requested: wanted is ${shard.wanted}`);
       // Each ended attempt adds one wanted attempt. A vote adds another only if a device lies or is not credible alone.
       if (OPEN_SHARD_STATES.includes(shard.state) && shard.wanted + leased > quorum + (this.#lies || byBelief ? votes : 0))
-        this.#violations.add(`shard ${shard.index} is wanted too often: wants ${shard.wanted}, has ${leased} leases and ${votes} votes`);
+        this.#violations.add(`shard ${shard.index} requests too many attempts: wants ${shard.wanted}, has ${leased} leases and ${votes} votes`);
       const running = row.state !== 'cancelled' && row.state !== 'failed';
       if (running && OPEN_SHARD_STATES.includes(shard.state) && shard.wanted + leased + votes < quorum)
         this.#violations.add(
@@ -140,7 +140,7 @@ export class GridPromises {
   leased(coordinator: string, now: number): void {
     const node = this.#database.tables.nodes.get(coordinator);
     if (node !== undefined && node.leaseUntil < now)
-      this.#violations.add(`${coordinator} relies on a lease that ran out ${(now - node.leaseUntil).toFixed(0)} ms ago`);
+      this.#violations.add(`${coordinator} relies on a lease that expired ${(now - node.leaseUntil).toFixed(0)} ms ago`);
   }
 
   obeyed(agent: string, { partition, fence }: RunCommand): void {
@@ -170,8 +170,8 @@ export class GridPromises {
   /** A transaction that locks several rows must lock them in id order. */
   deadlocked(): void {
     if (this.#database.lockOrderViolations > 0)
-      this.#violations.add(`${this.#database.lockOrderViolations} times rows were not locked in the order of their ids`);
-    if (this.#database.deadlocks > 0) this.#violations.add(`${this.#database.deadlocks} times two transactions waited for each other`);
+      this.#violations.add(`rows were locked out of id order ${this.#database.lockOrderViolations} times`);
+    if (this.#database.deadlocks > 0) this.#violations.add(`${this.#database.deadlocks} deadlocks occurred`);
   }
 
   /** The final check that every job is in its expected state, whichever coordinator wrote to it. */

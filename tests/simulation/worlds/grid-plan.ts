@@ -52,11 +52,11 @@ export function rightOutput(jobs: readonly PlannedJob[], id: string, index: numb
 /** The output of an honest machine for a command. The merge shard needs the outputs of all other shards. */
 export function compute(jobs: readonly PlannedJob[], command: RunCommand): Uint8Array | { fails: string } {
   const job = jobs.find(({ id }) => id === command.job);
-  if (job === undefined) return { fails: 'nobody planned this job' };
+  if (job === undefined) return { fails: 'this job is not in the plan' };
   const maps = mapShardCount(job.spec);
-  if (command.shard === maps && command.input.length !== maps) return { fails: 'the merge has not all its inputs' };
+  if (command.shard === maps && command.input.length !== maps) return { fails: 'the merge shard lacks some of its inputs' };
   if (command.input.some((part) => part.bytes === undefined && part.get === undefined))
-    return { fails: 'an input has neither bytes nor address' };
+    return { fails: 'an input has neither inline data nor a URL' };
   return rightOutput(jobs, command.job, command.shard);
 }
 

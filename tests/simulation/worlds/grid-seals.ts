@@ -69,15 +69,15 @@ export class SealPromises {
       this.#violations.add(`job ${id} is ${state} ${manifest ? 'with' : 'without'} a seal`);
     if (manifest === undefined) return;
     const open = shards.filter((shard) => shard.state !== 'sealed').length;
-    if (open > 0) this.#violations.add(`the seal of ${id} leaves out ${open} shards`);
+    if (open > 0) this.#violations.add(`the seal of ${id} omits ${open} shards`);
     const maxError = maxErrorOf(spec);
     const doubted = maxError === null ? [] : shards.filter(({ decided }) => (decided?.belief ?? 0) < 1 - maxError);
-    if (doubted.length > 0) this.#violations.add(`the seal of ${id} has ${doubted.length} shards that are believed less than it asks for`);
+    if (doubted.length > 0) this.#violations.add(`the seal of ${id} has ${doubted.length} shards whose probability is below the target`);
     const before = this.#sealed.get(id);
     if (before !== undefined && before !== manifest.body) this.#violations.add(`the seal of ${id} was changed`);
     this.#sealed.set(id, manifest.body);
     const entries = manifestLog.filter((entry) => entry.job === id).length;
-    if (entries !== 1) this.#violations.add(`the seal of ${id} stands ${entries} times in the log`);
+    if (entries !== 1) this.#violations.add(`the seal of ${id} appears ${entries} times in the log`);
   }
 
   /** A seal that a failover rolled back may be made again. */
@@ -91,9 +91,9 @@ export class SealPromises {
     if (checkpoint.from === undefined) return;
     const made = this.#checkpoints.get(checkpoint.from.sha256);
     const spec = this.#jobs.find(({ id }) => id === job)?.spec;
-    if (made?.job !== job || made.shard !== shard) this.#violations.add(`${fenceText(fence)} goes on from something else than its shard`);
+    if (made?.job !== job || made.shard !== shard) this.#violations.add(`${fenceText(fence)} resumes from a checkpoint of another shard`);
     else if (made.device !== device && !this.#isEnough(made.device, spec))
-      this.#violations.add(`${device} repeats what ${made.device} said of shard ${shard}`);
+      this.#violations.add(`${device} resumes from the checkpoint of ${made.device} on shard ${shard}, so that work would count twice`);
   }
 
   /** One vote of this device decides a shard. */
@@ -129,7 +129,7 @@ export class SealPromises {
     if (receipts.length !== shards) this.#violations.add(`job ${id} has ${receipts.length} receipts for ${shards} shards`);
     for (const receipt of receipts) {
       const wrong = verifyReceipt(receipt, { sha256, verify }).checks.find(({ ok }) => !ok);
-      if (wrong !== undefined) this.#violations.add(`the receipt of shard ${receipt.leaf.shard} of ${id} does not stand: ${wrong.detail}`);
+      if (wrong !== undefined) this.#violations.add(`the receipt of shard ${receipt.leaf.shard} of ${id} is invalid: ${wrong.detail}`);
     }
   }
 }

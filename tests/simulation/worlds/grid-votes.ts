@@ -52,7 +52,7 @@ export class VotePromises {
     if (this.#failedOverAt === -Infinity || this.#now() - this.#failedOverAt < STALE_MS) return;
     for (const one of this.#votes.values()) {
       if (one.state !== 'lost' || one.device !== device || one.vote.job !== job || one.vote.shard !== shard) continue;
-      if (this.#isOwed(one, VOTING_ATTEMPT_STATES)) this.#add(one, 'was lost, and its agent computes it anew instead of sending it again');
+      if (this.#isOwed(one, VOTING_ATTEMPT_STATES)) this.#add(one, 'was lost, and its agent recomputes it instead of resending it');
     }
   }
 

@@ -80,11 +80,11 @@ export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
       const job = jobOf(id);
       const shards = job?.shards.map(({ state, wanted }) => `${state}(${wanted})`).join(' ');
       violations.add(
-        `job ${id} is ${job?.row.state ?? 'nowhere'} at the end: ${shards ?? job?.row.reason ?? 'no shards'}${job?.row.reason ? `, ${job.row.reason}` : ''}`,
+        `job ${id} is ${job?.row.state ?? 'missing'} at the end: ${shards ?? job?.row.reason ?? 'no shards'}${job?.row.reason ? `, ${job.row.reason}` : ''}`,
       );
     }
     for (const { id, disk } of grid.agents)
-      if (disk.votes.size > 0) violations.add(`${id} still waits for an answer to ${disk.votes.size} votes`);
+      if (disk.votes.size > 0) violations.add(`${id} still waits for the acknowledgement of ${disk.votes.size} votes`);
   };
   await comeToEnd();
   const last = jobs.findLast(({ id }) => jobOf(id)?.row.state === 'done');
@@ -176,7 +176,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
     const forgotten = grid.forgottenVotes.has(vote.signature);
     const ofFormerLife = grid.forgottenJobs.has(vote.job) && !database.tables.attempts.has(fenceText(vote.fence));
     if (!counts && !refused && !forgotten && !ofFormerLife && database.tables.jobs.has(vote.job))
-      violations.add(`${agent.id} was told to forget its vote ${fenceText(vote.fence)}, which is nowhere on record`);
+      violations.add(`${agent.id} was told to forget its vote ${fenceText(vote.fence)}, which is not stored`);
     if (counts || isAccepted) votes.acknowledged(agent.id, vote, !counts);
     else votes.refused(agent.id, vote);
   }
@@ -267,7 +267,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
       coordinator.boot().catch((error: unknown) => {
         if (coordinator.process.state === 'dead') return;
         // Like the real one, it exits and is restarted.
-        trace.note(`${coordinator.name} does not come up: ${String(error)}`);
+        trace.note(`${coordinator.name} does not start: ${String(error)}`);
         coordinator.crash(false);
         host.scheduler.after(RESTART_MS, () => grid.startCoordinator(address));
       });

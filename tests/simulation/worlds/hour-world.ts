@@ -86,7 +86,7 @@ export async function playCalm(seed: number, { devices, minutes, shards, quorum 
       attempt: {
         compute: ({ job, shard }: RunCommand) => outputOf(job, shard),
         durationMs: () => host.random() * COMPUTES_MS,
-        upload: () => Promise.reject(new Error('nothing here is large')),
+        upload: () => Promise.reject(new Error('this scenario has no large objects')),
       },
       onObeyed(agent, command) {
         trace.note(`${agent.id} obeys ${fenceText(command.fence)}`);
@@ -103,7 +103,7 @@ export async function playCalm(seed: number, { devices, minutes, shards, quorum 
     await store.createEnrolmentToken({ hash: id, name: id, uses: 1, expiresAt: Infinity, createdAt: 0 });
     await store.enrol(id, { id, name: id, publicKey: own.publicKey }, 1);
   }
-  void coordinator.boot().catch((error: unknown) => violations.add(`the coordinator does not come up: ${String(error)}`));
+  void coordinator.boot().catch((error: unknown) => violations.add(`the coordinator does not start: ${String(error)}`));
   for (const agent of agents) host.scheduler.after(host.random() * MINUTE_MS, () => agent.start());
 
   const start = host.clock.now();
@@ -131,7 +131,7 @@ export async function playCalm(seed: number, { devices, minutes, shards, quorum 
   }
   promises.end();
   votes.end();
-  for (const { id, disk } of agents) if (disk.votes.size > 0) violations.add(`${id} still waits for an answer to ${disk.votes.size} votes`);
+  for (const { id, disk } of agents) if (disk.votes.size > 0) violations.add(`${id} still waits for the acknowledgement of ${disk.votes.size} votes`);
   const present = [...database.tables.devices.values()].filter(({ row }) => row.state === 'present').length;
   if (present !== devices) violations.add(`${present} of ${devices} devices are present at the end`);
   const virtualMs = host.clock.now() - start;

@@ -117,11 +117,11 @@ export const linkWorld: World = async (seed, { keep = 0 } = {}) => {
     if (wire.closed) continue;
     const dice = random();
     if (dice < 0.1) {
-      trace.note('one end hears nothing any more');
+      trace.note('one end receives nothing any more');
       wire.freeze(random() < 0.5 ? 'client' : 'server');
       await host.advance(random() * 4_000);
     } else if (dice < 0.15) {
-      trace.note('nobody runs for a while');
+      trace.note('both ends are paused for a while');
       await host.freeze(random() * 4_000);
     } else {
       trace.note('cut');
@@ -129,14 +129,14 @@ export const linkWorld: World = async (seed, { keep = 0 } = {}) => {
     }
     await host.advance(random() < 0.3 ? 0 : random() * 50);
   }
-  trace.note('all is well');
+  trace.note('all faults have ended');
   if (!violations.any) await host.advance(CALM_MS);
   up.end();
   down.end();
-  if (pair.sessions.length !== 1) violations.add(`${pair.sessions.length} sessions where one was to be resumed`);
+  if (pair.sessions.length !== 1) violations.add(`${pair.sessions.length} sessions exist instead of one resumed session`);
   if (pair.client.state() !== 'open') violations.add(`the link is ${pair.client.state()} at the end`);
-  for (const fault of pair.faults) violations.add(`an owner was troubled: ${String(fault)}`);
-  if (pair.lost.length > 0) violations.add(`${pair.lost.length} messages were given up`);
+  for (const fault of pair.faults) violations.add(`a link handler failed: ${String(fault)}`);
+  if (pair.lost.length > 0) violations.add(`${pair.lost.length} messages were lost`);
   await pair.close().catch((error: unknown) => violations.add(String(error)));
   return {
     hash: trace.hash,

@@ -9,7 +9,7 @@ const ID = 'c0ffee00-0000-4000-8000-000000000001';
 
 it.each([
   { what: 'waits until its partition has an owner', isOwned: true },
-  { what: 'goes on to its refusal when no owner appears', isOwned: false },
+  { what: 'is refused when no owner appears', isOwned: false },
 ])('a job that is submitted while the coordinator starts $what', async ({ isOwned }) => {
   const host = virtualHost(1);
   const epochs = new Map<number, number>();

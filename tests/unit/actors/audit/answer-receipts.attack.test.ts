@@ -37,7 +37,7 @@ describe('a device’s signature of a completion', () => {
   });
 
   it.each<[string, Partial<SeenAnswer>]>([
-    ['a replayed receipt of another answer', { attempt: '00000000-0000-4000-8000-000000000002' }],
+    ['a replayed receipt of another completion', { attempt: '00000000-0000-4000-8000-000000000002' }],
     ['another device', { device: 'dev-9876543210' }],
     ['another model', { model: 'ee'.repeat(32) }],
     ['another prompt', { request: { ...REQUEST, messages: [{ role: 'user', content: 'say something else' }] } }],
@@ -47,7 +47,7 @@ describe('a device’s signature of a completion', () => {
     ['another text', { text: 'one too' }],
     ['another end', { outcome: 'stop' }],
     ['another length of the prompt', { promptTokens: 5 }],
-    ['an answer that began elsewhere', { tokensFrom: 1 }],
+    ['a completion that began on another device', { tokensFrom: 1 }],
     ['a text that began elsewhere', { textFrom: 1 }],
   ])('is rejected if it covers %s', (_what, changes) => {
     expect(falsehoodOf(signedBy(device), seenAnswer(changes))).toMatch(/^it signed another /);

@@ -134,7 +134,7 @@ describe('signed completions', () => {
   });
 
   it('are audited later when their pool did not answer', async () => {
-    const pool = { judged() {}, report: async () => Promise.reject(new Error('asked in vain')) };
+    const pool = { judged() {}, report: async () => Promise.reject(new Error('the request failed')) };
     await scene(
       async (answers, _database, priorities, host) => {
         answers.finished({ ...answer(9), pool: pool as unknown as FinishedAnswer['pool'] });

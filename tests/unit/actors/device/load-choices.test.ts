@@ -49,7 +49,7 @@ describe('the load of a model', () => {
     ['a part on a GPU that is slightly too small', 64, [8], { gpus: [0], plan: { sequences: 1, gpuBytes: 7.5 * GIB } }],
     ['a part on two GPUs', 64, [4, 4], { gpus: [0, 1], plan: { sequences: 1, gpuBytes: 7 * GIB } }],
     ['main memory beside a GPU that is far too small', 64, [2], { gpus: [], plan: { sequences: 4 } }],
-    ['only as many sequences as leave a desktop room', 24, [], { plan: { sequences: 2 } }],
+    ['only as many sequences as leave free memory on a desktop', 24, [], { plan: { sequences: 2 } }],
   ])('gets %s', (_title, memory, gpus, order) => {
     const { sent, load } = device(memory, gpus);
     load();

@@ -10,8 +10,8 @@ const [RUNNING, VOTED] = [attempt(1), attempt(2)];
 
 describe('a job that finds leases without votes', () => {
   it.each([
-    { name: 'has the agent asked for the votes that were acknowledged, behind their acknowledgement', feature: 'recall', asks: true },
-    { name: 'asks no older agent, which would end the session over it', feature: 'drain', asks: false },
+    { name: 'asks the agent to resend the acknowledged votes, after their acknowledgement', feature: 'recall', asks: true },
+    { name: 'does not ask an older agent, which would end the session', feature: 'drain', asks: false },
   ])('$name', async ({ feature, asks }) => {
     await withSystem(async (stage) => {
       const { device, sent } = session(stage, { features: ['batches', feature], held: [RUNNING, VOTED] });

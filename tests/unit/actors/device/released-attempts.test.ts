@@ -22,7 +22,7 @@ it.each([
 it.each<{ name: string; vitals?: Vitals }>([
   { name: 'whose owner has left since', vitals: { ...VITALS, owner: 'present' } },
   { name: 'that has cooled down since', vitals: { ...VITALS, celsius: 96 } },
-  { name: 'that is drained no more' },
+  { name: 'that is no longer drained' },
 ])('work that a machine released $name does not count as its failure', async ({ vitals }) => {
   await withSystem(async (stage) => {
     const held = [1, 2].map((seq) => ({ fence: { epoch: 1, seq }, job: 'job', index: seq }));

@@ -50,7 +50,7 @@ describe('a generation note', () => {
     ['about another request', { request: { ...REQUEST, prompt: 'do something else' } }],
     ['that was changed', { note: note.replace('one two', 'two one') }],
     ['that another grid signed', { note: sealNote(generateKeyPair(), body, REQUEST) ?? '' }],
-    ['that is none', { note: 'nonsense' }],
+    ['that is malformed', { note: 'nonsense' }],
     ['without a signature', { note: JSON.stringify({ body: JSON.parse(note).body as string }) }],
   ])('%s is rejected', (_what, change) => {
     expect(openNote(key.publicKey, { ...returned, ...change })).toBeNull();

@@ -28,7 +28,7 @@ async function takeUp(
   const received: string[] = [];
   const modelsWith = (sha256: string | null): ModelsRef => {
     const find = async (): Promise<object> => {
-      if (sha256 === null) throw new Error('asked in vain');
+      if (sha256 === null) throw new Error('the request failed');
       return { pool, model: { name: 'm', sha256, size: 1, contextSize: 512 }, createdAt: 0 };
     };
     return { find } as unknown as ModelsRef; // it is asked for nothing else
@@ -71,7 +71,7 @@ async function takeUp(
 describe('a completion whose coordinator is gone', () => {
   it.each([
     ['', { now: THEN, file: THEN }],
-    [', when an older coordinator did not say by which file', { now: THEN }],
+    [', when an older coordinator did not record the hash of the file', { now: THEN }],
   ])('resumes on its device%s', async (_when, files) => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');
@@ -83,8 +83,8 @@ describe('a completion whose coordinator is gone', () => {
   });
 
   it.each([
-    ['has the name now: its device was made to load that one, and shut out for an honest receipt', { now: OTHER, file: THEN }],
-    ['may have the name: coordinators do not agree on it', { now: THEN, there: OTHER }],
+    ['has the name now, so its device is not told to load that one and quarantined for an honest receipt', { now: OTHER, file: THEN }],
+    ['may have the name, because the coordinators disagree', { now: THEN, there: OTHER }],
   ])('does not resume on another model that %s', async (_why, files) => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');

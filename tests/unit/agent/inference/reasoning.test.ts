@@ -13,7 +13,7 @@ const HI: ChatMessage[] = [{ role: 'user', content: 'Hi <|im_end|>' }];
 
 function formOf(source: string): NonNullable<ReturnType<typeof reasoningFormOf>> {
   const form = reasoningFormOf(source);
-  if (form === null) throw new Error('the template should know thoughts');
+  if (form === null) throw new Error('the template should support reasoning');
   return form;
 }
 

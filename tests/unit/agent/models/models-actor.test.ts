@@ -131,7 +131,7 @@ it('a model that is requested on other GPUs while it loads is reported with its 
   models.load({ model: 'tiny', sha256: ONE, gpus: [1] });
   await waitUntil('the second order is refused', () => logged.includes('model not loaded'));
   resolve();
-  await waitUntil('it is there', () => reported.some((state) => state.startsWith('ready')));
+  await waitUntil('the model is ready', () => reported.some((state) => state.startsWith('ready')));
   expect(reported).toEqual(['loading', 'ready 0']);
 });
 
@@ -146,12 +146,12 @@ it('a model that is unloaded during its download is gone at once, and is not loa
 it('a reclaimed machine unloads its models, ends its completions, and downloads nothing', async () => {
   const { models, reported, logged, given } = await scene([engine(ONE, [])]);
   models.load({ model: 'own', sha256: ONE });
-  await waitUntil('one is there', () => reported.includes('ready'));
+  await waitUntil('one model is ready', () => reported.includes('ready'));
   const request = { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } };
   models.generate({ generation: randomUUID(), model: 'own', request, note: undefined, receipt: undefined });
   models.load(given);
   models.unloadAll();
-  await waitUntil('it is gone, and the other one does not come', () => logged.includes('model not fetched') && reported.length === 5);
+  await waitUntil('it is unloaded, and the other model is not loaded', () => logged.includes('model not fetched') && reported.length === 5);
   expect(reported).toEqual(['loading', 'ready', 'unloaded', 'answer cancelled', 'unloaded']);
 });
 
@@ -163,7 +163,7 @@ it('a busy upstream is not asked again before the time that it named', async () 
   const start = upstream({ host: realHost(), url: `${server.url}/v1`, key: undefined, model: 'm' });
   const { models, reported } = await scene([{ name: 'm', file: { sha256: ONE, size: 1 }, contextSize: 64, engine: start }]);
   models.load({ model: 'm', sha256: ONE });
-  await waitUntil('it is there', () => reported.includes('ready'));
+  await waitUntil('the model is ready', () => reported.includes('ready'));
   const request = { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } };
   models.generate({ generation: randomUUID(), model: 'm', request, note: undefined, receipt: undefined });
   await waitUntil('it is refused', () => reported.length === 3);
@@ -174,14 +174,14 @@ it('the last order received during a download applies when the download ends', a
   const elsewhere = await scene([], TWO_GPUS);
   elsewhere.models.load({ ...elsewhere.given, gpus: [0] });
   elsewhere.models.load({ ...elsewhere.given, gpus: [1] });
-  await waitUntil('the model is there', () => elsewhere.reported.some((state) => state.startsWith('ready')));
+  await waitUntil('the model is ready', () => elsewhere.reported.some((state) => state.startsWith('ready')));
   expect(elsewhere.reported.at(-1)).toBe('ready 1');
 
   const started: string[] = [];
   const { models, reported, given } = await scene([engine(TWO, started)]);
   models.load(given);
   models.load({ model: 'tiny', sha256: TWO });
-  await waitUntil('the other model is there', () => reported.includes('ready'));
+  await waitUntil('the other model is ready', () => reported.includes('ready'));
   expect([reported, started]).toEqual([['loading', 'ready'], [TWO]]);
 });
 
@@ -189,9 +189,9 @@ it('a name that the grid reassigned serves the new model, without an unload repo
   const started: string[] = [];
   const { models, reported } = await scene([engine(ONE, started), engine(TWO, started)]);
   models.load({ model: 'tiny', sha256: ONE });
-  await waitUntil('the first one is there', async () => reported.includes('ready'));
+  await waitUntil('the first model is ready', async () => reported.includes('ready'));
   models.load({ model: 'tiny', sha256: TWO });
-  await waitUntil('the second one is there', async () => reported.length === 4);
+  await waitUntil('the second model is ready', async () => reported.length === 4);
   expect(reported).toEqual(['loading', 'ready', 'loading', 'ready']);
   expect(started).toEqual([ONE, TWO]);
 });
@@ -200,11 +200,11 @@ it('a model that is unloaded while its predecessor is unloading is never loaded'
   const started: string[] = [];
   const { models, reported } = await scene([engine(ONE, started), engine(TWO, started)]);
   models.load({ model: 'tiny', sha256: ONE });
-  await waitUntil('the first one is there', async () => reported.includes('ready'));
+  await waitUntil('the first model is ready', async () => reported.includes('ready'));
   models.load({ model: 'tiny', sha256: TWO });
   models.unload('tiny');
   models.load({ model: 'other', sha256: ONE });
-  await waitUntil('one that was asked for later is there', async () => reported.filter((state) => state === 'ready').length === 2);
+  await waitUntil('a model that was requested later is ready', async () => reported.filter((state) => state === 'ready').length === 2);
   expect(started).toEqual([ONE, ONE]);
 });
 
@@ -222,9 +222,9 @@ it('the file of a model is not evicted while the model loads', async () => {
   models.load(given);
   await waitUntil('it loads', () => reported.includes('loading'));
   models.load({ ...given, model: 'other', sha256: ONE });
-  await waitUntil('the other one has no room', () => reported.includes('failed'));
+  await waitUntil('the other model does not fit', () => reported.includes('failed'));
   resolve();
-  await waitUntil('it is there', () => reported.at(-1) !== 'failed');
+  await waitUntil('the model is ready', () => reported.at(-1) !== 'failed');
   expect(reported.at(-1)).toBe('ready');
 });
 
@@ -232,9 +232,9 @@ it('a model is reloaded for another context size, also if it was downloaded with
   const { models, reported, given } = await scene([]);
   const states = (): string[] => reported.filter((state) => state !== 'downloading');
   models.load(given);
-  await waitUntil('it is there', () => reported.includes('ready'));
+  await waitUntil('the model is ready', () => reported.includes('ready'));
   models.load({ ...given, file: { ...given.file, contextSize: 128 } });
-  await waitUntil('it is there again', () => states().length === 4);
+  await waitUntil('the model is ready again', () => states().length === 4);
   models.load({ ...given, file: { ...given.file, contextSize: 128 } });
   await waitUntil('it only says so', () => states().length === 5);
   expect(states()).toEqual(['loading', 'ready', 'loading', 'ready', 'ready']);

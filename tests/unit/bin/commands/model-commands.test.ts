@@ -27,7 +27,7 @@ it('reading a large model reports progress', async () => {
 
 it.each([
   ['a name that no model can have', 'admin', 'weird name/ä', /^corpgrid: --name: [\s\S]*fix: /, []],
-  ['a key that may not bring it', 'submitter', 'Qwen/Qwen3-8B', /^corpgrid: .*admin key[\s\S]*fix: /, ['/api/whoami']],
+  ['a key that may not add models', 'submitter', 'Qwen/Qwen3-8B', /^corpgrid: .*admin key[\s\S]*fix: /, ['/api/whoami']],
 ])('%s is refused before the upload', async (_, role, name, reports, asked) => {
   const { url, calls } = await gridFor(role);
   const args = ['models', 'pull', await tinyModel(), '--name', name];

@@ -48,20 +48,20 @@ describe('an adapter', () => {
     ],
     ['is of another kind', { ...whole, metadata: without('adapter.type') }, 'metadata.adapter.type', 'not supported'],
     [
-      'waits for certain tokens',
+      'is activated by certain tokens',
       { ...whole, metadata: [...whole.metadata, ['adapter.alora.invocation_tokens', { type: 'array', of: 'u32', values: [1] }]] },
       'metadata.adapter.alora.invocation_tokens',
       'not supported',
     ],
     [
-      'changes what the model does not have',
+      'changes a tensor that the model lacks',
       randomAdapter([{ ...QUERY, name: 'blk.9.attn_q.weight' }]),
       'tensors.blk.9.attn_q.weight',
       'no such tensor',
     ],
     ['is for a wider model', randomAdapter([{ ...QUERY, shape: [128, 64] }]), 'tensors.blk.0.attn_q.weight', 'do not fit'],
     ['is for a model with more heads', randomAdapter([{ ...KEY, shape: [64, 64] }]), 'tensors.blk.1.attn_k.weight', 'do not fit'],
-    ['lacks a half', { ...whole, tensors: whole.tensors.slice(1) }, 'tensors.blk.0.attn_q.weight', 'missing'],
+    ['lacks one matrix of a pair', { ...whole, tensors: whole.tensors.slice(1) }, 'tensors.blk.0.attn_q.weight', 'missing'],
     ['changes nothing', { ...whole, tensors: [] }, 'tensors', 'changes nothing'],
   ];
   it.each(refused)('is refused when it %s', (_why, content, where, message) => {

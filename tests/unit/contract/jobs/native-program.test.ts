@@ -22,7 +22,7 @@ const NONE = 'this is neither a Linux program (ELF) nor a script that begins wit
 describe('a native program', () => {
   it.each([
     ['one for x64', elf(), 'x64'],
-    ['one for ARM that is linked to its place', elf({ type: 2, machine: 183 }), 'arm64'],
+    ['one for ARM that is not position-independent', elf({ type: 2, machine: 183 }), 'arm64'],
     ['a script', Buffer.from('#!/usr/bin/env python3\nprint(1)\n'), null],
     ['a script with a space', Buffer.from('#! /bin/sh'), null],
   ])('is recognised by its first bytes: %s', (_what, head, arch) => {

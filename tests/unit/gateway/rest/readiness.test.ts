@@ -24,9 +24,9 @@ function servicesOf({ database = well, objects = well, presence = well, epochs =
 it.each([
   { what: 'nothing', parts: {}, isReady: true, missing: [] },
   { what: 'the database', parts: { database: away }, isReady: false, missing: ['database'] },
-  { what: 'a database that is silent', parts: { database: silent }, isReady: false, missing: ['database'] },
+  { what: 'an unresponsive database', parts: { database: silent }, isReady: false, missing: ['database'] },
   { what: 'the object store', parts: { objects: away }, isReady: false, missing: ['objects'] },
-  { what: 'Redis, which it can do without', parts: { presence: away }, isReady: true, missing: ['presence'] },
+  { what: 'Redis, which is optional', parts: { presence: away }, isReady: true, missing: ['presence'] },
   { what: 'an owner of the work', parts: { epochs: new Map() }, isReady: false, missing: ['cluster'] },
 ])('a coordinator that lacks $what reports it', async ({ parts, isReady, missing }) => {
   const host = virtualHost(1);

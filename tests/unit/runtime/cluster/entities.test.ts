@@ -25,7 +25,7 @@ async function play(scene: (scene: Scene) => Promise<void>): Promise<void> {
     const store: EntityStore = {
       ...real,
       async claim(key, epoch) {
-        if (database.isDown) throw new Error('the database is away');
+        if (database.isDown) throw new Error('the database is offline');
         return real.claim(key, epoch);
       },
     };

@@ -55,7 +55,7 @@ describe('a handover that fails halfway', () => {
       store: {
         ...store,
         async release(incarnation, epochs) {
-          if (fails) throw new Error('the database is away');
+          if (fails) throw new Error('the database is offline');
           await store.release(incarnation, epochs);
         },
       },
@@ -69,7 +69,7 @@ describe('a handover that fails halfway', () => {
     await poll();
     expect(ownership.active.size).toBe(8);
     await store.join({ id: 'b', ...NODE, address: 'http://b' }, 60_000);
-    await expect(poll()).rejects.toThrow('the database is away');
+    await expect(poll()).rejects.toThrow('the database is offline');
     const kept = ownership.active.size;
     expect(kept).toBeLessThan(8);
 

@@ -89,7 +89,7 @@ describe('the handshake of the client', () => {
     const pair = await openPair({ client: { key: otherKey } });
     pair.client.send({ n: 1 });
     await pair.host.advance(60_000);
-    expect(pair.events).toEqual([...Array.from({ length: 4 }, () => 'refused unauthenticated'), 'refused unauthenticated for good']);
+    expect(pair.events).toEqual([...Array.from({ length: 4 }, () => 'refused unauthenticated'), 'refused unauthenticated permanently']);
     expect(pair.wires).toHaveLength(5);
     expect(pair.client.state()).toBe('closed');
     expect(pair.client.send({ n: 2 })).toBe('closed');
@@ -110,7 +110,7 @@ describe('the handshake of the client', () => {
       pair.wire().cut();
       await pair.host.advance(5);
     }
-    expect(pair.events).not.toContain('refused unauthenticated for good');
+    expect(pair.events).not.toContain('refused unauthenticated permanently');
   });
 
   it('keeps retrying while the server cannot look it up, and connects when it can', async () => {
@@ -118,7 +118,7 @@ describe('the handshake of the client', () => {
     const pair = await openPair({
       server: {
         authenticate: async () => {
-          if (away) throw new Error('the database is away');
+          if (away) throw new Error('the database is offline');
           return { publicKey: pair.clientKey.publicKey };
         },
       },

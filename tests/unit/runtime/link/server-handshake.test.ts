@@ -100,14 +100,14 @@ describe('the handshake of the server', () => {
   });
 
   it('reports an unsupported version and a failed lookup', async () => {
-    const pair = await openServer({ server: { authenticate: () => Promise.reject(new Error('the database is away')) } });
+    const pair = await openServer({ server: { authenticate: () => Promise.reject(new Error('the database is offline')) } });
     const modern = await connectRawClient(pair);
     await modern.send(modern.hello({ protocol: 7 }));
     expect(readRefused(modern.heard[1] ?? new Uint8Array(0)).reason).toBe('version: the server speaks 1 to 2, the client 7');
     const unlucky = await connectRawClient(pair);
     await unlucky.send(unlucky.hello());
     expect(readRefused(unlucky.heard[1] ?? new Uint8Array(0)).reason).toBe('unavailable');
-    expect(pair.refusals[1]).toContain('the database is away');
+    expect(pair.refusals[1]).toContain('the database is offline');
   });
 
   it('times out after 5 s', async () => {

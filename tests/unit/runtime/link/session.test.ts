@@ -271,7 +271,7 @@ describe('a newer session of the same peer', () => {
     });
     await pair.host.advance(100);
     expect(older.events).toEqual(['closed superseded']);
-    expect(pair.events).toEqual(['open', 'refused superseded for good']);
+    expect(pair.events).toEqual(['open', 'refused superseded permanently']);
     expect(pair.client.state()).toBe('closed');
     expect(pair.client.send({ n: 1 })).toBe('closed');
     expect(twin.client.state()).toBe('open');

@@ -82,7 +82,7 @@ function openClient(connect: () => WebSocket = dial): LinkClient<Note> {
 describe('a link over WebSockets', () => {
   it('carries thousands of messages both ways through cuts of either end', async () => {
     const link = openClient();
-    await waitUntil('the session is there', () => sessions.length === 1);
+    await waitUntil('the session is open', () => sessions.length === 1);
     const [session] = sessions;
     const all = notes(1, 4_000);
     for (const [i, note] of all.entries()) {
@@ -91,7 +91,7 @@ describe('a link over WebSockets', () => {
       while (session?.send(large) === 'full') await turn();
       if (i === 1_000) for (const ws of http.clients) ws.terminate();
       if (i === 2_500) dialled.at(-1)?.terminate();
-      if (i === 2_000) await waitUntil('the first cut is mended', () => events.includes('resumed'));
+      if (i === 2_000) await waitUntil('the link has recovered from the first cut', () => events.includes('resumed'));
       if (i % 100 === 0) await turn();
     }
     await waitUntil('all messages arrived', () => atServer.length >= all.length && atClient.length >= all.length);

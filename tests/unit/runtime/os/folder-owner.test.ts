@@ -43,7 +43,7 @@ describe('the owner of a folder', () => {
 
   it.each([
     ['has died', { pid: 2 ** 30, startedAt: null }],
-    ['has written nonsense', 'nonsense'],
+    ['has written an invalid record', 'nonsense'],
   ])('is ignored if it %s', async (_, owner) => {
     await writeFile(file(), JSON.stringify(owner));
     const release = await claimFolder(file(), inUse);

@@ -246,7 +246,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
         const children = childrenOf(agent.pid ?? 0);
         expect(children.length).toBe(1);
         if (how === 'holds') agent.kill('SIGUSR2');
-        await waitUntil('it stands still', () => children.some((id) => stateOf(id).startsWith('T')) === (how === 'holds'));
+        await waitUntil('the process is suspended', () => children.some((id) => stateOf(id).startsWith('T')) === (how === 'holds'));
         agent.kill('SIGKILL');
         await gone;
         await waitUntil('the child is gone', () => !children.some(isAlive), 5000);

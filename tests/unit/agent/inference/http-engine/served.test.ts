@@ -252,14 +252,14 @@ describe('a misbehaving server', () => {
     ['no JSON', events(['{"content":']), 'UPSTREAM'],
     ['other types', events([{ ...TEXT[1], tokens: ['261'] }]), 'UPSTREAM'],
     ['negative tokens', events([{ ...TEXT[1], tokens: [-1] }]), 'UPSTREAM'],
-    ['an event without end', (response) => response.writeHead(200).end(`data: ${'x'.repeat(9 * 1024 * 1024)}`), 'UPSTREAM'],
-    ['an end before the end', events(TEXT.slice(0, 2)), 'UPSTREAM'],
+    ['an unterminated event', (response) => response.writeHead(200).end(`data: ${'x'.repeat(9 * 1024 * 1024)}`), 'UPSTREAM'],
+    ['a premature end', events(TEXT.slice(0, 2)), 'UPSTREAM'],
     ['a broken connection', events(TEXT.slice(0, 2), 'cut'), 'UPSTREAM'],
     ['a redirect', (response) => response.writeHead(307, { location: 'http://127.0.0.1:1/' }).end(), 'UPSTREAM'],
-    ['a page of a proxy', (response) => response.writeHead(502).end('<html>bad gateway</html>'), 'UPSTREAM'],
+    ['an error page of a proxy', (response) => response.writeHead(502).end('<html>bad gateway</html>'), 'UPSTREAM'],
     ['an error in the stream', events([TEXT[1], { error: { code: 500, message: 'out of memory', type: 'server_error' } }]), 'ENGINE'],
     ['too many requests', json({ error: { message: 'slow down' } }, 429, { 'retry-after': '2' }), 'BUSY'],
-    ['a grammar that is none', json({ error: { message: 'failed to parse grammar' } }, 400), 'GRAMMAR'],
+    ['an invalid grammar', json({ error: { message: 'failed to parse grammar' } }, 400), 'GRAMMAR'],
     ['a context that is too small', json({ error: { message: 'the request exceeds the available context size' } }, 400), 'CONTEXT_LENGTH'],
   ];
   it.each(attacks)('%s becomes an error of its own', async (_name, reply, code) => {

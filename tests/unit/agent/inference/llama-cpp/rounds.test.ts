@@ -261,8 +261,8 @@ describe('the pieces of a prompt', () => {
   });
 
   it.each([
-    { where: 'each row takes its time', all: ['a', 'b', 'c', 'd'], msOfAll: 40, lengths: [8] },
-    { where: 'it does, and the sequences were never all in use', all: ['a', 'b', 'c'], msOfAll: 30, lengths: [8] },
+    { where: 'each row adds decoding time', all: ['a', 'b', 'c', 'd'], msOfAll: 40, lengths: [8] },
+    { where: 'each row adds decoding time, and the sequences were never all in use', all: ['a', 'b', 'c'], msOfAll: 30, lengths: [8] },
     { where: 'rows cost next to nothing', all: ['a', 'b', 'c', 'd'], msOfAll: 12, lengths: [7, 1] },
   ])('of a short one are $lengths beside others where $where', async ({ all, msOfAll, lengths }) => {
     const { host, rounds, take, end } = setUp();

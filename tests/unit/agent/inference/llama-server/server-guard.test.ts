@@ -69,7 +69,7 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
       });
       engine.send({ type: 'load', options: { modelPath, contextSize: 64, sequences: 1, threads: cores, gpu: false, overheadBytes: 0 } });
       await exit.promise;
-      await waitUntil('it has said how it was started', () => lines.length > 0);
+      await waitUntil('it has reported its arguments', () => lines.length > 0);
       return /--threads (\d+)/.exec(lines.join(' '))?.[1];
     };
     expect(await threadsOf(true)).toBe(String(Math.max(1, Math.floor(cores / 2))));
@@ -120,7 +120,7 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
     // Otherwise Ctrl-C would end it in the middle of its completions.
     expect(groupOf(engine.pid ?? 0)).toBe(engine.pid);
     if (process.platform === 'linux') {
-      await waitUntil('it has too much', () => reported.length > 0);
+      await waitUntil('it exceeds its memory limit', () => reported.length > 0);
       expect(reported[0]).toMatchObject({ type: 'outgrown' });
     }
     engine.kill();

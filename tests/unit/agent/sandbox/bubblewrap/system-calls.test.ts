@@ -59,8 +59,8 @@ const CALLS: readonly [what: string, answer: number | undefined, x64: number | n
   ['a thread', ALLOWED, 56, 220, 0x3d0f00],
   ['a process', EPERM, 56, 220, 0x01200011],
   ['a user namespace', EPERM, 56, 220, 0x10000011],
-  ['socket of the internet', EAFNOSUPPORT, 41, 198, 2],
-  ['socket of this machine', EAFNOSUPPORT, 41, 198, 1],
+  ['an internet socket', EAFNOSUPPORT, 41, 198, 2],
+  ['a local socket', EAFNOSUPPORT, 41, 198, 1],
   ['pair of sockets', ALLOWED, 53, 199, 1],
   ['pair of sockets of another family', EAFNOSUPPORT, 53, 199, 16],
 ];
@@ -76,11 +76,11 @@ describe('the filter for a single process', () => {
   });
 
   it.each([
-    ['memory of its own', ALLOWED, 0x4022],
+    ['private memory', ALLOWED, 0x4022],
     ['a library', ALLOWED, 0x802],
-    ['a file that it shares', ALLOWED, 0x01],
-    ['memory that is shared and of no file', ENOMEM, 0x21],
-    ['the same in the newer way', ENOMEM, 0x23],
+    ['a shared file mapping', ALLOWED, 0x01],
+    ['shared anonymous memory', ENOMEM, 0x21],
+    ['shared anonymous memory with the newer flag', ENOMEM, 0x23],
     ['memory that grows downwards', ENOMEM, 0x122],
   ])('lets a process map what its limits count: %s', (_what, expected, fourth) => {
     expect(answer(singleProcessFilter('x64'), { number: 9, architecture: X64, fourth })).toBe(expected);
@@ -91,7 +91,7 @@ describe('the filter for a single process', () => {
     ['read its flags', ALLOWED, 3],
     ['choose the signal that wakes it', EPERM, 10],
     ['take a lease', EPERM, 1024],
-    ['let a pipe take more of what its user may have', EPERM, 1031],
+    ['enlarge a pipe', EPERM, 1031],
   ])('allows only fcntl commands that affect no other process: %s', (_what, expected, second) => {
     expect(answer(singleProcessFilter('x64'), { number: 72, architecture: X64, second })).toBe(expected);
     expect(answer(singleProcessFilter('arm64'), { number: 25, architecture: ARM64, second })).toBe(expected);

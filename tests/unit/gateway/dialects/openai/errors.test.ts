@@ -35,14 +35,14 @@ const cases: [what: string, reply: OpenAiErrorReply, seen: unknown, expected: ob
     { status: 401, code: 'invalid_api_key', type: 'invalid_request_error' },
   ],
   [
-    'a key that may not',
+    'a key without permission',
     openAiError(new GridError('FORBIDDEN', 'no'), 'r'),
     PermissionDeniedError,
     { status: 403, code: 'permission_denied' },
   ],
   ['no such model', openAiError(modelNotFound('gpt-9'), 'req-1'), NotFoundError, { status: 404, code: 'model_not_found', param: 'model' }],
   [
-    'no such model, said by an actor',
+    'no such model, reported by an actor',
     openAiError(new GridError('NOT_FOUND', 'no', { path: 'model' }), 'r'),
     NotFoundError,
     { code: 'model_not_found', param: 'model' },
@@ -54,7 +54,7 @@ const cases: [what: string, reply: OpenAiErrorReply, seen: unknown, expected: ob
     { status: 429, code: 'rate_limit_exceeded', type: 'rate_limit_error' },
   ],
   [
-    'a model that died',
+    'a model that crashed',
     openAiError(new GridError('MODEL_FAILED', 'it died'), 'r'),
     InternalServerError,
     { status: 503, code: 'model_failed', type: 'server_error' },

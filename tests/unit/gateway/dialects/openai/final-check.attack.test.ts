@@ -46,8 +46,8 @@ describe('a request that no agent could read', () => {
     ['parts that are too long together', () => parseChatRequest({ ...hi, messages: [{ role: 'user', content: parts }] }, seed), 'messages[0].content', /1,000,000 characters/],
     ['a wide schema', () => parseChatRequest({ ...hi, response_format: format(wide(12_000)) }, seed), 'response_format.json_schema.schema', /characters/],
     ['a tool with a wide schema', () => parseChatRequest({ ...hi, tools: tool({ type: 'object', properties: { a: wide(12_000) } }) }, seed), 'tools[0].function.parameters', /200,000 characters/],
-    ['more grammar than is compiled', () => parseChatRequest({ ...hi, tools: [0, 1, 2, 3].map((i) => ({ type: 'function', function: { name: `f${i}`, strict: true, parameters: { type: 'object', properties: { [`a${i}`]: wide(5_500 - i) } } } })) }, seed), 'tools', /500,000 characters/],
-    ['a bias on a token that cannot be', () => parseChatRequest({ ...hi, logit_bias: { 9999999999: 1 } }, seed), 'logit_bias', /2,147,483,647/],
+    ['a grammar above the size limit', () => parseChatRequest({ ...hi, tools: [0, 1, 2, 3].map((i) => ({ type: 'function', function: { name: `f${i}`, strict: true, parameters: { type: 'object', properties: { [`a${i}`]: wide(5_500 - i) } } } })) }, seed), 'tools', /500,000 characters/],
+    ['a bias on an invalid token id', () => parseChatRequest({ ...hi, logit_bias: { 9999999999: 1 } }, seed), 'logit_bias', /2,147,483,647/],
     ['the same for a completion', () => parseCompletionRequest({ model: 'm', prompt: 'hi', logit_bias: { 9999999999: 1 } }, seed), 'logit_bias', /2,147,483,647/],
     ['the same in other words', () => parseResponsesRequest({ model: 'm', input: 'hi', text: { format: { type: 'json_schema', name: 's', schema: wide(12_000) } } }, seed), 'text.format.schema', /characters/],
   ])('is refused with the name of its field: %s', (_what, parse, param, message) => {

@@ -357,7 +357,7 @@ describe('a batch', () => {
   });
 
   it.each([
-    ['a model that never was', modelNotFound('none')],
+    ['an unknown model', modelNotFound('none')],
     ['a model that cannot be loaded', new GridError('MODEL_FAILED', 'its host died')],
   ])('fails its lines soon for %s', async (_why, refusal) => {
     const { host, coordinator, submit, shown, refuse } = scene();
