@@ -61,7 +61,8 @@ function faultOf({ kind, logprobs, tokens: wanted }: Asked, answer: Streamed, wh
   if (!done) return 'the stream ended without [DONE]';
   if (kind === 'tool call') {
     const [call, ...more] = calls;
-    if (call === undefined || more.length > 0 || finish !== 'tool_calls') return `expected one tool call, got ${JSON.stringify({ calls, finish })}`;
+    if (call === undefined || more.length > 0 || finish !== 'tool_calls')
+      return `expected one tool call, got ${JSON.stringify({ calls, finish })}`;
     if (!isList(call.arguments, wanted)) return `arguments are not valid: ${call.arguments}`;
   } else if (kind === 'JSON schema') {
     if (finish !== 'stop' || !isList(content, wanted)) return `${finish}: not valid: ${content}`;
@@ -74,7 +75,8 @@ function faultOfTokens(answer: Streamed): string | null {
   if (completionTokens !== tokens.length) return `${tokens.length} tokens arrived, and usage reports ${completionTokens}`;
   // A call is converted from the model's own syntax, which keeps its numbers.
   const numbers = (text: string): string => String(text.match(/\d+/g));
-  if (answer.calls.length > 0) return numbers(writtenOf(answer)) === numbers(textOf(tokens)) ? null : 'the tool call does not match the tokens';
+  if (answer.calls.length > 0)
+    return numbers(writtenOf(answer)) === numbers(textOf(tokens)) ? null : 'the tool call does not match the tokens';
   // The space before the first word is not sent.
   return writtenOf(answer).trimStart() === textOf(tokens).trimStart() ? null : 'the text does not match the tokens';
 }

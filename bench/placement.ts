@@ -22,7 +22,8 @@ export const placement: Benchmark = {
     const absent: Record<string, string> = {};
     const folder = process.env['CORPGRID_TRACES'] ?? TRACES;
     const trace = await readTrace(folder).catch((error: unknown) => {
-      absent['replay of a production trace'] = `a generated trace was used instead: ${error instanceof Error ? error.message : String(error)}`;
+      absent['replay of a production trace'] =
+        `a generated trace was used instead: ${error instanceof Error ? error.message : String(error)}`;
       return generatedTrace();
     });
     note(`deciding on ${PENDING} pending shards over ${trace.nodes.length} machines`);

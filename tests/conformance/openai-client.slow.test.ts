@@ -297,7 +297,8 @@ describe('the official openai client', () => {
     const first = await openai.responses.create({ ...body, input });
     const [thought, call] = first.output;
     expect(call).toMatchObject({ type: 'function_call', namespace: 'sums', name: 'add' });
-    if (thought?.type !== 'reasoning' || call?.type !== 'function_call') throw new Error(`expected a tool call, got ${JSON.stringify(first.output)}`);
+    if (thought?.type !== 'reasoning' || call?.type !== 'function_call')
+      throw new Error(`expected a tool call, got ${JSON.stringify(first.output)}`);
     // Many clients send back no more of the reasoning than this.
     const { content: _content, ...kept } = thought;
     input.push(kept, call, { type: 'function_call_output', call_id: call.call_id, output: '5' });

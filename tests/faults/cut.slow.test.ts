@@ -62,7 +62,10 @@ describe('a connection that fails in the middle of a job', () => {
     proxy.swallow();
     await waitUntil('the agent has detected the disconnection', () => times(far.output(), 'connection lost') === 1);
     // The grid ends the session when the lease has expired, which takes longer than the connection timeout.
-    await waitUntil('the grid has declared the device lost', () => times(grid.coordinator.output(), `"device":"${far.device}"`, 'session ended') === 1);
+    await waitUntil(
+      'the grid has declared the device lost',
+      () => times(grid.coordinator.output(), `"device":"${far.device}"`, 'session ended') === 1,
+    );
     expect(times(far.output(), CONNECTED)).toBe(1);
     proxy.repair();
 

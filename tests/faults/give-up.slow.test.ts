@@ -32,5 +32,7 @@ it('a coordinator whose actors fail permanently exits and reports why', async ()
   });
   expect(await grid.coordinator.stop()).toBe(1);
   // Its output may arrive after its exit event.
-  await waitUntil('the coordinator logged the cause', () => grid.coordinator.output().includes('the coordinator stopped after repeated failures'));
+  await waitUntil('the coordinator logged the cause', () =>
+    grid.coordinator.output().includes('the coordinator stopped after repeated failures'),
+  );
 });

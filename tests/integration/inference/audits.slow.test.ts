@@ -79,8 +79,12 @@ const REQUESTS: Record<string, Partial<GenerationRequest>> = {
     grammar: 'root ::= [^e]+',
     sampling: sampling({ temperature: 1, seed: 4, maxTokens: 60, seedPerPosition: true, unsortedDraws: true }),
   },
-  'sampling among a few tokens': { sampling: sampling({ temperature: 0.8, topK: 20, topP: 0.9, minP: 0.01, seed: 9, seedPerPosition: true }) },
-  'sampling with reported probabilities': { sampling: sampling({ temperature: 1, topP: 0.9, seed: 11, logprobs: 2, seedPerPosition: true }) },
+  'sampling among a few tokens': {
+    sampling: sampling({ temperature: 0.8, topK: 20, topP: 0.9, minP: 0.01, seed: 9, seedPerPosition: true }),
+  },
+  'sampling with reported probabilities': {
+    sampling: sampling({ temperature: 1, topP: 0.9, seed: 11, logprobs: 2, seedPerPosition: true }),
+  },
   'penalties and biases': {
     sampling: sampling({
       frequencyPenalty: 0.5,

@@ -127,7 +127,9 @@ export class GridPromises {
       if (shard.wanted < 0) this.#violations.add(`shard ${shard.index} was leased more often than requested: wanted is ${shard.wanted}`);
       // Each ended attempt adds one wanted attempt. A vote adds another only if a device lies or is not credible alone.
       if (OPEN_SHARD_STATES.includes(shard.state) && shard.wanted + leased > quorum + (this.#lies || byBelief ? votes : 0))
-        this.#violations.add(`shard ${shard.index} requests too many attempts: wants ${shard.wanted}, has ${leased} leases and ${votes} votes`);
+        this.#violations.add(
+          `shard ${shard.index} requests too many attempts: wants ${shard.wanted}, has ${leased} leases and ${votes} votes`,
+        );
       const running = row.state !== 'cancelled' && row.state !== 'failed';
       if (running && OPEN_SHARD_STATES.includes(shard.state) && shard.wanted + leased + votes < quorum)
         this.#violations.add(

@@ -131,7 +131,8 @@ export async function playCalm(seed: number, { devices, minutes, shards, quorum 
   }
   promises.end();
   votes.end();
-  for (const { id, disk } of agents) if (disk.votes.size > 0) violations.add(`${id} still waits for the acknowledgement of ${disk.votes.size} votes`);
+  for (const { id, disk } of agents)
+    if (disk.votes.size > 0) violations.add(`${id} still waits for the acknowledgement of ${disk.votes.size} votes`);
   const present = [...database.tables.devices.values()].filter(({ row }) => row.state === 'present').length;
   if (present !== devices) violations.add(`${present} of ${devices} devices are present at the end`);
   const virtualMs = host.clock.now() - start;

@@ -10,7 +10,13 @@ const stop = { partition: 3, fence: attempt.fence, reason: 'cancelled' } as cons
 
 describe('the stop of an attempt that was leased at epoch 5', () => {
   it.each([
-    { name: 'is sent with the epoch of its sender, and frees the slot', features: ['stop-epochs'], seen: 6, epoch: 6, output: [{ epoch: 6 }] },
+    {
+      name: 'is sent with the epoch of its sender, and frees the slot',
+      features: ['stop-epochs'],
+      seen: 6,
+      epoch: 6,
+      output: [{ epoch: 6 }],
+    },
     { name: 'frees no slot when its sender has lost the partition', features: ['stop-epochs'], seen: 6, epoch: 5, output: [] },
     { name: 'is sent without an epoch to an older agent', features: [], seen: 5, epoch: 6, output: [{}] },
     { name: 'frees no slot of an older agent that would not obey it', features: [], seen: 6, epoch: 6, output: [] },

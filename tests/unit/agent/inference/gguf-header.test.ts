@@ -106,12 +106,7 @@ describe('the strict reader of model files', () => {
       /ggml\.scores/,
       /length of an array/,
     ],
-    [
-      'a duplicate key',
-      withMetadata((e) => e.push(['general.name', { type: 'string', value: 'again' }])),
-      /general\.name/,
-      /duplicated/,
-    ],
+    ['a duplicate key', withMetadata((e) => e.push(['general.name', { type: 'string', value: 'again' }])), /general\.name/, /duplicated/],
     ['an alignment of 3', set('general.alignment', { type: 'u32', value: 3 }), /general\.alignment/, /power of two/],
     ['an alignment of 0', set('general.alignment', { type: 'u32', value: 0 }), /general\.alignment/, /power of two/],
     ['no architecture', withMetadata((e) => e.shift()), /architecture/, /name its architecture/],
