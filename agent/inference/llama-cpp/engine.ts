@@ -9,10 +9,12 @@ import {
   readGgufFileInfo,
 } from 'node-llama-cpp';
 
+import { purposeOf } from '#contract/gguf/gguf-purpose.ts';
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
+import { layoutOf } from '#contract/gguf/model-layout.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-import { readModelPurpose } from '../gguf-header.ts';
+import { readModelFrame, readModelPurpose } from '../gguf-header.ts';
 import type { LoadOptions } from '../host-protocol.ts';
 import { createBatchOrder, queuedSequenceIds, type RowOrder } from './batch-order.ts';
 import type { Evaluating } from './evaluating.ts';
@@ -80,7 +82,8 @@ async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
 
 async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown, onLoadProgress }: EngineOptions): Promise<WholeModel> {
   const { adapter, offload, kvCache = 'f16' } = given;
-  const purpose = readModelPurpose(given.modelPath);
+  const frame = readModelFrame(given.modelPath);
+  const purpose = purposeOf(frame);
   // The ledger has reserved GPU memory for these layers. Metal may get only a part of main memory, so there the library chooses.
   const layers = given.gpu === 'cuda' || given.gpu === 'vulkan' ? { gpuLayers: offload?.gpuLayers ?? ('max' as const) } : {};
   const model = await llama.loadModel({ modelPath: given.modelPath, checkTensors: true, onLoadProgress, ...layers });
@@ -124,11 +127,13 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       await model.dispose();
     };
     const rounds = new Rounds({ host, evaluating, size: context.batchSize, sequences: options.sequences, order: rows });
+    // The library knows only a window that the file states, and the layout only those of the architectures that it has a rule for.
+    const window = Math.max(model.fileInsights.swaSize ?? 0, ...(layoutOf(frame)?.layers.map((layer) => layer.window) ?? []));
     return {
       ...text,
       purpose,
       options,
-      openSequence: () => librarySequence(context.getSequence()),
+      openSequence: () => librarySequence(context.getSequence(), window),
       turnsOf: ({ canWait }) => (canWait ? rounds.later : rounds),
       embedder: () => numbers.embedder(),
       ranker: () => numbers.ranker(),

@@ -11,12 +11,24 @@ import { engineStateOf } from './grammar.ts';
 import { reseed } from './reseeding.ts';
 import type { GrammarState, Row, SamplerRun, SamplerSettings, Sequence } from './sequence.ts';
 
-/** A sequence of node-llama-cpp. */
-export function librarySequence(sequence: LlamaContextSequence): Sequence {
+/**
+ * A sequence of node-llama-cpp.
+ *
+ * @param window the model's sliding window in tokens, or 0
+ */
+export function librarySequence(sequence: LlamaContextSequence, window = 0): Sequence {
   async function truncate(length: number): Promise<void> {
     const end = sequence.nextTokenIndex;
-    if (length === 0) await sequence.clearHistory();
-    else if (length < end) await sequence.eraseContextTokenRanges([{ start: length, end }]);
+    if (length === 0) return sequence.clearHistory();
+    if (length >= end) return;
+    // The library reads tokens again only if the cut is at or before the first cached position. After a cut that is less than a window
+    // beyond it, the next token would attend to an incomplete window.
+    const firstCached = window === 0 ? 0 : sequence.stateCellsStartIndex;
+    const isWindowCached = firstCached <= Math.max(0, length - window + 1);
+    const start = isWindowCached ? length : Math.min(length, firstCached);
+    const erased = sequence.contextTokens.slice(start, length);
+    await sequence.eraseContextTokenRanges([{ start, end }]);
+    if (erased.length > 0) await sequence.evaluateWithoutGeneratingNewTokens(erased);
   }
 
   function itemOf({ token, read }: Row): ControlledEvaluateInputItem {

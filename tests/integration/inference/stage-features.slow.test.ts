@@ -12,7 +12,7 @@ import { AnswerReader } from '#gateway/inference/answer-reader.ts';
 import { SAMPLE_QUESTION, SAMPLE_TOOLS, sampleReply } from '#tests/support/family-samples.ts';
 import { writeScriptedLlama } from '#tests/support/gguf/scripted-llama.ts';
 import { splitGguf } from '#tests/support/gguf/split-gguf.ts';
-import { splitModel, writeSplitModel } from '#tests/support/gguf/split-models.ts';
+import { SLIDING_WINDOW, splitModel, writeSplitModel } from '#tests/support/gguf/split-models.ts';
 import { chatTemplates } from '#tests/support/llama-source.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -76,4 +76,30 @@ it('a model that came in three files can be split, and completes like the single
   const [own, other] = [await resultOf(head.model, request), await resultOf(whole, request)];
   expect(own.logprobs).toHaveLength(12);
   expect(own).toEqual(other);
+});
+
+it('a prompt that shares a prefix with a longer one gets its whole sliding window, whole or split', async () => {
+  const file = path.join(await temporaryFolder('stage-window'), 'model.gguf');
+  writeSplitModel(file, 'gpt-oss');
+  const load = { contextSize: 2_048, sequences: 1, isDedicated: true };
+  const { model: whole } = await modelOnTrial(file, load);
+  const [{ head }] = await Promise.all([startRing(file, [6], load), whole.load()]);
+  const long = Array.from({ length: 1_000 }, (_, n) => 260 + ((n * n) % 101));
+  // The cache of the window has 768 cells, so its first position after the long prompt is 233.
+  const firstCached = long.length + 1 - 768;
+  const ask = (prompt: number[]): GenerationRequest => ({ prompt, sampling: sampling({ maxTokens: 1, logprobs: 5 }) });
+
+  for (const shared of [-20, 5, SLIDING_WINDOW - 10, SLIDING_WINDOW + 20].map((offset) => firstCached + offset)) {
+    const request = ask([...long.slice(0, shared), 365]);
+    const [expected] = (await resultOf(whole, { ...request, deterministic: true })).logprobs;
+    expect(expected?.top).toHaveLength(5);
+    // Other batches round differently, which may swap tokens of nearly equal probability.
+    const top = expected?.top.map(({ logprob }) => ({ logprob: expect.closeTo(logprob, 1) }));
+    for (const model of [whole, head.model]) {
+      await resultOf(model, { ...ask(long), deterministic: true });
+      const { logprobs, outcome } = await resultOf(model, request);
+      expect(logprobs, `${shared} shared tokens`).toMatchObject([{ top }]);
+      if (shared > firstCached + SLIDING_WINDOW) expect(outcome).toMatchObject({ cachedTokens: shared });
+    }
+  }
 });
