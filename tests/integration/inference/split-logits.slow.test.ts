@@ -3,11 +3,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import { readGgufHeader } from '#agent/inference/gguf-header.ts';
-import { koffi, loadBackEnds, openLibllama } from '#agent/inference/stages/child/libllama.ts';
-import { LoadedSlice } from '#agent/inference/stages/child/loaded-slice.ts';
-import { openTokenEmbeddings } from '#agent/inference/stages/child/token-embeddings.ts';
-import { libraryFolder } from '#agent/inference/stages/stage-program.ts';
-import type { SliceFile } from '#agent/models/slice-files.ts';
+import { koffi } from '#agent/inference/stages/child/libllama.ts';
 import {
   allowsSlice,
   type CutPoints,
@@ -15,62 +11,14 @@ import {
   SPLIT_ARCHITECTURES,
   type SplitArchitecture,
 } from '#contract/gguf/split-architectures.ts';
-import { MAX_BATCH_ROWS, rowCountOf, type Segment } from '#contract/inference/stage-frame.ts';
+import { MAX_BATCH_ROWS } from '#contract/inference/stage-frame.ts';
+import { countDifferingRows, lib, logitsOf } from '#tests/support/gguf/slice-logits.ts';
 import { writeSlices } from '#tests/support/gguf/slices.ts';
 import { deepSeek, type SplitModel, writeSplitModel } from '#tests/support/gguf/split-models.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-const SEQUENCES = 4;
 /** A sliding window's cache holds the window and a batch, so a prompt that is this much longer also reuses its cells. */
 const BEYOND_WINDOW = 800;
-
-const lib = openLibllama(libraryFolder());
-/** `GGML_LOG_LEVEL_ERROR`. With one thread, nothing else logs during a call. */
-const ERROR = 4;
-const onLog = (level: number, text: string): void => void (level === ERROR && process.stderr.write(text));
-lib.setLogger(koffi.register(onLog, koffi.pointer(koffi.proto('void test_log(int, const char *, void *)'))) as never, null);
-loadBackEnds(lib, libraryFolder(), false, []);
-
-const segment = (sequence: number, position: number, rows: number, checkpoint = false): Segment => ({
-  sequence,
-  position,
-  rows,
-  checkpoint,
-});
-
-/** A long prompt, two short ones, steps of all three in one batch with a gap in their ids, and a return to the long one's checkpoint. */
-function batchesFor(promptLength: number): Segment[][] {
-  const starts = Array.from({ length: Math.ceil(promptLength / MAX_BATCH_ROWS) }, (_, n) => n * MAX_BATCH_ROWS);
-  const last = starts.at(-1) ?? 0;
-  return [
-    ...starts.map((start) => [segment(1, start, Math.min(MAX_BATCH_ROWS, promptLength - start), start === last)]),
-    [segment(3, 0, 7)],
-    [segment(0, 0, 5)],
-    ...[0, 1].map((step) => [segment(0, 5 + step, 1), segment(1, promptLength + step, 1), segment(3, 7 + step, 1)]),
-    [segment(1, last, 9)],
-    [segment(1, last + 9, 1)],
-  ];
-}
-
-/** The logits of the last rows of each batch, as bits. */
-function logitsOf(slices: readonly SliceFile[], promptLength: number): Uint32Array[] {
-  const use = { contextSize: promptLength + 16, sequences: SEQUENCES, threads: 1, gpu: false } as const;
-  const stages = slices.map((slice) => new LoadedSlice(lib, { ...use, ...slice, modelPath: slice.path }));
-  const [head, before] = [stages.at(-1) as LoadedSlice, stages.slice(0, -1)];
-  const embed = openTokenEmbeddings(lib, slices.at(-1)?.path ?? '');
-  let counter = 0;
-  try {
-    return batchesFor(promptLength).flatMap((segments) => {
-      const tokens = Array.from({ length: rowCountOf(segments) }, () => 3 + ((++counter * 37) % 300));
-      const outputs = [...tokens.keys()].slice(-3);
-      const rows = before.reduce((input, stage) => stage.forward({ segments, rows: input }), embed(tokens));
-      head.finish(before.length === 0 ? { segments, tokens } : { segments, rows }, outputs);
-      return outputs.map((row) => new Uint32Array(head.logits(row).slice().buffer));
-    });
-  } finally {
-    for (const stage of stages) stage.dispose();
-  }
-}
 
 async function modelOf(architecture: SplitArchitecture, model?: SplitModel) {
   const file = path.join(await temporaryFolder('split'), 'model.gguf');
@@ -86,11 +34,8 @@ async function modelOf(architecture: SplitArchitecture, model?: SplitModel) {
   expect(values.every((value) => Number.isFinite(value))).toBe(true);
   expect(new Set(values).size).toBeGreaterThan(values.length / 2);
 
-  /** The number of rows whose logits differ from the whole model's in any bit. */
-  async function differingRows(cuts: readonly number[]): Promise<number> {
-    const split = logitsOf(await writeSlices(file, cuts), promptLength);
-    return whole.filter((bits, row) => bits.some((value, token) => value !== split[row]?.[token])).length;
-  }
+  const differingRows = async (cuts: readonly number[]): Promise<number> =>
+    countDifferingRows(whole, logitsOf(await writeSlices(file, cuts), promptLength));
   return { points, differingRows };
 }
 

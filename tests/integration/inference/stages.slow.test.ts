@@ -49,28 +49,41 @@ it('a split model samples like the whole one, and each passes the audit of the o
   expect((await compute(head.model, { kind: 'embedding', inputs: ['a'] })).outcome).toMatchObject({ code: 'UNSUPPORTED' });
 });
 
-it('stages work at the same time, and a completion survives a bad frame, a lost frame and a frozen stage', async () => {
+it('all stages have work at the same time: on the pieces of a prompt, and on concurrent streams', async () => {
+  const ring = await startRing(await modelFile(), [2, 4], { contextSize: 2_048, sequences: 3 });
+  const { model } = ring.head;
+
+  /** Delivers frames in lockstep. In the last steps, each stage gets another batch and answers it while all other frames are withheld. */
+  async function expectOverlap(requests: readonly GenerationRequest[], batchesInFlight: number): Promise<void> {
+    const queues: (() => void)[][] = ring.stages.map(() => []);
+    ring.relay = (frame, to, deliver) => void queues[to]?.push(() => deliver(frame));
+    const results = Promise.all(requests.map((request) => resultOf(model, request)));
+    for (const working of [0, 1, 2, 3, 3]) {
+      for (const deliver of queues.slice(0, working).map((queue) => queue.shift())) deliver?.();
+      const passed = Math.min(2, working);
+      const expected = [batchesInFlight - passed, Number(passed > 0), Number(passed > 1)].join();
+      await waitUntil(`${expected} batches wait for the stages`, () => queues.map(({ length }) => length).join() === expected, 30_000);
+    }
+    ring.relay = (frame, _to, deliver) => deliver(frame);
+    for (const deliver of queues.toReversed().flat()) deliver();
+    for (const [index, { ids }] of (await results).entries()) {
+      const request = requests[index] as GenerationRequest;
+      expect(ids).toHaveLength(request.sampling.maxTokens);
+      expect(ids).toEqual((await resultOf(model, { ...request, deterministic: true })).ids);
+    }
+  }
+
+  const streams = [300, 301, 302].map((token) => ({ prompt: [token], sampling: sampling({ maxTokens: 8 }) }));
+  await expectOverlap(streams, streams.length);
+  const sixPieces = Array.from({ length: 1_300 }, (_, n) => 260 + (n % 100));
+  await expectOverlap([{ prompt: sixPieces, sampling: sampling({ maxTokens: 2 }) }], ring.stages.length + 1);
+});
+
+it('a completion survives a bad frame, a lost frame and a frozen stage', async () => {
   const ring = await startRing(await modelFile(), [2, 4], { routeTimeoutMs: 5_000, limits: { frozenMs: 3_000 } });
   const { head, stages, failures } = ring;
   const request = { ...ask(), deterministic: true };
   const expected = await resultOf(head.model, request);
-
-  // The second stage returns the prompt's first piece while the first stage's later results are still withheld.
-  const withheld: (() => void)[] = [];
-  let [toSecond, toHead] = [0, 0];
-  ring.relay = (frame, to, deliver) => {
-    if (to === 2) toHead += 1;
-    if (to === 1 && ++toSecond > 1) withheld.push(() => deliver(frame));
-    else deliver(frame);
-  };
-  const long = complete(head.model, {
-    prompt: Array.from({ length: 700 }, (_, n) => 260 + (n % 100)),
-    sampling: sampling({ maxTokens: 1 }),
-  });
-  await waitUntil('three pieces are in the ring', () => withheld.length === 2 && toHead === 1);
-  ring.relay = (frame, _to, deliver) => deliver(frame);
-  for (const deliver of withheld) deliver();
-  expect(await long.ended).toMatchObject({ outcome: 'length' });
 
   async function survives(fault: (frame: Uint8Array) => Uint8Array | undefined, noticed: () => Promise<void>): Promise<void> {
     let count = 0;
