@@ -1,6 +1,7 @@
 import { archOf, type EnvironmentPlatform } from '#contract/environments/built-environment.ts';
 import { type BuildOrder, environmentName, type EnvironmentRequest, imageOf } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { MIB } from '#contract/primitives.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { DeviceRow } from '#store/rows.ts';
@@ -8,6 +9,8 @@ import type { DeviceRow } from '#store/rows.ts';
 /** Which build a job's request needs. All functions are pure. */
 
 const BUILD_LIMITS = { memoryMiB: 2048, timeoutSeconds: 2 * 3600, outputMiB: 4096, scratchMiB: 32_768 };
+/** For the builder's system and its agent. */
+const BUILDER_RESERVE_MIB = 1024;
 
 /** The order of packages does not matter. That of channels does. */
 export function environmentId(tenant: string, { request, platform }: BuildOrder): string {
@@ -17,18 +20,33 @@ export function environmentId(tenant: string, { request, platform }: BuildOrder)
   return sha256Hex(Buffer.from(canonicalJson([tenant, platform, JSON.parse(normal)])));
 }
 
-/** The build inherits what decides when the job that waits for it may run, and more memory if that job has more. */
-export function buildSpec(build: BuildOrder, { priority, constraints, limits }: JobSpec): JobSpec {
+/** Whether the job could start at a time when the build, which another job has started, has to wait. */
+export function delays(build: JobSpec, job: JobSpec): boolean {
+  const isStricter = (name: 'power' | 'owner'): boolean => job.constraints?.[name] === 'any' && build.constraints?.[name] !== 'any';
+  return build.priority < job.priority || isStricter('power') || isStricter('owner');
+}
+
+/** More than the default if a job has more, but never so much that it fits no builder. */
+function buildMemoryMiB(jobs: readonly JobSpec[], devices: readonly DeviceRow[]): number {
+  const builders = devices.filter(({ builder, state }) => builder === true && state !== 'revoked');
+  const largest = Math.floor(Math.max(0, ...builders.map(({ capabilities }) => capabilities?.memoryBytes ?? 0)) / MIB);
+  const wanted = Math.max(...jobs.map(({ limits }) => limits.memoryMiB));
+  return Math.max(BUILD_LIMITS.memoryMiB, Math.min(wanted, 2 * BUILD_LIMITS.memoryMiB, largest - BUILDER_RESERVE_MIB));
+}
+
+/** The build may run whenever one of the jobs may. Their sites, devices and GPUs do not apply to it. */
+export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: readonly DeviceRow[]): JobSpec {
+  const laxest = (name: 'power' | 'owner') => (jobs.some(({ constraints }) => constraints?.[name] === 'any') ? 'any' : undefined);
   const spec = JobSpec.parse({
     version: 1,
     name: `build ${environmentName(build.request)}`,
     run: ['corpgrid-build'],
     shards: { count: 1 },
-    limits: { ...BUILD_LIMITS, memoryMiB: Math.min(Math.max(BUILD_LIMITS.memoryMiB, limits.memoryMiB), 2 * BUILD_LIMITS.memoryMiB) },
-    priority,
+    limits: { ...BUILD_LIMITS, memoryMiB: buildMemoryMiB(jobs, devices) },
+    priority: Math.max(...jobs.map(({ priority }) => priority)),
     constraints: {
-      power: constraints?.power,
-      owner: constraints?.owner,
+      power: laxest('power'),
+      owner: laxest('owner'),
       // Packages run code while they are installed. An image is only unpacked.
       ...(imageOf(build.request) === undefined && { arch: [archOf(build.platform)] }),
     },

@@ -1,13 +1,13 @@
 import type { Services } from '#actors/services.ts';
 import type { EnvironmentPlatform } from '#contract/environments/built-environment.ts';
-import { type BuildOrder, environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
+import { environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { EnvironmentRow } from '#store/environments.ts';
 import { partitionOf } from '#store/partition.ts';
 import type { JobRow } from '#store/rows.ts';
 
-import { buildJobId, buildSpec, commonestPlatform, demandedPlatform, environmentId } from './build-job.ts';
+import { buildJobId, buildSpec, commonestPlatform, delays, demandedPlatform, environmentId } from './build-job.ts';
 import { type BuildServices, settleBuild } from './build-result.ts';
 
 /**
@@ -18,7 +18,8 @@ import { type BuildServices, settleBuild } from './build-result.ts';
  *
  * The row of the environment names the one build job, so coordinators need no lock. A coordinator that finds that job missing
  * creates it, which is idempotent. A waiting job records its build in its spec, so that it fails with that build while a later job starts
- * a new one.
+ * a new one. A job does not wait behind the stricter constraints or the lower priority of the job that asked first: if that build is not
+ * running, it starts another one. The earlier build remains for the jobs that wait for it.
  */
 
 export type EnvironmentStoreMethods = keyof BuildServices['store'] | 'claimEnvironment' | 'createJob' | 'findJob' | 'listDevices';
@@ -53,24 +54,30 @@ export async function resolveEnvironment(resolver: Resolver, job: JobRow): Promi
   if (awaited === undefined || build === null) return claim(resolver, job, spec.environment);
   const result = await settleBuild(services, awaited.environment, build, at);
   if (result.type === 'ready') return { type: 'ready', spec: { ...spec, builtEnvironment: result.built } };
-  if (result.type === 'building') return waiting(spec, build.id);
-  return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
+  if (result.type === 'failed') return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
+  const isDelayed =
+    build.state === 'running' && delays(build.spec, spec) && (await services.store.shardsOf(build.id, 0))[0]?.state === 'pending';
+  if (!isDelayed) return waiting(spec, build.id);
+  await services.store.deleteEnvironment(awaited.environment, build.id);
+  return claim(resolver, job, spec.environment, [build.spec]);
 }
 
 function waiting(spec: JobSpec, build: string): Resolution {
   return { type: 'waiting', spec, reason: `waits for the build of its environment (job ${build})` };
 }
 
-async function claim(resolver: Resolver, job: JobRow, request: EnvironmentRequest): Promise<Resolution> {
+/** A new build is also at least as permissive as those in `replaced`, so that jobs do not replace each other's builds in turn. */
+async function claim(resolver: Resolver, job: JobRow, request: EnvironmentRequest, replaced: readonly JobSpec[] = []): Promise<Resolution> {
   const { services, at, random } = resolver;
   const { store } = services;
   const platform: EnvironmentPlatform = demandedPlatform(request, job.spec) ?? commonestPlatform(request, await store.listDevices());
   const order = { request, platform };
+  const newBuild = async (): Promise<JobSpec> => buildSpec(order, [job.spec, ...replaced], await store.listDevices());
   const wanted = { id: environmentId(job.tenant, order), tenant: job.tenant, name: environmentName(request), platform };
   for (let n = 0; n < MAX_CLAIMS; n++) {
     const row = await store.claimEnvironment({ ...wanted, build: buildJobId(`${job.id} ${at} ${random()}`) }, at);
     const spec = { ...job.spec, environmentBuild: { environment: row.id, job: row.build } };
-    const found = row.built === null ? await joinBuild(resolver, job, order, row) : await reuse(resolver, row);
+    const found = row.built === null ? await joinBuild(resolver, job, newBuild, row) : await reuse(resolver, row);
     if (found === 'building') return waiting(spec, row.build);
     if (found !== null) return { type: 'ready', spec: { ...spec, builtEnvironment: found } };
     await store.deleteEnvironment(row.id, row.build);
@@ -88,8 +95,8 @@ async function reuse({ services, at }: Resolver, { tenant, built }: EnvironmentR
 /** Null if the row's build has failed or was deleted before this job asked. */
 async function joinBuild(
   { services, at, created }: Resolver,
-  { tenant, submittedBy, spec }: JobRow,
-  order: BuildOrder,
+  { tenant, submittedBy }: JobRow,
+  newBuild: () => Promise<JobSpec>,
   row: EnvironmentRow,
 ): Promise<EnvironmentRow['built'] | 'building'> {
   const build = await services.store.findJob(row.build);
@@ -100,7 +107,7 @@ async function joinBuild(
   const epoch = services.epochs.get(partitionOf(row.build));
   if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the build yet');
   try {
-    await services.store.createJob({ id: row.build, tenant, submittedBy, spec: buildSpec(order, spec), at }, epoch);
+    await services.store.createJob({ id: row.build, tenant, submittedBy, spec: await newBuild(), at }, epoch);
   } catch (error) {
     if (error instanceof GridError && error.code === 'CONFLICT') return null;
     throw error;

@@ -16,19 +16,22 @@ export interface BuildLog {
 export function createBuildLog(client: GridClient, beforePrint: () => void): BuildLog {
   const stopped = new AbortController();
   const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
-  let following: Promise<void> | undefined;
+  /** By the id of the build. A job moves to a new build if the one that it joined cannot start. */
+  const following = new Map<string, Promise<void>>();
   return {
     update({ state, environment }) {
       if (state !== 'queued' || environment?.build === undefined || environment.hash !== undefined) return;
+      if (following.has(environment.build)) return;
       // The job itself reports a build that fails or a grid that is lost.
-      following ??= followLogs(client, environment.build, { stream: 'stderr', signal: stopped.signal }, (entry) => {
+      const followed = followLogs(client, environment.build, { stream: 'stderr', signal: stopped.signal }, (entry) => {
         beforePrint();
         return printer.print(entry);
       }).catch(() => undefined);
+      following.set(environment.build, followed);
     },
     async end(how) {
       const timer = setTimeout(() => stopped.abort(), how === 'finish' ? LAST_LINES_MS : 0);
-      await following;
+      await Promise.all(following.values());
       clearTimeout(timer);
     },
   };
