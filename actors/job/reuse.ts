@@ -85,10 +85,10 @@ async function isUsable(earlier: JobSpec, spec: JobSpec, objects: Services['obje
   return !('table' in earlier.shards) || (await objects.head(earlier.shards.table.object.sha256)) !== null;
 }
 
-/** The restrictions on machines that can change a result or the trust in it. */
+/** The demands on machines that can change a result or the trust in it. A program gets its cores in variables such as OMP_NUM_THREADS. */
 function machinesOf({ constraints, resources }: JobSpec): unknown[] {
   const { os, arch, sites, excludeDevices, spread } = constraints ?? {};
-  return [os, arch, sites, excludeDevices, spread, resources?.gpu?.count, resources?.gpu?.backend];
+  return [os, arch, sites, excludeDevices, spread, Math.ceil(resources?.cores ?? 1), resources?.gpu?.count, resources?.gpu?.backend];
 }
 
 /** Returns a function that hashes what one shard gets besides the job's command, environment and shared files. */

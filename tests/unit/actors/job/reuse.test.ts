@@ -88,13 +88,15 @@ scenario('only new inputs run, wherever the old ones moved, and the earlier job 
   expect(third.receipts.map(({ leaf }) => leaf.reusedFrom)).toEqual([origins[2], { job: second.id, shard: 0 }]);
 });
 
-scenario('nothing is reused across tenants, commands, variables, weaker quorums, or without `cache`', async (grid) => {
+scenario('nothing is reused across tenants, commands, variables, numbers of cores, weaker quorums, or without `cache`', async (grid) => {
   await grid.addDevice('second');
   await grid.run('1');
   expect((await grid.run('1', {}, 'other')).ran).toEqual(['1']);
   for (const fields of [{ run: ['other', '{index}'] }, { env: { MODE: 'fast' } }, { cache: false }, { constraints: { arch: ['x64'] } }]) {
     expect((await grid.run('1', fields)).ran).toEqual(['1']);
   }
+  expect((await grid.run('1', { resources: { cores: 2 } })).ran).toEqual(['1']);
+  expect((await grid.run('1', { resources: { cores: 0.5 } })).ran).toEqual([]);
   expect((await grid.run('1', { quorum: 2 })).ran).toEqual(['1', '1']);
   expect((await grid.run('1', { quorum: 2 })).ran).toEqual([]);
 });
