@@ -2,7 +2,8 @@ import type { Command } from 'commander';
 
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
-import { MAX_SECRET_BYTES, type SecretSummary } from '#contract/api/secrets.ts';
+import { readPipedSecret } from '#bin/terminal/read-piped-secret.ts';
+import type { SecretSummary } from '#contract/api/secrets.ts';
 import { SecretName } from '#contract/jobs/job-access.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -38,7 +39,8 @@ export function secretCommands(program: Command): void {
     secrets.command('set').argument('<name>').description('create or replace a secret; the value comes from a prompt or standard input'),
   ).action(async (name: string, options: Options) => {
     const [client, route] = [clientOf(options), routeOf(name)];
-    const secret = (await client.put(route, { value: await readValue(name), tenant: options.tenant })) as SecretSummary;
+    const value = await (process.stdin.isTTY ? readHiddenLine(`Value of ${name}: `) : readPipedSecret(process.stdin));
+    const secret = (await client.put(route, { value, tenant: options.tenant })) as SecretSummary;
     if (options.json) printJson(secret);
     else print(`stored ${name} for the tenant ${secret.tenant}; a job gets it with --secret ${name}`);
   });
@@ -64,21 +66,4 @@ function routeOf(name: string): string {
     path: 'name',
     fix: 'give only the name, such as API_TOKEN; the value comes from a prompt or standard input',
   });
-}
-
-/** All of a pipe, without the line break that `echo` adds. */
-async function readValue(name: string): Promise<string> {
-  if (process.stdin.isTTY) return readHiddenLine(`Value of ${name}: `);
-  let bytes = Buffer.alloc(0);
-  for await (const chunk of process.stdin as AsyncIterable<Buffer>) {
-    bytes = Buffer.concat([bytes, chunk]);
-    if (bytes.length > MAX_SECRET_BYTES + '\r\n'.length) {
-      throw new GridError('TOO_LARGE', `a secret has at most ${MAX_SECRET_BYTES} bytes`, {
-        fix: 'store a key that decrypts the larger file',
-      });
-    }
-  }
-  const text = bytes.toString();
-  if (bytes.equals(Buffer.from(text))) return text.replace(/\r?\n$/, '');
-  throw new GridError('BAD_REQUEST', 'the value is not UTF-8 text', { fix: 'encode binary data in base64' });
 }

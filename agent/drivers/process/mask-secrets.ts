@@ -3,18 +3,31 @@ import { MIN_SECRET_BYTES } from '#contract/api/secrets.ts';
 /** Replaces the values of secrets in a stream. It guards against accidents: a program can always encode a value in some other way. */
 
 const MASK = Buffer.from('***');
-/** Shorter lines of a value, such as the braces of a JSON file, are too common to mask. */
-const MIN_LINE_LENGTH = 8;
+/** Shorter parts of a value, such as the lines with the braces of a JSON file, are too common to mask. */
+const MIN_PART_LENGTH = 8;
 const NOTHING = Buffer.alloc(0);
+/** `openssl base64` and `base64` break their lines there. */
+const BASE64_LINES = [/.{64}(?=.)/g, /.{76}(?=.)/g];
+
+/** The base64 digits that depend on the value alone, when `offset` other bytes precede it and more follow, such as the line break of `echo`. */
+function base64Of(value: string, offset: number): string {
+  const bytes = Buffer.concat([Buffer.alloc(offset), Buffer.from(value)]);
+  return bytes.toString('base64').slice(Math.ceil((offset * 4) / 3), Math.floor((bytes.length * 4) / 3));
+}
 
 /** A value as programs commonly print it: as it is, line by line, in JSON, in a URL and in base64. */
 function formsOf(value: string): string[] {
   const lines = value.split('\n').map((line) => line.trim());
-  const base64 = Buffer.from(value).toString('base64');
-  // The last characters depend on what follows the value, such as the line break of `echo`.
-  const stable = base64.slice(0, Math.floor((Buffer.byteLength(value) * 4) / 3));
-  const encoded = [JSON.stringify(value).slice(1, -1), encodeURIComponent(value.toWellFormed()), stable];
-  return [value, ...lines.filter((line) => line.length >= MIN_LINE_LENGTH), ...encoded];
+  const json = JSON.stringify(value).slice(1, -1);
+  const url = encodeURIComponent(value.toWellFormed());
+  const base64 = base64Of(value, 0);
+  // In `Authorization: Basic`, a name of any length precedes the value.
+  const parts = [...lines, base64Of(value, 1), base64Of(value, 2)].filter(({ length }) => length >= MIN_PART_LENGTH);
+  const wrapped = BASE64_LINES.map((line) => base64.replaceAll(line, '$&\n'));
+  // Python escapes all non-ASCII characters in JSON, and its `urlencode` writes a space as a plus sign and escapes more punctuation.
+  const asciiJson = json.replaceAll(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  const form = url.replaceAll('%20', '+').replaceAll(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`);
+  return [value, ...parts, json, asciiJson, url, form, base64, ...wrapped];
 }
 
 export interface Masker {

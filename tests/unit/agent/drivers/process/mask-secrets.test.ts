@@ -28,6 +28,19 @@ describe('masking', () => {
     expect(printed.map((text) => maskText(text, [value]))).toEqual(['"***"', '***', '***UK', '> *** }']);
   });
 
+  it.each(['me', 'you', 'user'])('masks a password in the basic authentication of %s', (name) => {
+    expect(maskText(btoa(`${name}:correct-horse-battery`), ['correct-horse-battery'])).toMatch(/^\w{4,7}\*{3}[\w=]{0,3}$/);
+  });
+
+  it.each([64, 76])('masks a long value in base64 with lines of %i characters', (width) => {
+    const value = 'token-0123456789'.repeat(9);
+    expect(maskText(btoa(`${value}\n`).replaceAll(new RegExp(`.{${width}}`, 'g'), '$&\n'), [value])).toMatch(/^\*{3}\n?Cg==$/);
+  });
+
+  it('masks a value as Python’s json.dumps and urlencode write it', () => {
+    expect(maskText(String.raw`"p\u00e4ss word!" key=p%C3%A4ss+word%21`, ['päss word!'])).toBe('"***" key=***');
+  });
+
   it('gives the same result however the stream is split', () => {
     const word = (minLength: number) => fc.string({ unit: fc.constantFrom('a', 'b'), minLength, maxLength: 6 });
     fc.assert(
