@@ -20,7 +20,7 @@ function familyOf(address: string): 'ipv4' | 'ipv6' {
   return isIPv4(address) ? 'ipv4' : 'ipv6';
 }
 
-/** The last three are the metadata services of Azure, Alibaba Cloud and AWS that lie outside the link-local ranges. */
+/** The last five are the metadata services of Azure, Alibaba, AWS, Google and Oracle that lie outside the link-local ranges. */
 const isLocal = rangesOf(
   '0.0.0.0/8',
   '127.0.0.0/8',
@@ -30,6 +30,8 @@ const isLocal = rangesOf(
   '168.63.129.16/32',
   '100.100.100.200/32',
   'fd00:ec2::/32',
+  'fd20:ce::254/128',
+  'fd00:c1::a9fe:a9fe/128',
 );
 /** From IANA's registries of special-purpose addresses. */
 const isPrivate = rangesOf(

@@ -1,9 +1,10 @@
+import { isIPv4 } from 'node:net';
 import path from 'node:path';
 
 import type { OwnerAccess } from '#agent/access/job-access.ts';
 import type { SharedFolder } from '#agent/access/shared-folders.ts';
 import { EVERY_TENANT, FolderTenants, MAX_SHARED_FOLDERS } from '#contract/agent/access-order.ts';
-import { canonicalPattern, MAX_HOST_PATTERNS } from '#contract/jobs/host-pattern.ts';
+import { canonicalPattern, MAX_HOST_PATTERNS, splitPattern } from '#contract/jobs/host-pattern.ts';
 import { MountName } from '#contract/jobs/job-access.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -18,13 +19,26 @@ function badOption(flag: string, message: string, fix: string): GridError {
   return new GridError('BAD_CONFIGURATION', message, { path: flag, fix });
 }
 
-/** Each value may be a list with commas. `none` stands for no host. @throws GridError BAD_CONFIGURATION */
+/** Commas, spaces and line breaks separate the items, as in a list that `$(cat hosts.txt)` supplies. */
+function itemsOf(list: string): string[] {
+  return list.split(/[,\s]+/).filter((item) => item !== '');
+}
+
+/** Each value may be a list. `none` stands for no host. @throws GridError BAD_CONFIGURATION */
 export function parseHosts(values: readonly string[]): string[] {
-  const texts = values.flatMap((value) => value.split(',')).map((text) => text.trim());
+  // An empty value, as from an unset variable, must not clear a tenant's list.
+  const texts = values.flatMap((value) => {
+    const items = itemsOf(value);
+    return items.length === 0 ? [value] : items;
+  });
   const patterns = texts.flatMap((text) => {
-    const pattern = text === 'none' ? [] : canonicalPattern(text);
-    if (pattern !== null) return pattern;
-    const fix = "give HOST or HOST:PORT without a scheme, such as api.example.com, db.example.com:5432, '*.example.com' or '*'";
+    if (text === 'none') return [];
+    const pattern = canonicalPattern(text);
+    // URLs read 8080, 10.1.2 and 010.1.2.3 as other addresses than a person means.
+    const [host] = splitPattern(pattern ?? '');
+    if (pattern !== null && (!isIPv4(host) || text.split(':')[0] === host)) return pattern;
+    const fix =
+      "give HOST or HOST:PORT without a scheme, such as api.example.com, db.example.com:5432, '[2001:db8::1]', '*.example.com' or '*'";
     throw badOption('--allow-host', `${JSON.stringify(text)} is not a host`, fix);
   });
   const hosts = [...new Set(patterns)];
@@ -33,12 +47,17 @@ export function parseHosts(values: readonly string[]): string[] {
 }
 
 function parseShare(text: string): SharedFolder {
-  const [, name = '', folder = '', list = 'default'] = /^([^=]*)=(.*?)(?::([^:/]*))?$/.exec(text) ?? [];
-  const tenants = list.split(',');
+  const [, name = '', folder = '', list = 'default'] = /^([^=]*)=(.*?)(?::([^:/]*))?$/.exec(text.trim()) ?? [];
+  const tenants = itemsOf(list);
   const fix = `write NAME=/PATH:TENANT,TENANT, such as datasets=/srv/data:research, or '${EVERY_TENANT}' for every tenant`;
   const refuse = (problem: string): GridError => badOption('--share', `${JSON.stringify(text)} ${problem}`, fix);
   if (!MountName.safeParse(name).success) throw refuse('needs a name of lower-case letters, digits, - and _');
   if (!path.isAbsolute(folder)) throw refuse('needs an absolute path');
+  // Docker's syntax would share the folder with a tenant of that name.
+  if (list === 'ro' || list === 'rw') {
+    const instead = `leave :${list} out, as shared folders are always read-only; for a tenant of that name, write :${list}, with the comma`;
+    throw badOption('--share', `${JSON.stringify(text)} has a mount option where the tenants belong`, instead);
+  }
   if (!FolderTenants.safeParse(tenants).success) throw refuse('has an invalid list of tenants');
   return { name, path: folder, tenants };
 }

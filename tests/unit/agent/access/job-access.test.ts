@@ -42,6 +42,20 @@ it('reads the options of a machine’s owner', () => {
   }
 });
 
+it('reads the options of a machine’s owner as a script or a saved list supplies them', () => {
+  expect(ownerAccessOf({ allowHost: ['\uFEFFa.test\r\nB.test:80,\tc.test,\r'], share: ['a=/srv/my data\r', 'b=/srv:art, ro'] })).toEqual({
+    hosts: ['a.test:443', 'b.test:80', 'c.test:443'],
+    folders: [
+      { name: 'a', path: '/srv/my data', tenants: ['default'] },
+      { name: 'b', path: '/srv', tenants: ['art', 'ro'] },
+    ],
+  });
+  for (const hosts of ['', 'a.test # old', 'https://a.test', 'a.test,8080', '010.1.2.3', '10.1.2'])
+    expect(() => ownerAccessOf({ allowHost: [hosts] })).toThrow('is not a host');
+  expect(ownerAccessOf({ allowHost: ['10.1.2.3 10.1.2.4:80'] }).hosts).toEqual(['10.1.2.3:443', '10.1.2.4:80']);
+  expect(() => ownerAccessOf({ share: ['a=/srv:ro'] })).toThrow('has a mount option');
+});
+
 describe('an agent', () => {
   it('advertises nothing on other systems, and refuses the options there', async () => {
     const context = { ...(await contextOf()), platform: 'darwin' as const };

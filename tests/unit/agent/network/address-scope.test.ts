@@ -4,7 +4,7 @@ import { scopeOf } from '#agent/network/address-scope.ts';
 
 const ADDRESSES = {
   local: `127.0.0.1 127.255.0.3 0.0.0.0 169.254.169.254 168.63.129.16 100.100.100.200 :: ::1 ::127.0.0.1 fe80::1 fe80::1%eth0 fd00:ec2::254
-    ::ffff:127.0.0.1 ::ffff:7f00:1 0:0:0:0:0:FFFF:a9fe:a9fe 64:ff9b::7f00:1 2002:a9fe:a9fe::1 ::ffff:0:0 not-an-address`,
+    fd20:ce::254 fd00:c1::a9fe:a9fe ::ffff:127.0.0.1 ::ffff:7f00:1 0:0:0:0:0:FFFF:a9fe:a9fe 64:ff9b::7f00:1 2002:a9fe:a9fe::1 ::ffff:0:0 not-an-address`,
   private: `10.0.0.1 172.16.0.1 172.31.255.255 192.168.1.1 100.64.0.1 198.18.0.1 224.0.0.1 255.255.255.255 fc00::1 fd12::1 fec0::1 ff02::1
     2001::1 2001:db8::1 ::ffff:10.0.0.1 64:ff9b::c0a8:101 64:ff9b:1::1 2002:a00:1::`,
   public:
