@@ -4,7 +4,7 @@ import { CondaChannel, CondaPackage } from '#contract/environments/packages.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { readJobFile } from '../read-job-file.ts';
-import { type PackageFiles, parsed, quoted } from './package-files.ts';
+import { type PackageFiles, parsed, quoted, warnOfUnknown } from './package-files.ts';
 
 /** Reads an environment.yml, as people write it and as `conda env export` does. */
 
@@ -22,6 +22,7 @@ const CondaFile = z.object(
       )
       .min(1, 'expected at least one package'),
     variables: z.record(z.string(), Scalar).nullish(),
+    pip: z.never('belongs in the list of `dependencies`: write `- pip:` there, and indent its packages').optional(),
   },
   'expected a conda environment with `dependencies`',
 );
@@ -58,6 +59,7 @@ export async function readCondaFile(files: PackageFiles, name: string): Promise<
   const source = await files.source(name);
   const value = await readJobFile(source, { typedFields: ['variables'], ifEmpty: 'list the packages under `dependencies`' });
   const { channels, dependencies, variables } = parsed(CondaFile, value, name);
+  warnOfUnknown(value, ['name', 'prefix', 'channels', 'dependencies', 'variables'], name, source.warn);
   return {
     conda: dependencies.flatMap((each) => (typeof each === 'string' ? condaPackage(each, name) : [])),
     channels: condaChannels(channels ?? [], name),

@@ -98,7 +98,7 @@ async function addPip(files: PackageFiles, names: readonly string[], lists: List
 }
 
 async function requireHeader(files: PackageFiles, name: string): Promise<ScriptNeeds> {
-  const header = readScriptHeader(name, await files.lines(name));
+  const header = readScriptHeader(name, await files.scriptLines(name), (text) => files.warn(text));
   if (header !== null) return header;
   throw new GridError('BAD_SPEC', `${name} has no "# /// script" header`, { fix: `add one with \`uv add --script ${name} PACKAGE\`` });
 }
@@ -115,9 +115,9 @@ async function fromScript(packing: Packing, { run, workdir, constraints }: FileW
   if (script === undefined || path.isAbsolute(script) || constraints?.os?.some((os) => os !== 'linux') === true) return undefined;
   const name = typeof workdir === 'string' ? path.join(workdir, script) : script;
   const files = new PackageFiles(packing, 'run');
-  // Python reads scripts that this reader refuses, such as a ZIP archive.
-  const lines = files.exists(name) ? await files.lines(name, { isQuiet: true }).catch(() => []) : [];
-  const header = readScriptHeader(name, lines);
+  // Python also runs a folder, and a script above the size limit.
+  const lines = files.exists(name) ? await files.scriptLines(name).catch(() => []) : [];
+  const header = readScriptHeader(name, lines, (text) => files.warn(text));
   if (header === null) return undefined;
   const lists = { conda: [], pip: [] };
   addHeader(header, lists);

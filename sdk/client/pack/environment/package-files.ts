@@ -9,7 +9,7 @@ import type { Packing } from '../packing.ts';
 import { readBounded } from '../read-bounded.ts';
 import { readLines, type TextSource } from '../read-lines.ts';
 
-const MAX_FILE_BYTES = 16 * MIB;
+export const MAX_PACKAGE_FILE_BYTES = 16 * MIB;
 
 /** Reads the files that one field of `environment` names. Their paths are relative to the job's folder. */
 export class PackageFiles {
@@ -29,14 +29,14 @@ export class PackageFiles {
     return existsSync(path.resolve(this.#packing.folder, name));
   }
 
-  async source(name: string): Promise<TextSource> {
+  async source(name: string): Promise<TextSource & { readonly bytes: readonly [Uint8Array] }> {
     const location = path.resolve(this.#packing.folder, name);
     try {
       statSync(location);
     } catch (cause) {
       throw this.#packing.unreadable(name, this.#field, cause);
     }
-    return { name, bytes: [await readBounded(location, MAX_FILE_BYTES, 'the file')], warn: (text) => this.warn(text) };
+    return { name, bytes: [await readBounded(location, MAX_PACKAGE_FILE_BYTES, 'the file')], warn: (text) => this.warn(text) };
   }
 
   async lines(name: string, { isQuiet = false } = {}): Promise<string[]> {
@@ -44,6 +44,16 @@ export class PackageFiles {
     let all: string[] = [];
     for await (const lines of readLines(isQuiet ? { ...source, warn: () => undefined } : source)) all = all.concat(lines);
     return all;
+  }
+
+  /** Python reads scripts in more encodings than `lines` does, and their header is ASCII. A binary file, such as a ZIP archive, has no lines. */
+  async scriptLines(name: string): Promise<string[]> {
+    try {
+      return await this.lines(name, { isQuiet: true });
+    } catch {
+      const [bytes] = (await this.source(name)).bytes;
+      return bytes.includes(0) ? [] : new TextDecoder().decode(bytes).split(/\r\n?|\n/);
+    }
   }
 
   async json(name: string): Promise<unknown> {
@@ -74,4 +84,11 @@ export function parsed<T>(schema: z.ZodType<T>, value: unknown, where: string): 
 /** For messages. A URL may contain a password. */
 export function quoted(text: string): string {
   return JSON.stringify(text.replaceAll(/\/\/[^/@\s]*@/g, '//…@').slice(0, 100));
+}
+
+/** A misspelt or misplaced field would otherwise leave packages out without a word. */
+export function warnOfUnknown(value: unknown, known: readonly string[], where: string, warn: (text: string) => void): void {
+  for (const field of Object.keys(value ?? {}).filter((name) => !known.includes(name))) {
+    warn(`${where}: the field ${quoted(field)} is ignored; the known ones are ${known.join(', ')}`);
+  }
 }

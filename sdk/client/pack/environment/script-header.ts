@@ -4,12 +4,21 @@ import { z } from 'zod';
 import { GridError } from '#runtime/errors.ts';
 
 import { condaPackage } from './conda-file.ts';
-import { parsed } from './package-files.ts';
+import { parsed, warnOfUnknown } from './package-files.ts';
 import { pipRequirement } from './requirements-file.ts';
 
 /** Inline script metadata (PEP 723): https://packaging.python.org/en/latest/specifications/inline-script-metadata/ */
 
-const Metadata = z.object({ 'requires-python': z.string().optional(), dependencies: z.array(z.string()).default([]) });
+const Metadata = z.object({
+  'requires-python': z.string().optional(),
+  dependencies: z.array(z.string()).default([]),
+  tool: z.object({ uv: z.record(z.string(), z.unknown()).optional() }).optional(),
+});
+
+const START = '# /// script';
+const MISSPELT_START = /^\s*#\s*\/{3}\s*(script|pyproject)$/i;
+/** With these, uv takes a package from another place. Ignoring them would install an unrelated package of the same name. */
+const UV_SOURCES = ['sources', 'index', 'index-url', 'extra-index-url', 'find-links', 'no-index'];
 
 export interface ScriptNeeds {
   /** As a conda package. */
@@ -18,10 +27,19 @@ export interface ScriptNeeds {
 }
 
 /** Null if the script has no header. */
-export function readScriptHeader(name: string, untrimmed: readonly string[]): ScriptNeeds | null {
+export function readScriptHeader(
+  name: string,
+  untrimmed: readonly string[],
+  warn: (text: string) => void = () => undefined,
+): ScriptNeeds | null {
   const lines = untrimmed.map((line) => line.trimEnd());
-  const start = lines.indexOf('# /// script');
-  if (start < 0) return null;
+  const start = lines.indexOf(START);
+  if (start < 0) {
+    const misspelt = lines.findIndex((line) => MISSPELT_START.test(line));
+    if (misspelt >= 0)
+      warn(`line ${misspelt + 1} of ${name} starts no header, so its packages are not installed: write exactly "${START}"`);
+    return null;
+  }
   const where = `the header of ${name}`;
   const rest = lines.slice(start + 1);
   const length = rest.findIndex((line) => !/^#(\s|$)/.test(line));
@@ -33,7 +51,17 @@ export function readScriptHeader(name: string, untrimmed: readonly string[]): Sc
     });
   }
   const toml = comments.slice(0, end).map((line) => line.slice(2));
-  const { 'requires-python': range, dependencies } = parsed(Metadata, tomlOf(toml.join('\n'), where), where);
+  if (rest.includes(START)) throw new GridError('BAD_SPEC', `${name} has more than one header`, { fix: 'merge them into one' });
+  const value = tomlOf(toml.join('\n'), where);
+  const { 'requires-python': range, dependencies, tool } = parsed(Metadata, value, where);
+  warnOfUnknown(value, Object.keys(Metadata.shape), where, warn);
+  for (const setting of Object.keys(tool?.uv ?? {})) {
+    if (!UV_SOURCES.includes(setting)) warn(`${where}: tool.uv.${setting} is ignored`);
+    else {
+      const fix = 'remove it: packages come from the indexes that the builder’s uv is configured with, or from NAME @ https://…';
+      throw new GridError('BAD_SPEC', `${where}: tool.uv.${setting} is not supported`, { fix });
+    }
+  }
   return {
     python: range === undefined ? undefined : condaPackage(`python${range.replaceAll(/\s/g, '').replace(/^(?=\d)/, '=')}`, where),
     pip: dependencies.map((line) => pipRequirement(line, where)),

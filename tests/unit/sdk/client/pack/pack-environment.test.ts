@@ -20,13 +20,17 @@ const SAVED: Readonly<Record<string, Save>> = {
   'UTF-16 by PowerShell': (text) => Buffer.from(`\uFEFF${crlf(text)}`, 'utf16le'),
   'text with trailing spaces and no final line end': (text) => text.replaceAll('\n', '  \n').trimEnd(),
 };
+const header = (...lines: string[]): string => ['/// script', ...lines, '///'].map((line) => `# ${line}\n`).join('');
 const COMMAND = ['python', 'x.py'];
 
-async function pack(flags: JobFlags, files: Record<string, string>, save: Save = (text) => text) {
+async function pack(flags: JobFlags, files: Record<string, string>, save: Save = (text) => text, warnings: string[] = []) {
   const folder = realpathSync(mkdtempSync(path.join(tmpdir(), 'environment-')));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   for (const [name, text] of Object.entries(files)) writeFileSync(path.join(folder, name), save(text));
-  return packEnvironment(new Packing(folder), jobOfFlags(COMMAND, flags).job);
+  const packing = new Packing(folder);
+  const packed = await packEnvironment(packing, jobOfFlags(COMMAND, flags).job);
+  warnings.push(...packing.warnings);
+  return packed;
 }
 
 describe.each(Object.entries(SAVED))('a file saved as %s', (_name, save) => {
@@ -107,11 +111,36 @@ describe('a file that cannot be installed', () => {
   test.each([
     [{ conda: ['e.yml'] }, { 'e.yml': 'channels: [https://other.example/c]\ndependencies: [a]' }, /is an address/],
     [{}, { 'x.py': '# /// script\n# dependencies = []\nimport os' }, /has no end/],
+    [{ conda: ['e.yml'] }, { 'e.yml': 'dependencies: [a]\npip: [b]' }, /pip: belongs in the list of `dependencies`/],
+    [
+      {},
+      { 'x.py': header('dependencies = ["a"]', '[tool.uv.sources]', 'a = { git = "https://git.example/a" }') },
+      /tool\.uv\.sources is not/,
+    ],
+    [{}, { 'x.py': `${header('dependencies = ["a"]')}\n${header('dependencies = ["b"]')}` }, /more than one header/],
     [{ npm: ['package-lock.json'] }, { 'package-lock.json': '{"lockfileVersion":1}' }, /npm 7 or newer/],
     [{ npm: ['package.json'] }, { 'package.json': '{"dependencies":{"a":"git+https://t@git.example/a"}}' }, /contains credentials/],
   ])('%j with %j', async (flags, files, message) => {
     await expect(pack(flags, files)).rejects.toThrow(message);
   });
+});
+
+describe('a part of a file that has no effect', () => {
+  test.each([
+    [{ conda: ['e.yml'] }, { 'e.yml': 'name: a\nchannel: [bioconda]\ndependencies: [a]' }, 'e.yml: the field "channel" is ignored'],
+    [{}, { 'x.py': header('requires_python = ">=3.13"') }, 'the field "requires_python" is ignored'],
+    [{}, { 'x.py': header('[tool.uv]', 'exclude-newer = "2024-01-01"') }, 'tool.uv.exclude-newer is ignored'],
+    [{}, { 'x.py': '\n#/// script\n# dependencies = ["a"]\n#///' }, 'line 2 of x.py starts no header'],
+  ])('gives a warning: %j with %j', async (flags, files, warning) => {
+    const warnings: string[] = [];
+    await pack(flags, files, undefined, warnings);
+    expect(warnings).toEqual([expect.stringContaining(warning)]);
+  });
+});
+
+test('the header of a script in Shift JIS is read', async () => {
+  const text = `# coding: shift_jis\n${header('dependencies = ["rich"]')}print("\x82\xb1\x82\xf1\x81\x42")\n`;
+  expect((await pack({}, { 'x.py': text }, (latin1) => Buffer.from(latin1, 'latin1')))?.request).toEqual({ pip: ['rich'] });
 });
 
 describe('the job file that --print writes', () => {
