@@ -7,12 +7,14 @@ import { CondaChannel, CondaPackage, ImageReference, MAX_PACKAGES, NpmManifest, 
 /** The feature of an agent that can build environments. */
 export const ENVIRONMENT_BUILDS = 'environment-builds';
 
+export const MAX_CHANNELS = 16;
+
 /** What a job asks for: packages, an image, or a lock. The client has already read the files that a job file names. */
 export const EnvironmentRequest = z
   .strictObject({
     conda: z.array(CondaPackage).min(1).max(MAX_PACKAGES).optional(),
     /** Searched before the builder's own channels. */
-    channels: z.array(CondaChannel).min(1).max(16).optional(),
+    channels: z.array(CondaChannel).min(1).max(MAX_CHANNELS).optional(),
     /** The CUDA version of the machines' drivers, which lets conda choose packages for GPUs. */
     cuda: z
       .string()

@@ -3,18 +3,26 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { MAX_TENANT_SECRETS } from '#actors/secrets/secret-vault.ts';
+import { MAX_CONNECTIONS } from '#agent/network/proxy.ts';
+import { MAX_SHARED_FOLDERS } from '#contract/agent/access-order.ts';
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
+import { MAX_SECRET_BYTES } from '#contract/api/secrets.ts';
+import { MAX_CHANNELS } from '#contract/environments/environment-request.ts';
+import { MAX_LOCK_LENGTH, MAX_PACKAGES } from '#contract/environments/packages.ts';
 import { GGUF_LIMITS } from '#contract/gguf/gguf-frame.ts';
 import { MAX_IMAGE_BYTES, MAX_IMAGE_PIXELS, MAX_IMAGES } from '#contract/inference/chat-image.ts';
 import { MAX_TEXT_LENGTH, MAX_SCHEMA, MAX_STOPS } from '#contract/inference/generation.ts';
 import { MAX_SCHEMA_DEPTH } from '#contract/inference/grammar/json-schema.ts';
 import { MAX_PARSE_PATHS } from '#contract/inference/grammar/parse-paths.ts';
 import { MAX_PATTERN_DEPTH, MAX_PATTERN_LENGTH } from '#contract/inference/grammar/pattern.ts';
+import { MAX_HOST_PATTERNS } from '#contract/jobs/host-pattern.ts';
+import { MAX_JOB_SECRETS, MAX_MOUNTS } from '#contract/jobs/job-access.ts';
 import { MAX_JOBS } from '#contract/jobs/job-file.ts';
 import { MAX_NEEDS } from '#contract/jobs/job-spec.ts';
 import { MAX_KERNEL_BYTES } from '#contract/jobs/kernel-sources.ts';
 import { MAX_PROGRAM_BYTES } from '#contract/jobs/native-program.ts';
-import { MAX_BUNDLES, MAX_RUN_ARGUMENTS } from '#contract/jobs/process-fields.ts';
+import { MAX_BUNDLES, MAX_CACHED_SHARDS, MAX_RUN_ARGUMENTS } from '#contract/jobs/process-fields.ts';
 import { MAX_COLUMNS, MAX_ROW_BYTES, MAX_TABLE_BYTES } from '#contract/jobs/shard-table.ts';
 import { MAX_INLINE_SHARDS, MAX_SHARDS, MODEL_LIMIT, OBJECT_LIMIT } from '#contract/primitives.ts';
 import { MAX_MODULE_BYTES } from '#contract/wasm/wasm-module.ts';
@@ -24,8 +32,11 @@ import { MAX_CHOICES_PER_REQUEST } from '#gateway/dialects/openai/schema-others.
 import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_JSON_DEPTH, MAX_UNAUTHENTICATED_BYTES } from '#gateway/http/limits.ts';
 import { MAX_BYTES } from '#gateway/inference/request/final-check.ts';
 import { MAX_STREAM_READERS } from '#gateway/inference/stream-routes.ts';
+import { MAX_ENTRIES, MAX_TREE_BYTES } from '#runtime/environments/manifest.ts';
+import { MAX_ARCHIVE_BYTES } from '#runtime/environments/write-archive.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { MAX_JOB_FILE_BYTES } from '#sdk/client/pack-job.ts';
+import { MAX_PACKAGE_FILE_BYTES } from '#sdk/client/pack/environment/package-files.ts';
 import { MAX_ALIASES, MAX_EXPANDED_SIZE } from '#sdk/client/pack/read-job-file.ts';
 import { MAX_LINE_BYTES } from '#sdk/client/pack/read-lines.ts';
 
@@ -53,6 +64,20 @@ const LIMITS = {
   "files in a bundle, or in a shard's outputs": MAX_FILE_SET_ENTRIES,
   "start of an attempt's stdout or stderr that is kept": LOG_HEAD_BYTES,
   "end of an attempt's stdout or stderr that is kept": LOG_TAIL_BYTES,
+  'packages of an environment, from conda and from pip each': MAX_PACKAGES,
+  'conda channels of an environment': MAX_CHANNELS,
+  'file that lists packages': MAX_PACKAGE_FILE_BYTES,
+  'lock of an environment, or the packages of an npm lockfile': MAX_LOCK_LENGTH,
+  'files, folders and links of an environment': MAX_ENTRIES,
+  'files of an environment, together': MAX_TREE_BYTES,
+  'compressed archive of an environment': MAX_ARCHIVE_BYTES,
+  'shards of a job with `--cache`': MAX_CACHED_SHARDS,
+  'hosts of a job, a tenant or an agent': MAX_HOST_PATTERNS,
+  'shared folders of a job': MAX_MOUNTS,
+  'shared folders of an agent': MAX_SHARED_FOLDERS,
+  'value of a secret': MAX_SECRET_BYTES,
+  'secrets of a job': MAX_JOB_SECRETS,
+  'secrets of a tenant': MAX_TENANT_SECRETS,
   'model file': MODEL_LIMIT,
   'GGUF header': GGUF_LIMITS.headerBytes,
   'upload to `/v1/files`': FILE_LIMIT,
@@ -73,6 +98,7 @@ const LIMITS = {
   "groups of a schema's `pattern`": MAX_PATTERN_DEPTH,
   'large request bodies in progress on one coordinator': MAX_BUFFERED_BODY_BYTES,
   'connections that read one kept stream': MAX_STREAM_READERS,
+  'connections of an attempt through its proxy, and their requests in progress': MAX_CONNECTIONS,
 };
 const UNITS = ['', 'KiB', 'MiB', 'GiB', 'TiB'];
 
