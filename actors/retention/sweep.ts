@@ -2,7 +2,7 @@ import type { SweepReport } from '#contract/api/sweep-report.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import type { Store } from '#store/store.ts';
 
-import { forget, previewForgotten, type Forgetting } from './forget.ts';
+import { deleteOldJobs, previewOldJobs, type DeletionOptions } from './delete-old-jobs.ts';
 
 /**
  * How long an object must be unused: upload URLs are valid for an hour, and votes that refer to an uploaded output wait at most a day on an
@@ -16,8 +16,8 @@ const SWEPT_AT_ONCE = 2_000;
 const ADOPTED_AT_ONCE = 1_000;
 const DELETES_AT_ONCE = 16;
 
-export interface Sweeping extends Forgetting {
-  readonly store: Forgetting['store'] &
+export interface Sweeping extends DeletionOptions {
+  readonly store: DeletionOptions['store'] &
     Pick<Store, 'adoptObjects' | 'unwantedObjects' | 'findUnwanted' | 'sweepObjects' | 'pruneCheckpoints'>;
   readonly objects: Pick<Objects, 'list' | 'delete' | 'endUploads'>;
 }
@@ -25,11 +25,11 @@ export interface Sweeping extends Forgetting {
 /** Deletes expired records and then unused objects: first from the database, then from the store. The next sweep finds whatever is left. */
 export async function sweep({ store, objects, at, keepMs, deleted, goOn }: Sweeping): Promise<SweepReport> {
   const before = at - UNWANTED_MS;
-  const forgotten = await forget({ store, at, keepMs, deleted, goOn });
+  const records = await deleteOldJobs({ store, at, keepMs, deleted, goOn });
   const adopted = await adopt(store, objects, at);
   const checkpoints = await store.pruneCheckpoints(false);
   const gone = await sweepUnwanted({ store, objects, before, goOn });
-  return { dryRun: false, ...forgotten, ...gone, checkpoints, uploads: await objects.endUploads(before), adopted };
+  return { dryRun: false, ...records, ...gone, checkpoints, uploads: await objects.endUploads(before), adopted };
 }
 
 async function sweepUnwanted(
@@ -54,9 +54,9 @@ async function sweepUnwanted(
 
 /** What a sweep would delete now, without the objects that only expired jobs refer to. */
 export async function previewSweep({ store, at, keepMs }: Omit<Sweeping, 'objects' | 'goOn' | 'deleted'>): Promise<SweepReport> {
-  const forgotten = await previewForgotten({ store, at, keepMs });
+  const records = await previewOldJobs({ store, at, keepMs });
   const [unwanted, checkpoints] = [await store.unwantedObjects(at - UNWANTED_MS), await store.pruneCheckpoints(true)];
-  return { dryRun: true, ...forgotten, ...unwanted, checkpoints, uploads: 0, adopted: 0 };
+  return { dryRun: true, ...records, ...unwanted, checkpoints, uploads: 0, adopted: 0 };
 }
 
 export async function deleteAll(objects: Pick<Objects, 'delete'>, batch: readonly ObjectRef[]): Promise<void> {

@@ -5,7 +5,7 @@ import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
 import { checkJobAccess } from '#bin/doctor/job-access.ts';
 import { rateNode } from '#bin/doctor/thresholds.ts';
-import { checkDisk, checkFolder, checkKey, checkPort } from '#bin/doctor/machine.ts';
+import { checkDisk, checkFolder, checkKey, checkPort } from '#bin/doctor/folder-and-port.ts';
 import { reportFindings } from '#bin/doctor/report.ts';
 import { checkSecretsKey } from '#bin/doctor/secrets-key.ts';
 import { runSelfTest } from '#bin/doctor/self-test.ts';

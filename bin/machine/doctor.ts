@@ -8,7 +8,7 @@ import { checkAgent } from '#bin/doctor/agent.ts';
 import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
 import { checkJobAccess } from '#bin/doctor/job-access.ts';
-import { checkDisk, checkFolder, checkKey } from '#bin/doctor/machine.ts';
+import { checkDisk, checkFolder, checkKey } from '#bin/doctor/folder-and-port.ts';
 import { reportFindings } from '#bin/doctor/report.ts';
 import { runSelfTest } from '#bin/doctor/self-test.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';

@@ -8,7 +8,7 @@ import { type ConfinedProgram, DEFAULT_MEMORY_MIB, type Sandbox } from '../sandb
 import type { HostPerl } from './host-perl.ts';
 import { JOB_USER } from './job-user.ts';
 import { createLauncher } from './launch.ts';
-import { type FilteredArch, singleProcessFilter } from './system-calls.ts';
+import { type FilteredArch, singleProcessFilter } from './seccomp.ts';
 import { gpuMounts, isOfSystem, readOnlyKernelSettings, systemLibraries } from './system-view.ts';
 import { openTree } from './tree.ts';
 

@@ -9,7 +9,7 @@ import { bareProcess } from '../sandbox.ts';
 import { testImage, testLinuxProcess, testLinuxTree } from '../self-test.ts';
 import { createBubblewrap } from './bubblewrap.ts';
 import { findHostPerl, type HostPerl } from './host-perl.ts';
-import type { FilteredArch } from './system-calls.ts';
+import type { FilteredArch } from './seccomp.ts';
 
 export interface LinuxMachine {
   /** Where bubblewrap is searched. Default: PATH. */

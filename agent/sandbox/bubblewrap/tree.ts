@@ -27,7 +27,7 @@ import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf } from './launch.ts';
 import { type NetworkPort, receivePort } from './network-port.ts';
 import { encodeMessage, entryFields, listOf, readReports, type Report } from './supervisor-link.ts';
-import { type FilteredArch, processTreeFilter } from './system-calls.ts';
+import { type FilteredArch, processTreeFilter } from './seccomp.ts';
 import { authorityMounts, gpuMounts, sharedFolderMounts, systemPrograms, type SystemView } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
 import {

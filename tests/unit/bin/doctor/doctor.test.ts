@@ -12,7 +12,7 @@ import { runCheck, ok } from '#bin/doctor/finding.ts';
 import { checkGrid } from '#bin/doctor/grid.ts';
 import { rateDisk, rateNode, rateSkew } from '#bin/doctor/thresholds.ts';
 import { checkKernels } from '#bin/doctor/kernels.ts';
-import { checkDisk, checkFolder, checkKey, checkPort } from '#bin/doctor/machine.ts';
+import { checkDisk, checkFolder, checkKey, checkPort } from '#bin/doctor/folder-and-port.ts';
 import { checkDatabase, checkDatabaseClock, checkObjects, checkRedis } from '#bin/doctor/servers.ts';
 import { GridError } from '#runtime/errors.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { type FilteredArch, processTreeFilter, singleProcessFilter } from '#agent/sandbox/bubblewrap/system-calls.ts';
+import { type FilteredArch, processTreeFilter, singleProcessFilter } from '#agent/sandbox/bubblewrap/seccomp.ts';
 
 const ALLOWED = 0x7fff0000;
 const KILLED = 0x80000000;

@@ -6,7 +6,7 @@ const DAY_MS = 86_400_000;
 const JOBS = 200;
 const SHARDS = 1_000;
 
-export interface Forgetting {
+export interface DeletionOptions {
   readonly store: Pick<Store, 'deleteJobs' | 'finishedJobs' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments'>;
   /** Wall clock, ms. */
   readonly at: number;
@@ -19,24 +19,24 @@ export interface Forgetting {
 }
 
 /** The number of deleted records of each kind. */
-interface Forgotten extends InferenceRecords {
+interface DeletedCounts extends InferenceRecords {
   readonly jobs: number;
   readonly environments: number;
 }
 
-const NOTHING: Forgotten = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
+const NOTHING: DeletedCounts = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
 
 /** Deletes what finished before the retention period, and the remains of jobs that were deleted since the last sweep. */
-export async function forget({ store, at, keepMs, deleted, goOn }: Forgetting): Promise<Forgotten> {
-  const jobs = keepMs === undefined ? 0 : await forgetJobs({ store, deleted, goOn }, at - keepMs);
+export async function deleteOldJobs({ store, at, keepMs, deleted, goOn }: DeletionOptions): Promise<DeletedCounts> {
+  const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, deleted, goOn }, at - keepMs);
   while (await goOn()) if (!(await store.clearDeleted(SHARDS))) break;
   if (keepMs === undefined || !(await goOn())) return { ...NOTHING, jobs };
   const environments = await store.pruneEnvironments(at - keepMs, false);
   return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), false)) };
 }
 
-async function forgetJobs(
-  { store, deleted, goOn }: Pick<Forgetting, 'store' | 'deleted' | 'goOn'>,
+async function deleteFinishedBefore(
+  { store, deleted, goOn }: Pick<DeletionOptions, 'store' | 'deleted' | 'goOn'>,
   finishedBefore: number,
 ): Promise<number> {
   let jobs = 0;
@@ -49,8 +49,8 @@ async function forgetJobs(
   return jobs;
 }
 
-/** What `forget` would delete now. */
-export async function previewForgotten({ store, at, keepMs }: Omit<Forgetting, 'goOn' | 'deleted'>): Promise<Forgotten> {
+/** What `deleteOldJobs` would delete now. */
+export async function previewOldJobs({ store, at, keepMs }: Omit<DeletionOptions, 'goOn' | 'deleted'>): Promise<DeletedCounts> {
   if (keepMs === undefined) return NOTHING;
   const [jobs, environments] = [await store.finishedJobs(at - keepMs), await store.pruneEnvironments(at - keepMs, true)];
   return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), true)) };
