@@ -5,7 +5,7 @@ import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
 import { isStoreUnavailable } from '#runtime/objects/s3-errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-/** Retries while the database is unavailable, for a few minutes in total. The caller then restarts from the stored state. */
+/** The number of tries while the database is unavailable: a few minutes in total. The caller then restarts from the stored state. */
 export const DATABASE_TRIES = 100;
 /** The minimum interval between warnings, because many callers may wait for the same store. */
 const LOG_AGAIN_MS = 60_000;

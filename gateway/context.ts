@@ -70,7 +70,7 @@ export interface GatewayArgs {
   readonly uiFolder: string;
   /** Caches the npm packages that joined machines need. */
   readonly packagesFolder: string;
-  /** Other origins whose pages may call the OpenAI API from a browser. */
+  /** Other origins whose pages may call the OpenAI and Anthropic APIs from a browser. */
   readonly allowedOrigins: readonly string[];
   /** How long responses are kept for clients to refer to; 0 to keep none. */
   readonly keepAnswersMs: number;

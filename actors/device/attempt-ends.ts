@@ -14,7 +14,7 @@ export function attemptEndOf(
   mayRelease: boolean,
 ): { readonly event: AttemptEvent['event']; readonly outcome: AttemptOutcome } {
   const failure = isGridFault(message.reason) ? 'unserved' : 'failed';
-  // A machine that refuses an epoch would refuse the next lease of the same coordinator too, so placement lets it wait.
+  // A machine that refuses an epoch would refuse the next lease of the same coordinator too, so placement backs off from it.
   if (message.reason === LOWER_EPOCH) return { event: 'released', outcome: 'unserved' };
   if (message.type === 'attemptReleased')
     return mayRelease ? { event: 'released', outcome: 'none' } : { event: 'failed', outcome: failure };

@@ -33,6 +33,9 @@ export async function takeBack(
   try {
     await services.ledger.submit({ type: 'end', partition, epoch, fence, state: 'expired', reason: 'no device held its lease', at });
   } catch (error) {
-    services.log.warn({ job, fence: fenceText(fence), error }, 'a stray lease was not released yet');
+    services.log.warn(
+      { job, fence: fenceText(fence), error },
+      'a lease that no device holds could not be released; the next scan tries again',
+    );
   }
 }

@@ -42,7 +42,7 @@ export type ReviewResult =
  */
 export async function reviewPass(scope: ReviewScope): Promise<ReviewResult> {
   const result = await pass(scope, isPlainCount(scope.job.spec));
-  // If a trusted device has decided a shard, every leaf must state how it was decided.
+  // 'not plain': a trusted device has decided a shard. Every leaf must then state how its shard was decided, so the pass runs again.
   return result === 'not plain' ? asResult(await pass(scope, false)) : result;
 }
 

@@ -36,7 +36,7 @@ export async function joinFiles(files: readonly NamedFile[]): Promise<ByteFile> 
     parts.push({ file, frame: await readHeader(file, (source) => readPart(source, index, files.length), name) });
   }
   const [first, ...others] = parts;
-  if (first === undefined) throw new Error('a model has at least one file');
+  if (first === undefined) throw new Error('the model has no file to check');
   try {
     return others.length === 0 ? first.file : joinGgufParts(first, others);
   } catch (error) {

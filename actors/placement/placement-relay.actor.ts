@@ -39,7 +39,10 @@ export const placementRelayActor = defineActor({
   start(context, { cluster, local }: PlacementRelayArgs) {
     const all = (): PlacementRef[] => [local, ...cluster.others('placement', PlacementProtocol).values()];
 
-    /** Asks all coordinators without blocking the mailbox. Unless all are required, one that does not reply is skipped. */
+    /**
+     * Asks the placement actor of every coordinator without blocking the mailbox, and merges the replies. The local one must reply; another
+     * that does not is skipped, unless `required` is `all`.
+     */
     function gathered<T, R>(
       question: (placement: PlacementRef) => Promise<T>,
       merge: (answers: readonly T[]) => R,

@@ -126,7 +126,7 @@ export function createCheckpointRegistry({ services, job, epoch, at: startedAt }
     async take(event, at) {
       if (waiting >= MAX_WAITING) {
         refusals += 1;
-        return 'its agent does not wait for answers';
+        return 'the agent sent too many checkpoint messages without waiting for the replies';
       }
       waiting += 1;
       const work = last.then(() => heed(event, at));

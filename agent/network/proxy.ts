@@ -117,7 +117,7 @@ export function createProxy(options: ProxyOptions): SandboxProxy {
     const target = url?.protocol === 'http:' ? targetOf(`${url.hostname}:${url.port || 80}`) : null;
     const rejection = await handle(incoming.socket, target === OWN_ADDRESS ? 'the grid' : (target ?? ''), async (signal) => {
       if (url === null || target === null)
-        throw new Rejection(400, 'a request was refused: the proxy takes http:// URLs, and CONNECT for all else');
+        throw new Rejection(400, 'a request was refused: the proxy forwards only http:// URLs; use CONNECT for HTTPS and other protocols');
       const handler = handlers?.get(target);
       if (handler !== undefined) return handler(incoming, response, { path: url.pathname + url.search, note });
       const { socket, route } = await open(target, 'http', signal);

@@ -47,7 +47,7 @@ export function jobCommands(program: Command): void {
       .description('list jobs, or show one'),
   )
     .option('--limit <n>', 'maximum number of jobs to list', '50')
-    .option('--why', 'explain why its shards are waiting, with device counts per reason')
+    .option('--why', 'explain why the job’s shards are waiting, with device counts per reason')
     .option('--shard <n>', 'with --why: explain only this shard')
     .action(async (id: string | undefined, options: GridOptions & { limit: string; why?: boolean; shard?: string }) => {
       const client = clientOf(options);

@@ -34,9 +34,9 @@ export function runCommand(program: Command): void {
     .optionsGroup('Shards (one source; default: a single shard):')
     .option('--each <glob...>', 'one shard per matching file, as {file}, {name} and {stem}; repeatable')
     .option('--csv <file>', 'one shard per row, with each column as {column}', once)
-    .option('--jsonl <file>', 'one shard per line, which is standard input; its fields are {field}', once)
+    .option('--jsonl <file>', 'one shard per line, with the line as standard input and each field as {field}', once)
     .option('--array <ranges>', 'one shard per index, as {index}: 0-9,15 or 0-100:10', once)
-    .option('--grid <name=a,b>', 'one shard per combination, as {name}; repeatable', repeated)
+    .option('--grid <name=a,b>', 'one shard per combination of the listed values, each as {name}; repeatable', repeated)
     .optionsGroup('Files:')
     .option(
       '--workdir <dir>',
@@ -65,7 +65,7 @@ export function runCommand(program: Command): void {
     .option('--scratch <size>', 'limit of what it writes to its working directory and /tmp')
     .option('--max-output <size>', 'limit of its outputs (default: 4G)')
     .option('--checkpoint <interval>', 'save its checkpoint directory this often, such as 5m')
-    .option('--checkpoint-signal <name>', 'ask it for a checkpoint with SIGUSR1, SIGUSR2 or SIGHUP')
+    .option('--checkpoint-signal <name>', 'signal that asks the program to write a checkpoint: SIGUSR1, SIGUSR2 or SIGHUP')
     .optionsGroup('Access (default: none):')
     .option('--allow-host <host:port>', 'a host that it may reach through a proxy (default port: 443); repeatable', repeated)
     .option('--grid-models', 'let it call the grid’s models at OPENAI_BASE_URL, charged to your tenant')

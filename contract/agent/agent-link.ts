@@ -78,7 +78,7 @@ export const Capabilities = z.object({
   cpu: z.string().min(1).max(120).optional(),
   cores: z.number().int().min(1).max(4096),
   memoryBytes: z.number().int().positive(),
-  /** The number of attempts that it runs at once. */
+  /** The number of attempts that the machine runs at once. */
   slots: z.number().int().min(0).max(4096),
   kinds: z.array(JobKind).max(8),
   gpus: z.array(Gpu).max(64),
@@ -96,21 +96,21 @@ export const Capabilities = z.object({
         needsBytes: z.number().int().nonnegative().optional(),
         /** The number of layers, which limits how finely the model can be split over GPUs. */
         layers: z.number().int().positive().optional(),
-        /** It accepts images on this machine. */
+        /** The model accepts images on this machine. */
         images: z.boolean().optional(),
       }),
     )
     .max(256),
   /** The number of concurrent completions for each model from the grid's store. */
   sequences: z.number().int().min(1).max(4096).optional(),
-  /** The features that it supports beyond the first version of this contract, such as `generation-2` (all of generation.ts). */
+  /** The features that the agent supports beyond the first version of this contract, such as `generation-2` (all of generation.ts). */
   features: z.array(z.string().max(40)).max(64).optional(),
   /** The machine's site, if one is configured. */
   site: Label.optional(),
   /** The sandbox grade that its self-test found; absent if it was not tested. */
   sandbox: SandboxGrade.optional(),
   access: AccessOffer.optional(),
-  /** It serves only its own models. */
+  /** The agent serves only its own models. */
   downloadsModels: z.literal(false).optional(),
   installation: Installation.optional(),
   /** The agent only checks that it can connect, and exits then. It must be given no work. */
@@ -156,9 +156,9 @@ const ProcessOrder = z.strictObject({
   env: z.record(z.string(), z.string()),
   /** File sets that all shards of the job share. */
   bundles: z.array(z.strictObject({ body: Body, readOnly: z.boolean() })).max(MAX_BUNDLES),
-  /** For agents with the feature of its layout. */
+  /** The built environment to mount. Sent only to agents with the feature that `LAYOUT_FEATURES` lists for its layout. */
   environment: EnvironmentOrder.optional(),
-  /** In place of a command. For builders with the feature `environment-builds`. */
+  /** An environment to build instead of running a command. For builders with the feature `environment-builds`. */
   build: BuildOrder.optional(),
   /** The shard's own input: one file, or a file set. */
   file: z.strictObject({ path: z.string(), executable: z.boolean(), body: Body }).optional(),
@@ -282,7 +282,7 @@ export const ModelDelivery = z.strictObject({
   contextSize: ContextSize,
   /** For agents with the feature `adapters`. */
   adapter: AdapterDelivery.optional(),
-  /** For agents with the feature `projectors`. Without it they load the model without one. */
+  /** For agents with the feature `projectors`. Absent: the agent loads the model without a projector. */
   projector: ProjectorDelivery.optional(),
 });
 export type ModelDelivery = z.infer<typeof ModelDelivery>;

@@ -329,20 +329,21 @@ export const ValuesMessage = z.strictObject({
   type: z.literal('values'),
   generation: GenerationId,
   from: Count,
-  /** embedding: float32, little-endian. */
+  /** For an `embedding` task: the vectors, as little-endian float32. */
   vectors: z.array(Bytes).max(2048).optional(),
-  /** rerank. */
+  /** For a `rerank` task: the score of each document. */
   scores: z.array(z.number()).max(2048).optional(),
-  /** tokenize, tokenize-prompt. */
+  /** For a `tokenize` or `tokenize-prompt` task. */
   tokens: tokenList(0, MAX_TOKENIZED).optional(),
-  /** detokenize. */
+  /** For a `detokenize` task. */
   text: Text.optional(),
-  /** score: log-probability of each token, and max logit minus its logit. */
+  /** For a `score` task: the log-probability of each token. */
   logprobs: z.array(z.number()).max(100_000).optional(),
+  /** For a `score` task: the highest logit at each position minus the logit of the token there. */
   gaps: z.array(z.number()).max(100_000).optional(),
-  /** audit: the hash of the prompt's tokens, as the auditor tokenizes it. */
+  /** For an `audit` task: the hash of the prompt's tokens, as the auditor tokenizes it. */
   prompt: Sha256.optional(),
-  /** audit: the hashes of the auditor's decoded text, before `textFrom` and from there on. */
+  /** For an `audit` task: the hashes of the auditor's decoded text, before `textFrom` and from there on. */
   texts: z.tuple([Sha256, Sha256]).optional(),
 });
 

@@ -339,9 +339,9 @@ export type JobSpec = z.infer<typeof Fields> & {
 
 function cacheProblem(spec: z.infer<typeof Fields>): string | null {
   if (spec.cache !== true) return null;
-  if (spec.run === undefined) return 'only the results of a command in `run` can be reused: leave it out';
+  if (spec.run === undefined) return 'only the results of a command in `run` can be reused: remove `cache`';
   const isTooLarge = !('outputsOf' in spec.shards) && mapShardCount(spec) > MAX_CACHED_SHARDS;
-  return isTooLarge ? `results are reused in jobs of at most ${MAX_CACHED_SHARDS} shards: split the job, or leave it out` : null;
+  return isTooLarge ? `results are reused in jobs of at most ${MAX_CACHED_SHARDS} shards: split the job, or remove \`cache\`` : null;
 }
 
 function writesInputFiles({ shards }: Pick<JobSpec, 'shards'>): boolean {

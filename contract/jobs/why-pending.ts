@@ -68,7 +68,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   site: 'are at another site',
   excluded: 'are excluded by the job',
   sandbox: 'have a weaker sandbox than the job asks for',
-  backend: 'have no GPU of this kind',
+  backend: 'have too few GPUs of the kind that the job needs',
   coresTotal: 'have too few cores',
   memoryTotal: 'have too little memory',
   vramTotal: 'have too little GPU memory',

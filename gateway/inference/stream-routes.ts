@@ -12,7 +12,9 @@ import type { KeptStream } from './kept-streams.ts';
 
 export const Params = z.object({ id: z.string().min(1).max(100) });
 const POSITION = /^\d{1,9}(\.\d{1,9}){0,128}$/;
-export const Query = z.strictObject({ from: z.string().regex(POSITION, 'the number of an event').optional() });
+export const Query = z.strictObject({
+  from: z.string().regex(POSITION, 'expected the position of an event: the part of its id after the colon').optional(),
+});
 /** The limit per stream. A client that reconnects may leave dead connections behind. */
 export const MAX_STREAM_READERS = 8;
 const LAST_EVENT = /^(?<id>[\w-]{1,100}):(?<position>[\d.]+)$/;

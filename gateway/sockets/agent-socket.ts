@@ -46,7 +46,8 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
       if (device === null || device.state === 'revoked') return { refuse: 'the device is unknown or revoked' };
       return { publicKey: device.publicKey };
     },
-    onFault: (device, error) => services.log.warn({ device, error }, 'agent session violated the protocol'),
+    onFault: (device, error) =>
+      services.log.warn({ device, error }, 'agent session failed: a protocol violation, or an error in a message handler'),
     onRefused: (device, reason) => services.log.info({ device, reason }, 'agent refused'),
     onSession(session, payload) {
       const hello = AgentHello.safeParse(payload);

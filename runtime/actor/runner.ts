@@ -14,9 +14,9 @@ const BUSY = 2;
 const CLOSED = 4;
 /** The system lane has work, which goes before the messages. */
 const SYSTEM = 8;
-/** System: begin a new incarnation. */
+/** Pending work of the system lane: begin a new incarnation. */
 const BEGIN = 16;
-/** System: end the incarnation. */
+/** Pending work of the system lane: end the incarnation. */
 const HALT = 32;
 /** The message in the slot is being handled. */
 const IN_HAND = 64;

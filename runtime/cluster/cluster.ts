@@ -182,7 +182,8 @@ export function createCluster(options: ClusterOptions): Cluster {
     onMessageFrom: (peer) => failures.heard(peer),
     onDead: (peer) => failures.dead(peer),
     onRefused: (peer) => failures.refused(peer),
-    onFault: (peer, error) => log.warn({ peer, error }, 'a node violated the protocol'),
+    onFault: (peer, error) =>
+      log.warn({ peer, error }, 'the link to a node failed: a protocol violation, or an error in a message handler'),
   });
   const actors = createRemoteActors({
     me: node.id,

@@ -221,7 +221,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     if (host.clock.now() - openedAt >= limits.stableAfterMs) failures = 0;
     if (cause.kind !== 'lost') sessionId = null;
     if (cause.kind === 'failed') call(() => options.onFault?.(cause.error));
-    // The final flush failed.
+    // `close()` was called, and sending the last queued messages failed: do not reconnect.
     if (state === 'closed') return;
     if (cause.kind === 'closed' && cause.reason === 'superseded') return giveUp('superseded');
     state = 'suspended';

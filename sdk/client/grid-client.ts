@@ -145,7 +145,7 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
       });
     }
     if (!/^[!-~]+$/.test(key)) {
-      throw new GridError('UNAUTHENTICATED', 'this is not a key', {
+      throw new GridError('UNAUTHENTICATED', 'the value is not a valid API key', {
         path: '--key',
         fix: 'give it as it was printed: cg_ and then letters and digits',
       });

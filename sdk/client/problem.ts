@@ -43,6 +43,9 @@ export async function problemOf(response: Pick<Response, 'status' | 'text'>, url
   if (openAi !== undefined) return new GridError(OPENAI_CODES[response.status] ?? 'BAD_REQUEST', openAi);
   return (
     errorOfProblem(body, url) ??
-    new GridError('UNREACHABLE', `the server at this URL is not a grid (HTTP ${response.status})`, { path: '--url' })
+    new GridError('UNREACHABLE', `the server at this URL is not a grid (HTTP ${response.status})`, {
+      path: '--url',
+      fix: 'check the address',
+    })
   );
 }

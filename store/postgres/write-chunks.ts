@@ -67,7 +67,10 @@ function votesTogether({ attempts }: ChunkDevice, signed: ReadonlyMap<number, Si
   return votes.every(({ seq, vote }) => seq === first.seq && (vote.bytes === null) === (first.vote.bytes === null)) ? votes : null;
 }
 
-/** `others` is included in the same statement to save a round trip. Arrays are sent as PostgreSQL literals inside the JSON. */
+/**
+ * Writes the states and new votes of the chunks. `others` is a further write, which runs as part of the same statement to save a round trip.
+ * Arrays are sent as PostgreSQL literals inside the JSON.
+ */
 export function writeChunks(tx: Tx, chunks: readonly Folded[], others: RawBuilder<unknown> | null): void {
   if (chunks.length === 0) return others === null ? undefined : tx.send(others);
   const states = chunks.map(({ id, state, accepted }) => ({ id, state, accepted }));

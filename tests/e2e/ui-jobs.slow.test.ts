@@ -112,7 +112,7 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
 
     await page.getByRole('link', { name: 'training' }).click();
     await page.getByText('No device has 4 GPUs').waitFor();
-    await page.getByRole('list', { name: 'Devices by reason' }).getByText('2 have no GPU of this kind').waitFor();
+    await page.getByRole('list', { name: 'Devices by reason' }).getByText('2 have too few GPUs of the kind that the job needs').waitFor();
     await checkView(page, 'unplaceable');
     await page.goto(`${lanUrlOf(grid.url)}/jobs/${ahead}`);
     await page.getByText(/40 % done/).waitFor();

@@ -61,7 +61,7 @@ async function findDevices(context: DriverContext, backend: KernelBackend): Prom
     onEvent: (event) => void ('devices' in event && (devices = event.devices)),
   });
   if (!result.ok) return { missing: withoutCode(result.reason), isFault: !result.reason.includes(NOT_INSTALLED) };
-  return devices.length > 0 ? { devices } : { missing: 'it finds no GPU', isFault: true };
+  return devices.length > 0 ? { devices } : { missing: 'this back end finds no GPU', isFault: true };
 }
 
 const withoutCode = (reason: string): string => reason.replace(/^KERNEL_UNAVAILABLE: /, '');

@@ -67,7 +67,10 @@ async function run(place: KernelPlace, language: KernelLanguage, request: Kernel
   }
 }
 
-/** A WGSL kernel without named buffers has always been allowed more than it reserved. */
+/**
+ * Refuses a launch whose buffers exceed the reserved GPU memory. A WGSL kernel without named buffers is exempt, because earlier releases
+ * let it use more than it reserved.
+ */
 function checkReservation({ buffers, languages }: KernelLaunch, bufferBytes: number, reservedMiB: number): void {
   if (bufferBytes <= reservedMiB * MIB || (buffers === undefined && languages === undefined)) return;
   const sizes = `the input and the buffers take ${Math.ceil(bufferBytes / MIB)} MiB, and ${reservedMiB} MiB of GPU memory are reserved`;

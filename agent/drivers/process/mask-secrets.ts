@@ -31,9 +31,9 @@ function formsOf(value: string): string[] {
 }
 
 export interface Masker {
-  /** Returns what can be passed on. Bytes that may be the start of a value are held back until the next call. */
+  /** Returns the bytes with secrets masked. Bytes that may be the start of a secret are held back until the next call. */
   write(bytes: Uint8Array): Uint8Array;
-  /** Returns the rest at the end of the stream. */
+  /** Call at the end of the stream. Returns the bytes that `write` still held back. */
   end(): Uint8Array;
   readonly hasMasked: boolean;
 }

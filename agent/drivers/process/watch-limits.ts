@@ -9,7 +9,10 @@ import type { ProgramOutput } from './program-output.ts';
 import { repeat } from './repeat.ts';
 import type { ScratchMeter } from './scratch-meter.ts';
 
-/** Each sample wakes the agent, which costs a short CPU-bound command a measurable share of its time. */
+/**
+ * The time between two checks of the scratch space, and the longest between two samples of growing memory. It is no shorter because each
+ * sample wakes the agent, which costs a short CPU-bound command a measurable share of its time.
+ */
 const INTERVAL_MS = 200;
 const FOLLOW_INTERVAL_MS = 100;
 const MIN_INTERVAL_MS = 15;

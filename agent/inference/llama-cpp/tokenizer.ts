@@ -26,7 +26,7 @@ interface Vocabulary {
   readonly letters: number;
   /** No ordinary token spans a split point, so splitting a text does not change its tokens. */
   readonly isCuttable: boolean;
-  /** No control token's name spans one either. */
+  /** No ordinary token and no control token's name spans a split point, so a text with such names may be split too. */
   readonly isCuttableWithNames: boolean;
 }
 

@@ -10,7 +10,7 @@ process.on('disconnect', () => {
   try {
     process.kill(server, 'SIGKILL');
   } catch {
-    // It has ended already.
+    // The server has already exited.
   }
   process.exit();
 });

@@ -183,7 +183,7 @@ export class SchemaWriter {
     const values = ('const' in schema ? [schema['const']] : ((listed ?? []) as unknown[])).filter(
       (value) => types === undefined || types.some((each) => isOfType(value, each)),
     );
-    if (values.length === 0) throw wrong(place, 'const' in schema ? 'const' : 'enum', 'no value satisfies it');
+    if (values.length === 0) throw wrong(place, 'const' in schema ? 'const' : 'enum', 'it lists no value of an allowed type');
     const texts = values.map((value) => jsonOf(value, effort));
     const { body, paths } = literalTree(texts);
     return this.#gbnf.value('enum', body, { type: 'literal', values: texts, paths });

@@ -67,7 +67,11 @@ export function numberRule(
   const places = isInteger || (typeof step === 'number' && Number.isInteger(step)) ? 0 : placesOf(step);
   if (places === null) cannot('multipleOf');
   const found = numbersBetween({ ...bounds, places: places ?? 15 });
-  if (found === undefined) throw wrong(schema['minimum'] === undefined ? 'exclusiveMinimum' : 'minimum', 'no value satisfies it');
+  if (found === undefined)
+    throw wrong(
+      schema['minimum'] === undefined ? 'exclusiveMinimum' : 'minimum',
+      'no allowed number lies between the lower and the upper bound',
+    );
   return found;
 }
 

@@ -73,7 +73,10 @@ function inputsOf(packing: Packing, paths: readonly string[]): Input[] {
     const other = inputs.get(input.place) ?? input;
     if (other.location !== input.location) {
       const message = `${other.given} and ${given} would both be ${input.place} in the working directory`;
-      throw new GridError('BAD_SPEC', message, { path: field, fix: 'name a symbolic link with another name for one of them' });
+      throw new GridError('BAD_SPEC', message, {
+        path: field,
+        fix: 'create a symbolic link with a different name to one of them, and give that link instead',
+      });
     }
     inputs.set(input.place, other);
   }

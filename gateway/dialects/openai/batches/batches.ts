@@ -183,7 +183,7 @@ export class Batches {
     const read = async (): Promise<readonly BatchLine[]> => {
       const again = await this.#read(row, running);
       const [wrong] = again.errors;
-      // When the batch is resumed, it fails with this error.
+      // Throwing stops this run of the batch. The run that resumes it validates the input again, and fails the batch with this error.
       if (wrong !== undefined) throw new Error(wrong.message);
       return again.lines;
     };
@@ -307,7 +307,7 @@ export class Batches {
     await this.#save(row, running.batch);
     const now = nowInSeconds(this.#context);
     const files = await this.#saveFiles(row);
-    // A batch that never got capacity was never read.
+    // The input of a batch that never got capacity was never read.
     const { total } = running.batch.request_counts;
     const complete = total > 0 && (await store.answeredLines(row.id)).length === total;
     const end = running.cancelled

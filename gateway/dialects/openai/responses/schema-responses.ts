@@ -179,10 +179,10 @@ function ignoredIn({ input, include, truncation }: Body): string[] {
   const isForeign = (encoded: string): boolean => encoded !== '' && decodeReasoning(encoded) === null;
   return [
     ...items.filter(isSkipped).map(({ type }) => `input[].type=${type}`),
-    // Only the server that encrypted it can read it.
+    // Reasoning that another provider encrypted is ignored, because only that provider can decrypt it.
     ...(items.some((item) => item.type === 'reasoning' && isForeign(item.encrypted_content ?? '')) ? ['input[].encrypted_content'] : []),
     ...(include ?? []).filter((name) => name !== ENCRYPTED_REASONING).map((name) => `include[]=${name}`),
-    // An input that exceeds the context is still refused.
+    // The grid never truncates: an input that exceeds the context is refused.
     ...(truncation === 'auto' ? ['truncation'] : []),
   ];
 }

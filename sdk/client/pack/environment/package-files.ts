@@ -61,7 +61,10 @@ export class PackageFiles {
     try {
       return JSON.parse(text) as unknown;
     } catch (cause) {
-      throw new GridError('BAD_SPEC', `${name} is not valid JSON: ${(cause as Error).message}`, { cause, fix: 'generate the file again' });
+      throw new GridError('BAD_SPEC', `${name} is not valid JSON: ${(cause as Error).message}`, {
+        cause,
+        fix: 'correct the file, or generate it again if it is a lock file',
+      });
     }
   }
 }

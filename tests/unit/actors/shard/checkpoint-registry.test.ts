@@ -101,7 +101,9 @@ describe('the checkpoints of one attempt', () => {
   it('cost no more than a few messages of memory, however many come at once', async () => {
     const { say, state } = await scene();
     const answers = await Promise.all(Array.from({ length: 1_000 }, (_, n) => say('offered', refOf(`${n}`), n + 1)));
-    expect(answers.filter((answer) => answer === 'its agent does not wait for answers')).toHaveLength(996);
+    expect(
+      answers.filter((answer) => answer === 'the agent sent too many checkpoint messages without waiting for the replies'),
+    ).toHaveLength(996);
     expect(state.refusals).toBe(997);
   });
 
