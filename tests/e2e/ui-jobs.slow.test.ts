@@ -282,6 +282,21 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     expect([await put('abd'), await put('abcd'), await put('abc'), await put('abd')]).toEqual([422, 413, 200, 422]);
   });
 
+  it('submit a command with packages, link to their build, and say that the grid has no builder', async () => {
+    const page = await go('/jobs/new');
+    await commandField(page).fill('python -V');
+    await page.getByLabel('conda packages').fill('python=3.12, numpy');
+    await checkView(page, 'packages');
+    await page.getByRole('button', { name: 'Submit job' }).click();
+    await page.getByText('conda: python=3.12 numpy').waitFor();
+    const job = path.basename(new URL(page.url()).pathname);
+    await page.getByRole('link', { name: 'build', exact: true }).click();
+    await page.getByText('No device is a builder').waitFor();
+    await checkView(page, 'build');
+    // If the build were cancelled first, this job would fail while it is being cancelled.
+    await grid.client.control(job, 'cancel');
+  });
+
   it('upload and download with an S3 store', async () => {
     const s3 = await startS3();
     const { endpoint, region, bucket, accessKeyId, secretAccessKey } = s3.settings;

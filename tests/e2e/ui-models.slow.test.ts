@@ -7,14 +7,17 @@ import type { Locator, Page } from 'playwright-core';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import type { TrustReport } from '#contract/api/trust-report.ts';
+import { layersText } from '#contract/inference/split-plan.ts';
 import { connect } from '#sdk/index.ts';
 import { untilPresent } from '#tests/faults/grid-under-test.ts';
 import { accessibilityViolations, sidewaysOverflow } from '#tests/support/browser.ts';
 import { submitPicture, untilOver } from '#tests/support/fault-job.ts';
 import { type FileServer, serveFile } from '#tests/support/file-server.ts';
 import { writeScriptedLlama } from '#tests/support/gguf/scripted-llama.ts';
+import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import type { Grid } from '#tests/support/grid.ts';
 import { startLiar } from '#tests/support/liar.ts';
+import { mustRun, stagesOf } from '#tests/support/split-grid.ts';
 import { QWEN_3 } from '#tests/support/thinking-templates.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -295,5 +298,23 @@ function modelAndTrustTests(ui: RealGridUi): void {
     await button(page, 'Remove').click();
     await button(page, 'Remove the model').click();
     await page.getByText('No models yet').waitFor();
+  });
+
+  it('show the device and the layers of each stage of a split model', async () => {
+    const file = path.join(grid.folder, 'deep.gguf');
+    writeTinyLlama(file, { layers: 6 });
+    await mustRun(grid, 'models', 'pull', file, '--name', 'deep', '--context', '512');
+    await mustRun(grid, 'models', 'load', 'deep', '--split', '2');
+    const stages = await stagesOf(grid, 'deep');
+    expect(stages).toHaveLength(2);
+
+    const page = await open('/models');
+    await page.getByText('split over 2 devices').waitFor();
+    await page.getByRole('link', { name: 'deep' }).click();
+    const placements = page.getByRole('table').filter({ hasText: 'Placement' }).getByRole('listitem');
+    await expect
+      .poll(() => placements.allInnerTexts())
+      .toEqual(stages.map((stage) => expect.stringContaining(`${stage.name} ${layersText(stage)}`)));
+    await expectUsable(page, 'split model');
   });
 }

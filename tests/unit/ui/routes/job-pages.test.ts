@@ -36,6 +36,14 @@ describe('the submit form', () => {
     });
   });
 
+  it('turns the package fields into the job’s environment', () => {
+    const request = requestOf({ ...emptyForm(), script: 'true', conda: ' python=3.12, numpy>=2,<3', pip: 'requests', npm: ' ' }, false);
+    expect(cliArguments(request)).toContain(`--conda 'python=3.12, numpy>=2,<3' --pip requests --`);
+    expect(jobOfFlags(request.command, request.flags).written).toMatchObject({
+      environment: { conda: ['python=3.12', 'numpy>=2,<3'], pip: ['requests'] },
+    });
+  });
+
   it('suggests a pattern for the most common kind of visible file', () => {
     expect(suggestedPattern(['run.sh', 'take [1]/a.mov', 'take [1]/b.mov', '.git/a', '.git/b', '.git/c'])).toBe('take \\[1\\]/*.mov');
   });

@@ -64,7 +64,8 @@
   {#if summary.warning}<Notice tone="warn"><p><Sentence text={summary.warning} /></p></Notice>{/if}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}
   {#if waiting > 0 || summary.waiting}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
-  {#if summary.reasons.length > 0}
+  <!-- For a queued job, WhyWaiting shows the same reasons. -->
+  {#if summary.reasons.length > 0 && !(summary.state === 'queued' && waiting > 0)}
     <ul aria-label="Reasons">
       {#each summary.reasons as { reason, shards } (reason)}
         <li class:bad={summary.state === 'failed'}>{#if shards > 1}<b>{counted(shards, 'shard')}:</b>&nbsp;{/if}{reason}</li>

@@ -63,7 +63,7 @@
     {#if why.reasons.length > 0}
       <ul aria-label="Devices by reason">
         <li><b>{count(why.eligible)}</b> of {counted(why.devices, 'device')} could take {shard === undefined ? 'one' : 'it'} now</li>
-        {#each why.reasons as { reason, devices, text } (reason)}<li><b>{count(devices)}</b> {text}</li>{/each}
+        {#each why.reasons as { reason, devices, text } (reason)}<li><b>{count(devices)}</b> <Sentence {text} isFragment /></li>{/each}
       </ul>
     {/if}
   {:else}

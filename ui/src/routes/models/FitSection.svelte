@@ -18,7 +18,7 @@
 
 {#snippet action({ device, fit }: DeviceFit)}
   {#if model.replicas.some((replica) => isLoaded(replica) && placementsOf(replica).some((part) => part.device === device))}
-    <span>has a replica</span>
+    <span>loaded here</span>
   {:else if fit !== 'none' && query === '' && model.settings.split === undefined}
     <Button onclick={() => onload?.(device)}>Load here</Button>
   {/if}

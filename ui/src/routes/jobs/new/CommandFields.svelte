@@ -49,9 +49,13 @@
 </div>
 <div class="row code">
   <TextField label="Output files" name="--output" rows={2} placeholder="*.gz" hint="One pattern per line. Without one, the result is the standard output." bind:value={form.output} />
-  <TextField label="Environment" name="--env" rows={2} placeholder="NAME=value" hint="One variable per line." bind:value={form.env} />
+  <TextField label="Variables" name="--env" rows={2} placeholder="NAME=value" hint="One environment variable per line." bind:value={form.env} />
 </div>
 <div class="row narrow">
+  <TextField label="conda packages" name="--conda" placeholder="python=3.12, numpy" bind:value={form.conda} />
+  <TextField label="pip packages" name="--pip" placeholder="requests" bind:value={form.pip} />
+  <TextField label="npm packages" name="--npm" placeholder="sharp" bind:value={form.npm} />
+  <TextField label="Container image" name="--image" placeholder="debian:12" bind:value={form.image} />
   <TextField label="Name" name="--name" placeholder={defaultName(form.script)} bind:value={form.name} />
   <TextField label="Cores per shard" name="--cpus" placeholder="1" bind:value={form.cpus} />
   <TextField label="Memory per shard" name="--memory" placeholder="2G" bind:value={form.memory} />

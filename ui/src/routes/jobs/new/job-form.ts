@@ -13,6 +13,11 @@ export interface JobForm {
   /** One per line. */
   output: string;
   env: string;
+  /** Packages, separated by commas. */
+  conda: string;
+  pip: string;
+  npm: string;
+  image: string;
   cpus: string;
   memory: string;
   gpus: string;
@@ -24,7 +29,20 @@ export interface JobForm {
 
 export function emptyForm(): JobForm {
   const resources = { cpus: '', memory: '', gpus: '', time: '', retries: '', quorum: '', maxParallel: '' };
-  return { script: '', name: '', source: 'single', each: '', csv: '', jsonl: '', array: '', output: '', env: '', ...resources };
+  const environment = { conda: '', pip: '', npm: '', image: '' };
+  return {
+    script: '',
+    name: '',
+    source: 'single',
+    each: '',
+    csv: '',
+    jsonl: '',
+    array: '',
+    output: '',
+    env: '',
+    ...environment,
+    ...resources,
+  };
 }
 
 export interface CommandRequest {
@@ -32,13 +50,14 @@ export interface CommandRequest {
   readonly flags: JobFlags;
 }
 
-const RESOURCES = ['cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel'] as const;
+const PACKAGE_LISTS = ['conda', 'pip', 'npm'] as const;
+const SINGLE_VALUES = ['image', 'cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel'] as const;
 
 function linesOf(text: string): string[] {
   return text.split('\n').flatMap((line) => line.trim() || []);
 }
 
-/** The first program of a script, since `sh` would say nothing. */
+/** The first program of a script, because the name `sh` would not identify the job. */
 export function defaultName(script: string): string {
   return /^\s*(?:\S*\/)?([\w.+-]{1,60})(?:\s|$)/.exec(script)?.[1] ?? 'job';
 }
@@ -53,7 +72,8 @@ export function requestOf(form: Readonly<JobForm>, hasFiles: boolean): CommandRe
     workdir: hasFiles && '.',
     ...(output.length > 0 && { output }),
     ...(env.length > 0 && { env }),
-    ...Object.fromEntries(RESOURCES.map((name) => [name, form[name].trim()]).filter(([, value]) => value !== '')),
+    ...Object.fromEntries(PACKAGE_LISTS.filter((name) => form[name].trim() !== '').map((name) => [name, [form[name].trim()]])),
+    ...Object.fromEntries(SINGLE_VALUES.map((name) => [name, form[name].trim()]).filter(([, value]) => value !== '')),
   };
   return { command: ['sh', '-c', form.script.trim()], flags };
 }
