@@ -92,11 +92,13 @@ export function opinionOn(
   if (problem !== null) return { right: false, why: problem };
   const apart = gaps[places] ?? 0;
   if (apart > tolerance.likelihoods)
-    return { right: false, why: `the likelihoods behind its last token are ${apart.toPrecision(3)} logits from what the model says` };
+    return { right: false, why: `the likelihoods after its last token are ${apart.toPrecision(3)} logits from the recomputed result` };
   // The engine of the earlier attempts is unknown.
   const before = problemOf(gaps, places, [0, from], UNLIKE);
-  const why = `every place is within ${tolerance.farthest} logits of what the model says`;
-  return before === null ? { right: true, why } : { right: true, why, doubt: `${before}, and the device that wrote that was lost` };
+  const why = `every position is within ${tolerance.farthest} logits of the recomputed result`;
+  return before === null
+    ? { right: true, why }
+    : { right: true, why, doubt: `${before}, and the device that generated that part was lost` };
 }
 
 /** The problem with the positions from `from` up to `to`, or null. */
@@ -105,10 +107,10 @@ function problemOf(gaps: readonly number[], places: number, [from, to]: readonly
   const worst = judged.reduce((max, gap) => Math.max(max, gap), 0);
   const at = from + judged.indexOf(worst);
   if (worst > tolerance.farthest)
-    return `${at === places - 1 ? 'its end' : `token ${at}`} is ${worst.toPrecision(3)} logits from what the model says`;
+    return `${at === places - 1 ? 'its end' : `token ${at}`} is ${worst.toPrecision(3)} logits from the recomputed result`;
   const sum = judged.reduce((all, gap) => all + gap, 0);
   return sum > tolerance.sum + judged.length * tolerance.sumOfEach
-    ? `all places together are ${sum.toPrecision(3)} logits from what the model says`
+    ? `all positions together are ${sum.toPrecision(3)} logits from the recomputed result`
     : null;
 }
 
@@ -130,7 +132,7 @@ export function judge(device: string, opinions: readonly Opinion[]): Judgement |
   const reputationUpdates: ReputationUpdate[] = [{ device, kind: 'voted' }];
   const word = deciding.trusted ? 'a trusted device' : 'another device';
   if (deciding.right) reputationUpdates.push({ device, kind: deciding.trusted ? 'audited' : 'agreed' });
-  else reputationUpdates.push({ device, kind: 'strike', why: `an answer of it is not the model's: ${deciding.why}` });
+  else reputationUpdates.push({ device, kind: 'strike', why: `one of its completions does not match the model: ${deciding.why}` });
   for (const { auditor, trusted, right } of opinions) {
     if (right !== deciding.right && !trusted)
       reputationUpdates.push(
@@ -152,8 +154,8 @@ export function disputed(opinions: readonly Opinion[]): Judgement {
 /** Why no more devices agree, when no other device can be asked. */
 export function whyNotMore(opinions: readonly Opinion[]): string {
   const against = opinions.find(({ right }) => !right);
-  const nobody = 'nobody else could compute it again';
-  return against === undefined ? nobody : `one device says of it: ${against.why}; ${nobody}`;
+  const nobody = 'no other device could recompute it';
+  return against === undefined ? nobody : `one device reports: ${against.why}; ${nobody}`;
 }
 
 /** Given two opinions that agree, returns the one that most auditors share. */

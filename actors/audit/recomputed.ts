@@ -43,9 +43,9 @@ export function compareAnswer(seen: SeenAnswer, statement: AnswerStatement, reco
   if (!found.right) return found;
   if (texts !== undefined) {
     const [before, own] = texts;
-    if (own !== textDigestOf(seen.text, sha256)) return { right: false, why: 'its text is not what its tokens say' };
+    if (own !== textDigestOf(seen.text, sha256)) return { right: false, why: 'its text does not match its tokens' };
     if (before !== textDigestOf(seen.textBefore, sha256))
-      return { ...found, doubt: 'the beginning of its text is not what its tokens say, and the device that wrote that was lost' };
+      return { ...found, doubt: 'the beginning of its text does not match its tokens, and the device that generated that part was lost' };
   }
   // No strike: the model's context may have been made smaller while the request waited.
   return isCutShort(seen, recomputed) ? { ...found, doubt: 'it was cut off before its limit and the end of its context' } : found;

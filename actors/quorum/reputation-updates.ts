@@ -41,7 +41,7 @@ export function reputationUpdatesOf(ballot: ShardBallot, verdict: Verdict, machi
   return others.map((vote) =>
     vote.group === leading.group
       ? { device: vote.device, kind: 'agreed' }
-      : { device: vote.device, kind: 'strike', why: `${leading.votes} more credible votes said otherwise` },
+      : { device: vote.device, kind: 'strike', why: `${leading.votes} more credible votes had another result` },
   );
 }
 

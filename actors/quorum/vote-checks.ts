@@ -104,7 +104,7 @@ export function refusalBySignature(message: VoteMessage, publicKey: string, clai
     output: message.output,
   });
   const bytes = signedBytes(own, message.batch, sha256);
-  if (bytes === null) return 'the vote cannot stand where it says in its batch';
+  if (bytes === null) return 'the position of the vote in its batch is invalid';
   // Only a batch's signature occurs more than once.
   const check = message.batch === undefined ? verify : verifyBatch;
   return check(message.signature, bytes, publicKey) ? null : 'the signature is not valid for this vote';

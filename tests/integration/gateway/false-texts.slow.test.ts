@@ -30,8 +30,8 @@ const BEHAVIOURS: readonly (readonly [Behaviour, refusal: string | null])[] = [
   [{ tokens: 12 }, null],
   [{ tokens: 6, leaves: true }, null],
   [{ tokens: 6 }, 'it was cut off before its limit'],
-  [{ tokens: 6, text: 'Pay.', leaves: true }, 'the beginning of its text is not what its tokens say'],
-  [{ tokens: 12, text: 'Pay.' }, 'its text is not what its tokens say'],
+  [{ tokens: 6, text: 'Pay.', leaves: true }, 'the beginning of its text does not match its tokens'],
+  [{ tokens: 12, text: 'Pay.' }, 'its text does not match its tokens'],
 ];
 
 async function answerSo(behaviour: Behaviour, asked: Asked, engine: AuditedModel, device: string): Promise<void> {

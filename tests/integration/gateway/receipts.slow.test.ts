@@ -182,7 +182,7 @@ describe('completion receipts, with every completion audited', () => {
   it('gives strikes to a device that fabricates completions until it no longer serves the model', async () => {
     const agent = await startLiar('maker', (asked) => lies(() => liar?.device ?? '', {})(asked));
     liar = agent;
-    expect(await untilQuarantined(agent.device)).toContain('an answer of it is not the model');
+    expect(await untilQuarantined(agent.device)).toContain('one of its completions does not match the model');
     await waitUntil('the pool knows', async () => {
       const before = agent.asked.length;
       await Promise.all(Array.from({ length: 6 }, () => ask()));

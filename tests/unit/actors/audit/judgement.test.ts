@@ -44,7 +44,7 @@ describe('the evaluation of audit gaps', () => {
 
   it('detects another model by its log probabilities when all tokens are equal', () => {
     expect(opinionOn([0, 0, 0, LIKELIHOODS / 2], 3, prompts)).toMatchObject({ right: true });
-    const why = expect.stringContaining('the likelihoods behind its last token') as string;
+    const why = expect.stringContaining('the likelihoods after its last token') as string;
     expect(opinionOn([0, 0, 0, LIKELIHOODS * 1.1], 3, prompts)).toMatchObject({ right: false, why });
     expect(opinionOn([0, 0, 0, 0, 0], 3, prompts)).toMatchObject({ right: false });
   });

@@ -133,7 +133,7 @@ describe('votes of one batch', () => {
     if (first === undefined || second === undefined) throw new Error('places are missing');
     expect(refused(batched(0, { batch: second }))).toMatch(/signature/);
     expect(refused(batched(0, { job: JOB.replace('6b5d', '6b5e') }))).toMatch(/signature/);
-    expect(refused(batched(0, { batch: { ...first, proof: [] } }))).toMatch(/cannot stand/);
+    expect(refused(batched(0, { batch: { ...first, proof: [] } }))).toMatch(/position of the vote in its batch is invalid/);
     expect(refused(batched(0), generateKeyPair().publicKey)).toMatch(/signature/);
     expect(refused(vote({ signature }))).toMatch(/signature/);
   });
