@@ -179,7 +179,7 @@ function listenRefusal(error: unknown, host: string, port: number): unknown {
     return new GridError('BAD_CONFIGURATION', `port ${port} on ${host} is taken by another program`, { path: '--port', fix });
   }
   if (code === 'EACCES') {
-    const fix = 'choose one above 1023 with --port';
+    const fix = 'choose a port above 1023 with --port';
     return new GridError('BAD_CONFIGURATION', `this user may not listen on port ${port}`, { path: '--port', fix });
   }
   if (code === 'EADDRNOTAVAIL' || code === 'ENOTFOUND' || code === 'EAI_AGAIN' || code === 'EINVAL') {

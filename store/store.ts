@@ -107,7 +107,7 @@ export interface Store
     owner?: string;
     /** The devices that enrol with the token are trusted. */
     trusted?: boolean;
-    /** They build environments. */
+    /** The devices that enrol with the token build environments. */
     builder?: boolean;
   }): Promise<void>;
   /** The tokens that are valid at `at`, oldest first. */

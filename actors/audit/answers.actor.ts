@@ -260,7 +260,7 @@ export const answersActor = defineActor({
     /** Asks another device, preferably one with the same engine, which allows a tighter tolerance. Null if no other device can. */
     async function ask(answer: FinishedAnswer, notOn: readonly string[]): Promise<Opinion | null> {
       const { receipt, seen, pool } = answer;
-      // Its GPUs may have been registered since the device was first seen.
+      // Read the device again: it may have registered GPUs since it was first seen.
       const gpus = (await deviceOf(seen.device, true))?.capabilities?.gpus ?? [];
       const engine = engineOf(receipt.statement.engine, gpus);
       const { replicas } = await pool.report(undefined, ASK);

@@ -17,7 +17,7 @@ export class Condition {
   /** Monotonic, ms. */
   readonly #now: () => number;
   #excusedUntil = Number.NEGATIVE_INFINITY;
-  /** Its connection is lost, so it is unknown whether its agent is still running. */
+  /** The device's connection is lost, so it is unknown whether its agent is still running. */
   isDisconnected = false;
 
   constructor(vitals: Vitals, draining: Draining, now: () => number) {
@@ -67,7 +67,7 @@ export class Condition {
     return this.wantedBack ? 'makeWay' : 'back';
   }
 
-  /** It was drained or reclaimed by its user, and is available again. */
+  /** Called when a device that was drained, or reclaimed by its user, is available again. */
   becameAvailable(): void {
     this.#excusedUntil = this.#now() + OVERTAKEN_MS;
   }

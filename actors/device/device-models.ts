@@ -173,7 +173,7 @@ export class DeviceModels {
     this.#served.get(model)?.pool.state({ device: this.#device, state: 'failed', memoryBytes: 0, reason });
   }
 
-  /** Its pool was asked to free memory, but the model is busy. */
+  /** Called when the model's pool declines to free memory because the model is busy. */
   keeps(model: string): void {
     this.#memory.keeps(model);
   }

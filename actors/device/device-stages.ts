@@ -88,7 +88,7 @@ export interface DeviceStagesArgs {
   readonly rerouted: (model: string, stages: readonly RouteStage[]) => void;
   /** A stage has come or gone, or has become busy or idle. */
   readonly changed: () => void;
-  /** Its speed or its loaded stages have changed, which planners need to know. */
+  /** Notifies the planners that the device's speed or its loaded stages have changed. */
   readonly announce: () => void;
 }
 
@@ -154,7 +154,7 @@ export class DeviceStages {
     return this.#stages.size > 0 && [...this.#stages.values()].some(({ busyAt }) => busyAt !== null);
   }
 
-  /** Its ways to run a stage if all of its memory were free. Undefined if its agent runs none. */
+  /** The backends on which the device could run a stage if all of its memory were free. Undefined if its agent runs no stages. */
   get backends(): Backend[] | undefined {
     if (!this.#isSupported) return undefined;
     return this.#backends(this.#pools.map(({ totalBytes, overheadBytes }) => Math.max(0, totalBytes - overheadBytes)));

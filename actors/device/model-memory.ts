@@ -240,7 +240,7 @@ export class ModelMemory {
     const known = debit !== undefined && (reported === undefined || gpus.join() === this.#gpusOf(debit).join());
     const lies = (pool: MemoryPool): boolean => (pool.gpu === null ? gpus.length === 0 : gpus.includes(pool.gpu));
     const parts = known && sum(debit) > 0 ? debit : this.#pools.map((pool) => (lies(pool) ? pool.totalBytes : 0));
-    // `bytes` does not include what a model on GPUs has in main memory.
+    // For a model on GPUs, `bytes` is GPU memory only. The main-memory pool gets `cpuBytes`, and `bytes` is divided among the other pools.
     const beside = this.#gpusOf(parts).length === 0 ? -1 : this.#pools.findIndex(({ gpu }) => gpu === null);
     const shared = Math.max(1, sum(parts) - (parts[beside] ?? 0));
     return parts.map((part, at) => (at === beside ? (cpuBytes ?? part) : Math.ceil((bytes * part) / shared)));

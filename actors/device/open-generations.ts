@@ -102,7 +102,7 @@ export class OpenGenerations {
   }
 
   /**
-   * Its owner died, for example with its coordinator; otherwise the owner would have cancelled it. This coordinator resumes what it can.
+   * Called when the generation's actor died without cancelling it, for example with its coordinator. This coordinator resumes what it can.
    */
   orphaned(generation: string, command: (message: ToAgent) => boolean): void {
     if (this.#kept.delete(generation)) return void command({ type: 'reattach', generation });

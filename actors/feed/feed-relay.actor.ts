@@ -13,7 +13,7 @@ export const feedRelayActor = defineActor({
   mailbox: { capacity: 16_384 },
   start(context, { cluster, local }: { cluster: GridCluster; local: FeedRef }) {
     const others = (): Iterable<FeedRef> => cluster.others('feed', FeedProtocol).values();
-    /** Their latest state, held until the other coordinators are notified. */
+    /** The latest state of each changed device, held until the other coordinators are notified. */
     const devices = new Map<string, DeviceSummary>();
 
     function tellDevices(): void {

@@ -7,7 +7,7 @@ import { generationActor } from './generation.actor.ts';
 
 export interface RevivedArgs extends Omit<GenerationArgs, 'pool' | 'modelFile' | 'revived'> {
   readonly revived: Omit<NonNullable<GenerationArgs['revived']>, 'pool'>;
-  /** Those of all coordinators, and those of the one that the device is connected to: this one. */
+  /** `models` covers all coordinators; `localModels` covers only this one, to which the device is connected. */
   readonly models: ModelsRef;
   readonly localModels: ModelsRef;
 }
@@ -31,7 +31,7 @@ export const revivedGenerationActor = defineActor({
       giveUp(new GridError('UNREACHABLE', `no coordinator could locate model ${model}`, { fix: 'send the request again' })),
     );
     const { file = found?.model.sha256 } = revived.note;
-    // Another one could not go on with its tokens.
+    // A different model file cannot continue from the tokens generated so far.
     if (file !== undefined && found?.model.sha256 === file && local?.model.sha256 === file)
       return generationActor.start(context, { ...args, pool: found.pool, modelFile: file, revived: { ...revived, pool: local.pool } });
     return giveUp(new GridError('NOT_FOUND', `model ${model} was deleted or replaced`));

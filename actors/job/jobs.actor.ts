@@ -50,7 +50,7 @@ export const jobsActor = defineActor({
     context.onStop(() => reports.flush());
     /** Grows and shrinks as partitions move. */
     const owned = new Map(args.owned ?? services.epochs);
-    /** Their jobs continue elsewhere, so they must not be reported as ended. */
+    /** The ids of jobs that are moving to another coordinator. They continue there, so they must not be reported as ended. */
     const moving = new Set<string>();
     await wakeAll([...owned.keys()]);
     context.every(POLL_MS, () => {

@@ -44,7 +44,7 @@ export async function* readEvidence({ store, objects }: EvidenceSource, job: Job
     next = from + WINDOW < end ? readFrom(from + WINDOW) : next;
     // A caller that keeps reading gets the error; one that has stopped does not need it.
     next.catch(() => {});
-    // They are the merge's input; no other shard needs them.
+    // Only the merge shard needs the outputs of the other shards, as its input.
     for (const { index, output } of job.spec.merge ? shards : [])
       if (output !== null && !isMergeShard(job.spec, index)) mapOutputs.push(output);
     const groups = await groupsByComparator(objects, job, votes);

@@ -288,7 +288,8 @@ export const placementActor = defineActor({
         sessions.set(device, { sessionEpoch, ref });
         placement.addNode(fleetNode({ device, capabilities, vitals, draining, isBuilder, trusted }), held);
         tellPromised([device]);
-        // It adds capacity but no shards: a reconnecting fleet would otherwise repeat the same empty query a hundred times.
+        // A new session adds capacity but no shards. Do not queue another claim, or a reconnecting fleet would repeat the same empty query
+        // a hundred times.
         if (claiming) roomier = true;
         else claim();
       },

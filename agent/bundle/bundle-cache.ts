@@ -139,7 +139,7 @@ export class BundleCache {
       if (total <= maxBytes) return;
       if (cached.users > 0 || this.#cached.get(name) !== cached) continue;
       total -= cached.size;
-      // It counts as being loaded until it is out of the way, so an attempt that wants it now waits, and then downloads it.
+      // The bundle counts as loading until its folder is renamed, so an attempt that needs it now waits and then downloads it again.
       const discarded = path.join(folder, `discarded-${(this.#discarded += 1)}`);
       const moved = rename(path.join(folder, name), discarded).catch(() => {});
       cached.tree = moved.then(() => Promise.reject(new Error('the bundle was evicted')));

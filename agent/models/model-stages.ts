@@ -52,11 +52,11 @@ interface Held {
   readonly slice: string;
   readonly abort: AbortController;
   readonly speed: StageSpeed;
-  /** Its number in this session. Null if it has none yet, and nothing may be sent about it. */
+  /** The stage's id in this session. While it is null, no message about the stage may be sent. */
   id: number | null;
   /** A pipeline of this session owns it. */
   isClaimed: boolean;
-  /** It was in the last hello, so a new session accounts for its memory. */
+  /** The last hello listed the stage, so a new session accounts for its memory. */
   isListed: boolean;
   stage?: Stage;
   route: number;

@@ -344,7 +344,7 @@ export const modelsActor = defineActor({
       generate({ generation, model, request, tenant, note, receipt }) {
         const served = engineOf(model);
         if (served === undefined) return failed(generation, 'the model is not loaded here');
-        // Its engine would ignore them.
+        // The model's engine would silently ignore the images.
         if (hasImages(request) && !served.takesImages) return failed(generation, 'it does not accept images', 'UNSUPPORTED');
         if (note !== undefined) logs.open({ generation, model, request, note, cancel: () => handle.cancel() });
         const outlet = new TokenOutlet({

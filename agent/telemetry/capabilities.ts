@@ -20,11 +20,11 @@ export function readCapabilities(options: {
   version: string;
   slots: number | undefined;
   models: readonly (OfferedModel | OfferedUpstream)[];
-  /** Whether it downloads model files from the grid. */
+  /** Whether the agent downloads model files from the grid. */
   takesModels: boolean;
-  /** Its engine is a llama-server. */
+  /** Whether the agent's engine is a llama-server, which can load image projectors. */
   loadsProjectors?: boolean;
-  /** It runs stages of split models. */
+  /** Whether the agent runs stages of split models. */
   runsStages?: boolean;
   maxMemoryBytes?: number | undefined;
   /** Generations at once per model. */
@@ -32,11 +32,11 @@ export function readCapabilities(options: {
   gpus: Capabilities['gpus'];
   /** The machine's site; undefined if none was configured. */
   site?: string | undefined;
-  /** Kinds of jobs that it runs when it has slots for them. */
+  /** The kinds of jobs that the agent runs if it has any slots. */
   kinds: readonly JobKind[];
-  /** The link features that depend on its job drivers. */
+  /** The link features that depend on the agent's job drivers. */
   driverFeatures?: readonly string[];
-  /** The grade of its sandbox; undefined if it runs no jobs. */
+  /** The grade of the agent's sandbox; undefined if the agent runs no jobs. */
   sandbox?: SandboxGrade | undefined;
   access?: Capabilities['access'];
   installation?: Capabilities['installation'];

@@ -46,7 +46,7 @@ export function checkKey(folder: string, name: string): Verdict {
 export async function checkPort(host: string, port: number): Promise<Verdict> {
   const code = await listenOnce(host, port);
   if (code === null) return ok(`${host}:${port} is free`);
-  if (code === 'EACCES') return fail(`this user may not listen on port ${port}`, 'choose one above 1023 with --port');
+  if (code === 'EACCES') return fail(`this user may not listen on port ${port}`, 'choose a port above 1023 with --port');
   if (code !== 'EADDRINUSE') return fail(`${host} is not an address of this machine`, 'give 127.0.0.1 or 0.0.0.0 with --listen');
   if (await isGrid(host, port)) return ok(`a coordinator runs at ${host}:${port}`);
   return fail(`${host}:${port} is taken by another program`, 'choose another port with --port, or stop the program that uses this one');

@@ -35,7 +35,7 @@ export async function writeCommand(folder: string, node: string): Promise<string
     // Relative paths keep a user name outside the console's code page out of the file.
     const relative = path.relative(folder, node);
     const program = relative.startsWith('..') || path.isAbsolute(relative) ? node : `%~dp0..\\${relative}`;
-    // One line, so that cmd.exe does not read on in a file that `uninstall` has removed.
+    // A single line, so that cmd.exe does not continue reading a file that `uninstall` has removed.
     await writeDurably(file, `@"${program}" "%~dp0..\\start.mjs" %* & exit /b\r\n`);
     return file;
   }

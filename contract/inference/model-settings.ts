@@ -68,7 +68,9 @@ export interface EngineTraits {
   readonly kvCache: KvCacheType;
   /** Whether a GPU and the CPU share the model. */
   readonly isOffloaded: boolean;
-  /** Whether it may use flash attention for a model that agents without `load-plans` compute without it, such as MLA and Gemma 2. */
+  /**
+   * Whether the replica may use flash attention for a model, such as MLA or Gemma 2, for which agents without `load-plans` never use it.
+   */
   readonly hasNewAttention: boolean;
 }
 

@@ -100,7 +100,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
     closed();
   }
 
-  /** It is no longer needed, because another choice has failed. */
+  /** Stops a generation that is no longer needed because another choice has failed. */
   function stop(ref: GenerationRef): void {
     if (isRefused) ref.refused();
     else ref.cancel();

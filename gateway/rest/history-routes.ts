@@ -17,7 +17,7 @@ export function historyRoutes(app: FastifyInstance, { tenants, deviceService, se
   });
 
   app.get('/api/devices/:id/availability', async (request) => {
-    // It shows when the machine's user was present.
+    // Admins only, because the availability shows when the machine's user was present.
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     return readAvailability(store, await deviceService.find(parse(ById, request.params).id), host.clock.wall());
   });

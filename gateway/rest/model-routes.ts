@@ -158,7 +158,7 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
     const { name } = parse(ByName, request.params);
     const { device } = parse(UnloadModel, request.body ?? {});
     const pool = await poolOf(name);
-    // It throws for a mistyped id, which must not pass for a device without a replica.
+    // `find` throws for a mistyped id, which would otherwise look like a device without a replica.
     if (device !== undefined) await deviceService.find(device);
     await pool.unload({ device }, ASK);
     if (device === undefined) await forceSplit(name, 1, undefined);

@@ -167,7 +167,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     onLost(peer, messages) {
       log.warn({ peer, messages: messages.length }, 'messages to a node were lost');
       router.lost(messages);
-      // Their watchers would not be notified otherwise.
+      // Send lost `ended` messages again, or the watchers of those actors would never be notified.
       for (const message of messages) if (message.type === 'ended') peers.send(peer, message);
       router.forget(peer);
       asks.nodeLost(peer);

@@ -348,7 +348,7 @@ export function createRouter(options: RouterOptions): Router {
     bounced(from, { message, epoch, owner }) {
       const { kind, id, name, partition, body, ask } = message;
       const route = routeOf(partition);
-      // It was counted as forwarded before, and is now in transit again.
+      // The message was counted as forwarded, and is now in transit again.
       counts.forwarded -= 1;
       if (route.sentTo?.node !== from && route.held?.node !== from)
         return void recordDeadLetter({ ...message, ask, from: undefined }, 'lost');

@@ -60,7 +60,7 @@ function partsReader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
         partsBytes = 0;
       }
       const messages = listOf(codec.decode(whole));
-      // Those may include one message of any size, so this batch's own bytes do not count.
+      // Only the bytes already held count, less one message of the maximum size, which a sender may add beyond its window.
       inbox.admit(messages.length - inbox.repeated(first, messages.length), -messageBytes, FIRST_VERSION_WINDOWS);
       return { first, messages, bytes: whole.length };
     },

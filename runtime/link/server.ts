@@ -117,7 +117,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     for (const handshake of handshakes) {
       const { silentSince } = handshake;
       if (silentSince === null) continue;
-      // They are in the order of their arrival, so all later ones are younger.
+      // The handshakes are in order of arrival, so all later ones are younger.
       if (silentSince > latest) return false;
       handshake.cancel();
       return true;

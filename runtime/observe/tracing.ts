@@ -70,7 +70,7 @@ class FrameContexts implements ContextManager, OtelTracing {
 
   /** `with` costs two frames and a closure. This costs nothing while consecutive messages belong to one trace, as most do. */
   enter(carried: unknown): void {
-    // It was made by `current`.
+    // `carried` always comes from `current`.
     const context = carried as Context;
     if (this.active() !== context) this.#storage.enterWith(context);
     if (this.now !== null) this.now = context;

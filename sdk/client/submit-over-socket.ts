@@ -15,7 +15,7 @@ export async function submitOverSocket(url: string, key: string, submission: Sub
   const socket = io(url, { ...pinned, auth: { key }, transports: ['websocket'], reconnection: false, forceNew: true });
   const unreachable = (cause: unknown): GridError =>
     new GridError('UNREACHABLE', `the grid at ${url} did not acknowledge the job over socket.io`, {
-      fix: `check that WebSockets reach it, and whether it has the job ${submission.id}`,
+      fix: `check that WebSocket connections reach the grid, and whether job ${submission.id} was created`,
       cause,
     });
   try {

@@ -49,7 +49,7 @@ export const EnrolmentToken = defineEntity({
     /** The principal of the devices that enrol with this token. */
     principal: p.text(),
     trusted: p.boolean(),
-    /** Those devices build environments. */
+    /** The devices that enrol with this token build environments. */
     builder: p.boolean().default(false),
   },
   checks: [{ name: 'enrolment_tokens_uses_left_check', expression: 'uses_left >= 0' }],

@@ -62,7 +62,8 @@ export function gridHistoryMethods(db: Database): GridHistoryMethods {
     async recordSample(sample, steps) {
       const columns = sql`step, at, tenant, ${sql.join(SUMS.map(({ column }) => column))}`;
       const isFirst = sql`step = ${steps[0]} and tenant = ${WHOLE_GRID}`;
-      // Of several coordinators, only the one that inserts the first row adds the others.
+      // Several coordinators may record the same sample. The whole grid's row of the finest step deduplicates it: only the coordinator that
+      // inserts that row adds the sample to the other buckets.
       await sql`
         with given as (
           select * from json_to_recordset(${JSON.stringify(rowsOfSample(sample, steps))}::json)

@@ -35,7 +35,7 @@ export async function openKernelCheckpoints(checkpoints: DriverCheckpoints, laun
       latest = steps;
       const file = path.join(folder, `step-${steps}`);
       try {
-        // It is checked where the process cannot replace it, for example with a link to one of the agent's files.
+        // Move the file before checking it, so that the process cannot replace it, for example with a link to one of the agent's files.
         renameSync(path.join(writable, String(steps)), file);
         const stats = lstatSync(file);
         if (!stats.isFile() || stats.size !== checkpointSize(sizes)) {

@@ -159,7 +159,7 @@ export async function listOpenFiles(root: string): Promise<OpenFile[]> {
         // The permissions of the link show the mode in which the file was opened.
         files.push({ path, isWritable: (lstatSync(link).mode & 0o200) !== 0, deletedBytes: isUncounted ? blocks * 512 : 0 });
       } catch {
-        // It has just been closed.
+        // The file has just been closed.
       }
     }
   }

@@ -87,7 +87,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const system = systemOf(tools, options);
     const args = optionsOf(options, system, folder, asNobody);
     const overhead = OVERHEAD_BYTES + entries.length * OVERHEAD_BYTES_PER_ENTRY;
-    // One task more than allowed makes the excess visible. The others are bubblewrap and the supervisor.
+    // Three extra tasks: bubblewrap, the supervisor, and one that lets the agent detect that the limit was exceeded.
     cgroup = tools.cgroups?.create({ memoryBytes: memoryBytes + overhead, tasks: tasks + 3 });
     child = tools.launch({
       // Options go through a pipe, because every user of the machine can read a command line.

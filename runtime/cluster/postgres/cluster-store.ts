@@ -106,7 +106,7 @@ export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
         where me.id = ${id} and me.incarnation = ${incarnation} and me.status <> 'gone' and me.lease_until > clock_timestamp()
       )`;
       return db.transaction().execute(async (tx) => {
-        // One order for all takers; and the next statement sees what was committed while this one waited.
+        // Lock the rows in id order to avoid deadlocks. The next statement then sees what was committed while this one waited.
         await sql`select id from partitions where id = any(${[...partitions]}::int[]) order by id for update`.execute(tx);
         // A renewal that committed first keeps its node's partitions; a later one finds the incarnation ended.
         await sql`

@@ -15,7 +15,7 @@ export async function* runBatches(launch: Launch, first: number, total: number, 
     const started = now();
     await launch(done, count);
     const fitting = Math.floor((count * BATCH_MS) / (now() - started));
-    // It only doubles, because the first steps of a kernel are often its cheapest.
+    // The batch size at most doubles, because the first steps of a kernel are often its cheapest.
     size = Math.max(1, Math.min(fitting, 2 * count, MAX_BATCH_STEPS));
     done += count;
     yield done;

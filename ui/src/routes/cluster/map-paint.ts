@@ -50,7 +50,7 @@ export function paintMap(pen: CanvasRenderingContext2D, picture: MapPicture, bef
     const [x = 0, y = 0] = layout.corners[slot] ?? [];
     const corner = [Math.round(x * ratio), Math.round(y * ratio)] as const;
     if (isPatch) patched += 1;
-    // One step of a ramp covers another. Hatching reaches a little into the gap around its cell.
+    // A solid colour fully covers the previous one. Hatching extends into the gap around its cell, so it needs clearing.
     if (isPatch && (typeof look !== 'number' || typeof before.looks[slot] !== 'number'))
       pen.clearRect(corner[0] - 1, corner[1] - 1, side + 2, side + 2);
     const group = groups.get(look);
