@@ -19,7 +19,7 @@ export function loginCommands(program: Command): void {
     .action(login);
   program
     .command('logout')
-    .argument('[url]', 'URL of the grid (default: the one that commands use)')
+    .argument('[url]', 'URL of the grid (default: the current grid)')
     .description('remove a stored API key; the key itself stays valid')
     .option('--json', 'print one JSON document')
     .action(logout);

@@ -147,7 +147,7 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
     if (!/^[!-~]+$/.test(key)) {
       throw new GridError('UNAUTHENTICATED', 'the value is not a valid API key', {
         path: '--key',
-        fix: 'give it as it was printed: cg_ and then letters and digits',
+        fix: 'pass the key as it was printed: cg_ followed by letters and digits',
       });
     }
     const headers = { authorization: `Bearer ${key}`, ...(typeof init.body === 'string' ? { 'content-type': 'application/json' } : {}) };
