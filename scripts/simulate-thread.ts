@@ -10,7 +10,7 @@ import type { Tally, Task } from '#tests/simulation/run-seeds.ts';
 /** A worker thread of `npm run simulate`. It runs the seeds that it receives, with a mutation applied to the source if it was given one. */
 
 const ROOT = path.dirname(import.meta.dirname);
-// Only the parent thread sets `workerData`.
+// The cast is safe: `workerData` comes from tests/simulation/run-seeds.ts.
 const mutation = workerData as Mutation | null;
 
 if (mutation !== null) {

@@ -47,7 +47,7 @@ export async function reviewPass(scope: ReviewScope): Promise<ReviewResult> {
 }
 
 function asResult(result: ReviewResult | 'not plain'): ReviewResult {
-  if (result === 'not plain') throw new Error('a review pass that records what decided each shard cannot be rejected as a plain count');
+  if (result === 'not plain') throw new Error('a review pass that records how each shard was accepted cannot be rejected as a plain count');
   return result;
 }
 

@@ -7,8 +7,8 @@ import { Worker } from 'node:worker_threads';
 import type { ProbeSettings } from './self-test.ts';
 
 /**
- * The self-test of the sandboxes of macOS and Windows. It runs inside one, as a single process or as a command, and prints one line of JSON:
- * what it can do and must not. It fails if something does not work that an attempt needs.
+ * The self-test of the sandboxes of macOS and Windows. It runs inside one, as a single process or as a command, and prints one line of
+ * JSON: the forbidden actions that succeeded. It fails if something that an attempt needs does not work.
  */
 
 /** Windows drops a container's packets without an answer. */

@@ -4,8 +4,8 @@ import { connect } from 'node:net';
 import { Worker } from 'node:worker_threads';
 
 /**
- * The self-test of a single-process sandbox. It runs inside one, and prints one line of JSON: what it can do and must not. It also uses
- * everything that an attempt needs.
+ * The self-test of a single-process sandbox. It runs inside one, and prints one line of JSON: the forbidden actions that succeeded. It also
+ * uses everything that an attempt needs.
  *
  * Arguments: a file of the agent, and a port on which the agent listens.
  */

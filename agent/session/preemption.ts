@@ -17,7 +17,9 @@ export interface PreemptionOptions {
   /** Monotonic, ms. */
   readonly now: () => number;
   readonly after: (ms: number, run: () => void) => Timer;
+  /** Suspends the attempt. */
   readonly stand: () => void;
+  /** Resumes the attempt. */
   readonly goOn: () => void;
   /** Whether the attempt makes a checkpoint when it is suspended. */
   readonly leavesCheckpoint: boolean;

@@ -60,14 +60,14 @@ export function environmentCommands(program: Command): void {
       else printEnvironment(environment);
     },
   );
-  withGrid(environments.command('lock').argument('<id>', ID).description('print its exact packages, for `corpgrid run --lock`')).action(
-    async (given: string, options: GridOptions) => {
-      const client = clientOf(options);
-      const lock = await client.environmentLock(await findEnvironment(client, given));
-      // Indented, so that a change of the file can be reviewed.
-      process.stdout.write(`${JSON.stringify(lock, null, 2)}\n`);
-    },
-  );
+  withGrid(
+    environments.command('lock').argument('<id>', ID).description('print the exact packages of an environment, for `corpgrid run --lock`'),
+  ).action(async (given: string, options: GridOptions) => {
+    const client = clientOf(options);
+    const lock = await client.environmentLock(await findEnvironment(client, given));
+    // Indented, so that a change of the file can be reviewed.
+    process.stdout.write(`${JSON.stringify(lock, null, 2)}\n`);
+  });
   withGrid(
     environments.command('delete').argument('<id>', ID).description('delete an environment; the next job that asks for it builds it again'),
   ).action(async (given: string, options: GridOptions) => {
@@ -82,7 +82,7 @@ export function environmentCommands(program: Command): void {
   withGrid(builders.command('list', { isDefault: true }).description('list the builders')).action(async (options: GridOptions) =>
     printBuilders((await clientOf(options).get('/api/builders')) as Builder[], options),
   );
-  const about = { add: 'let a device build environments for all tenants', remove: 'give a device no further builds' };
+  const about = { add: 'let a device build environments for all tenants', remove: 'stop assigning builds to a device' };
   for (const action of ['add', 'remove'] as const) {
     withGrid(builders.command(action).argument('<device>', 'id, id prefix or name').description(about[action])).action(
       async (given: string, options: GridOptions) => {

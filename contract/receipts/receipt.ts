@@ -453,7 +453,8 @@ function checkQuorum({ manifest, leaf }: Receipt): ReceiptCheck {
   const decided = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'quorum', ok, detail });
   if (manifest.version === 1) {
     // The grid never wrote these fields under a manifest of version 1.
-    if (leaf.by !== undefined || leaf.belief !== undefined) return decided(false, 'a receipt of version 1 cannot record what decided');
+    if (leaf.by !== undefined || leaf.belief !== undefined)
+      return decided(false, 'a version 1 receipt must not have the field `by` or `belief`');
     return decided(count >= manifest.quorum, `${votes}, the job asked for ${manifest.quorum}`);
   }
   if (leaf.by === 'core') return decided(true, `a trusted device decided (${votes})`);

@@ -89,7 +89,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'DELETE /api/environments/:id': { id: 'deleteEnvironment', summary: 'Delete an environment, and cancel its build', params: environments.ById },
     'GET /api/builders': { id: 'listBuilders', summary: 'List the devices that build environments', response: z.array(Builder) },
     'PUT /api/builders/:id': { id: 'addBuilder', summary: 'Let a device build environments', admin, ...device, response: z.array(Builder) },
-    'DELETE /api/builders/:id': { id: 'removeBuilder', summary: 'Give a device no further builds', admin, ...device, response: z.array(Builder) },
+    'DELETE /api/builders/:id': { id: 'removeBuilder', summary: 'Stop assigning builds to a device', admin, ...device, response: z.array(Builder) },
   },
   Objects: {
     'POST /api/objects': { id: 'createUpload', summary: 'Get a signed request that uploads a file', description: UPLOAD, body: ObjectRef },

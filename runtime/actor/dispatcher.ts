@@ -31,7 +31,7 @@ export interface Runnable {
 
 /** Receives timing events while actors run. Must not throw. */
 export interface Timekeeper {
-  /** Called before the first turn after a kick or a yield; `ended` is called after the last one. */
+  /** Called when the dispatcher starts running actors, after it was idle or had yielded. `ended` is called when it stops again. */
   began(): void;
   ended(): void;
   /** Called after each yield, before the next turn. */

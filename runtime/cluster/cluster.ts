@@ -47,6 +47,7 @@ export interface Cluster {
   answers(node: string): boolean;
   /** A socket that another node opened. */
   accept(socket: SocketLike): void;
+  /** Whether this node's lease is valid. */
   readonly isHeld: boolean;
   counts(): RouterCounts;
   /** Hands over all partitions, leaves the cluster and closes the links. */

@@ -87,7 +87,7 @@ export interface RouterOptions {
   readonly hosts: ReadonlyMap<string, EntityHost>;
   readonly codec: BodyCodec;
   readonly asks: PendingAsks;
-  /** Whether this node may use what it owns. */
+  /** Whether this node's lease is valid. Without it, the node must not deliver messages to the entities of its partitions. */
   readonly isHeld: () => boolean;
   /** Whether this node was declared dead and has not started a new incarnation yet. */
   readonly isDead: () => boolean;

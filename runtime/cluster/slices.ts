@@ -8,7 +8,7 @@ export interface SlicedHost {
 }
 
 /**
- * A slice begins when the dispatcher is kicked or resumes after a yield, and both go through the scheduler. A frozen process therefore
+ * A slice begins when the idle dispatcher is woken or resumes after a yield, and both go through the scheduler. A frozen process therefore
  * handles at most the rest of one slice before the hook runs.
  */
 export function sliceHost(host: Host): SlicedHost {

@@ -168,7 +168,11 @@ export function createPlayground({ http, timing, store, verifier, gridKey, newId
     update({ verifying: [...view.get().verifying, completion] });
     try {
       const receipt = await fetchReceipt(completion);
-      const none = { state: 'none', cause: 'the model’s engine reports no tokens, or the receipt has expired', device: null } as const;
+      const none = {
+        state: 'none',
+        cause: 'the model’s engine reports no tokens, or the receipt is no longer retained',
+        device: null,
+      } as const;
       const { device, ...verdict } =
         receipt === null ? none : await verifier.verifyCompletion(receipt, { completion, content, reasoning, gridKey });
       // Another conversation may be open by now.
