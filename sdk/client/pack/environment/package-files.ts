@@ -58,13 +58,14 @@ export class PackageFiles {
 
   async json(name: string): Promise<unknown> {
     const text = (await this.lines(name)).join('\n');
+    // A shell creates the file of a redirection even if the command fails.
+    if (text.trim() === '') throw new GridError('BAD_SPEC', `${name} is empty`, { fix: 'generate the file again' });
     try {
       return JSON.parse(text) as unknown;
     } catch (cause) {
-      throw new GridError('BAD_SPEC', `${name} is not valid JSON: ${(cause as Error).message}`, {
-        cause,
-        fix: 'correct the file, or generate it again if it is a lock file',
-      });
+      const problem = (cause as Error).message.replaceAll(/\s+/g, ' ');
+      const fix = 'correct the file (JSON allows no comments or trailing commas), or generate it again if it is a lock file';
+      throw new GridError('BAD_SPEC', `${name} is not valid JSON: ${problem}`, { cause, fix });
     }
   }
 }

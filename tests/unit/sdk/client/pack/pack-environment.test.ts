@@ -93,6 +93,17 @@ tool @ git+https://git.example/tool.git@v1#subdirectory=py
     expect((await pack({ npm: ['package-lock.json'] }, files, save))?.request).toEqual({
       npm: { manifest, packages: { '': manifest, 'node_modules/a': a } },
     });
+    expect((await pack({ npm: ['package.json'] }, files, save))?.request).toEqual({ npm: { manifest } });
+  });
+
+  test('a lock', async () => {
+    const lock = {
+      version: 1,
+      platform: 'linux-x64',
+      conda: [{ channel: 'conda-forge', file: 'noarch/six-1.17.0-0.conda' }],
+      pip: ['a==1'],
+    };
+    expect((await pack({ lock: 'e.lock' }, { 'e.lock': `${JSON.stringify(lock, null, '\t')}\n` }, save))?.request).toEqual({ lock });
   });
 });
 
@@ -119,6 +130,9 @@ describe('a file that cannot be installed', () => {
     ],
     [{}, { 'x.py': `${header('dependencies = ["a"]')}\n${header('dependencies = ["b"]')}` }, /more than one header/],
     [{ npm: ['package-lock.json'] }, { 'package-lock.json': '{"lockfileVersion":1}' }, /npm 7 or newer/],
+    [{ conda: ['e.yml'] }, { 'e.yml': 'dependencies:\n\t- a' }, /line 2 of e\.yml .* Tabs are not allowed/],
+    [{ lock: 'e.lock' }, { 'e.lock': '' }, /e\.lock is empty/],
+    [{ npm: ['package.json'] }, { 'package.json': '{\n  // tools\n}' }, /package\.json is not valid JSON: .*line 2/],
     [{ npm: ['package.json'] }, { 'package.json': '{"dependencies":{"a":"git+https://t@git.example/a"}}' }, /contains credentials/],
   ])('%j with %j', async (flags, files, message) => {
     await expect(pack(flags, files)).rejects.toThrow(message);
