@@ -46,7 +46,10 @@ async function startTimes(grid: Grid, folder: string, builtEnvironment: BuiltEnv
     const agent = await grid.startAgent(`new-${round}`);
     // The first job also waits for the agent's connection.
     await jobMs(grid);
+    // Neither side may pay for writing back the other's files.
+    execFileSync('sync', ['--file-system', grid.folder]);
     times.baseline.push(await downloadAndUntarMs(source.url, grid.folder));
+    execFileSync('sync', ['--file-system', grid.folder]);
     times.first.push(await jobMs(grid, { builtEnvironment }));
     for (let pair = 0; pair < 11; pair++) {
       times.plain.push(await jobMs(grid));

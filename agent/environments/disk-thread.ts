@@ -1,4 +1,4 @@
-import { Worker } from 'node:worker_threads';
+import { isMarkedAsUntransferable, Worker } from 'node:worker_threads';
 
 import { EnvironmentError } from '#runtime/environments/manifest.ts';
 
@@ -24,12 +24,16 @@ export class DiskThread {
     });
   }
 
-  /** Calls run one after the other. */
+  /** Calls run one after the other. The memory of a byte array among the arguments moves to the thread. */
   call<Name extends keyof Operations>(operation: Name, ...args: Parameters<Operations[Name]>): Promise<ReturnType<Operations[Name]>> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
       this.#pending.push({ resolve, reject });
-      this.#worker.postMessage([operation, args]);
+      const buffers = args.flatMap((arg: unknown) => (arg instanceof Uint8Array ? [arg.buffer as ArrayBuffer] : []));
+      this.#worker.postMessage(
+        [operation, args],
+        buffers.filter((buffer) => !isMarkedAsUntransferable(buffer)),
+      );
     });
   }
 

@@ -180,7 +180,7 @@ export class EnvironmentCache {
     let tree: Tree | undefined;
     try {
       const head = await readHead(archive);
-      const { description, ownBytes, fileBytes } = await thread.call('plan', head, id);
+      const { description, ownBytes, fileBytes, streamBytes } = await thread.call('plan', head, id);
       const { maxBytes, now } = this.#options;
       if (ownBytes + fileBytes > maxBytes) {
         throw new NoRoomError(`the environment needs ${mib(ownBytes + fileBytes)}, and this machine's cache has ${mib(maxBytes)}: ${FIX}`);
@@ -198,7 +198,8 @@ export class EnvironmentCache {
         await this.#makeRoom(missingBytes, thread);
         store.reservedBytes = missingBytes;
       });
-      await fetchPacks(archive, head, await thread.call('verifyStored'), (pack, frame) => thread.call('unpack', pack, frame));
+      const packs = await thread.call('verifyStored');
+      await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes));
       await thread.call('finish');
       await this.#touch(tree);
       return (tree.environment = { ...description, folder: place.root });

@@ -1,7 +1,7 @@
 import { downloadRange } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { Body } from '#contract/primitives.ts';
-import type { ArchiveHead, ArchiveSource } from '#runtime/environments/archive.ts';
+import { type ArchiveHead, type ArchiveSource, openPack, PACK_BYTES } from '#runtime/environments/archive.ts';
 
 /** Packs that may wait for the disk while the download goes on. */
 const MAX_QUEUED_PACKS = 4;
@@ -23,16 +23,30 @@ function runsOf(numbers: readonly number[]): { first: number; end: number }[] {
 }
 
 /**
- * Reads these packs, neighbours with one request, and passes each to `unpack` in order. No call of `unpack` is in progress when it settles.
+ * Reads these packs, neighbours with one request, and passes the contents of each to `write` in order. Later packs are downloaded and
+ * decompressed meanwhile. No call of `write` is in progress when it settles.
+ *
+ * @param streamBytes the size of all packs' contents
  */
 export async function fetchPacks(
   source: ArchiveSource,
   { packOffsets }: ArchiveHead,
-  packs: readonly number[],
-  unpack: (pack: number, frame: Uint8Array) => Promise<void>,
+  { packs, streamBytes }: { readonly packs: readonly number[]; readonly streamBytes: number },
+  write: (pack: number, bytes: Uint8Array) => Promise<void>,
 ): Promise<void> {
   const offsetOf = (pack: number): number => packOffsets[pack] ?? source.size;
   const queued: Promise<void>[] = [];
+  let lastPassed: Promise<unknown> = Promise.resolve();
+
+  async function unpack(pack: number, frame: Uint8Array): Promise<void> {
+    const opening = openPack(frame, Math.min(PACK_BYTES, streamBytes - pack * PACK_BYTES));
+    // The promise of `write` is wrapped, so that the next pack need not wait for it.
+    const passed = Promise.all([opening, lastPassed]).then(([bytes]) => ({ written: write(pack, bytes) }));
+    lastPassed = passed;
+    const { written } = await passed;
+    await written;
+  }
+
   try {
     for (const { first, end } of runsOf(packs)) {
       const frameOf = (pack: number): Uint8Array => new Uint8Array(offsetOf(pack + 1) - offsetOf(pack));

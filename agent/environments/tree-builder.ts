@@ -2,10 +2,11 @@ import { createHash, type Hash } from 'node:crypto';
 import fs from 'node:fs';
 
 import { FILE_TIME, GENERATED_ETC, LOADER_PRELOAD_FILE } from '#agent/sandbox/process-tree.ts';
-import { type ArchiveHead, openManifest, openPack, PACK_BYTES } from '#runtime/environments/archive.ts';
+import { type ArchiveHead, openManifest, PACK_BYTES } from '#runtime/environments/archive.ts';
 import { contentsOf, type Description, entryError, type Manifest, totalSize } from '#runtime/environments/manifest.ts';
 import { sha256Of } from '#runtime/environments/read-file.ts';
 import type { Entry } from '#runtime/files/file-set.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 
 /**
  * Creates the tree of one environment. It runs in a worker thread, where synchronous calls are the fastest way to create many small files.
@@ -24,6 +25,8 @@ export interface Plan {
   /** The disk space of the tree's folders, links and names, and that of its distinct files. */
   readonly ownBytes: number;
   readonly fileBytes: number;
+  /** The size of all packs' contents. */
+  readonly streamBytes: number;
 }
 
 export interface TreePlace {
@@ -69,6 +72,21 @@ function finishFile(descriptor: number, executable: boolean): void {
   fs.closeSync(descriptor);
 }
 
+function checkHash({ path, sha256 }: Content, found: string): void {
+  if (found !== sha256) throw entryError(path, 'its contents do not match their SHA-256');
+}
+
+/** A damaged file of the store is replaced in one step, because another thread may be sweeping the store. */
+function linkOver(source: string, stored: string, temporary: string): void {
+  try {
+    fs.linkSync(source, stored);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
+    fs.linkSync(source, temporary);
+    fs.renameSync(temporary, stored);
+  }
+}
+
 export class TreeBuilder {
   #entries: readonly Entry[] = [];
   #contents: readonly Content[] = [];
@@ -76,15 +94,16 @@ export class TreeBuilder {
   /** The contents that are still to be written, the next one last. */
   #wanted: Content[] = [];
   #writing: { readonly hash: Hash; readonly open: ReadonlyMap<StoredFile, number> } | null = null;
-  #streamBytes = 0;
+  #hasFailed = false;
 
   /** Writes nothing. @throws EnvironmentError */
   plan(head: ArchiveHead, id: string): Plan {
     const manifest = openManifest(head, id);
     const contents = new Map<string, Content>();
+    let streamBytes = 0;
     for (const { path, sha256, size } of contentsOf(manifest.entries)) {
-      contents.set(sha256, { path, sha256, size, start: this.#streamBytes, files: [] });
-      this.#streamBytes += size;
+      contents.set(sha256, { path, sha256, size, start: streamBytes, files: [] });
+      streamBytes += size;
     }
     this.#entries = mountableEntries(manifest);
     let [ownBytes, fileBytes] = [2 * BLOCK_BYTES, 0];
@@ -101,7 +120,7 @@ export class TreeBuilder {
       }
     }
     this.#contents = [...contents.values()];
-    return { description: manifest.description, ownBytes, fileBytes };
+    return { description: manifest.description, ownBytes, fileBytes, streamBytes };
   }
 
   /** Creates the folders, and links the files that the store has, which keeps them there. Returns the disk space that the others need. */
@@ -141,28 +160,19 @@ export class TreeBuilder {
     return [...packs];
   }
 
-  /** Takes each needed pack in turn. A file enters the tree and the store only after its hash is checked. @throws EnvironmentError */
-  unpack(pack: number, frame: Uint8Array): void {
-    const from = pack * PACK_BYTES;
-    const bytes = openPack(frame, Math.min(PACK_BYTES, this.#streamBytes - from));
-    for (let content = this.#wanted.at(-1); content !== undefined && content.start < from + bytes.length; content = this.#wanted.at(-1)) {
-      const { path, sha256, start, size, files } = content;
-      const { hash, open } = (this.#writing ??= {
-        hash: createHash('sha256'),
-        open: new Map(files.filter(({ isMissing }) => isMissing).map((file) => [file, fs.openSync(this.#partialOf(file), 'wx', 0o600)])),
-      });
-      const part = bytes.subarray(Math.max(0, start - from), start + size - from);
-      hash.update(part);
-      for (const descriptor of open.values()) fs.writeFileSync(descriptor, part);
-      if (start + size > from + bytes.length) return;
-      if (hash.digest('hex') !== sha256) throw entryError(path, 'its contents do not match their SHA-256');
-      for (const [file, descriptor] of open) {
-        finishFile(descriptor, file.executable);
-        this.#link(this.#partialOf(file), file);
-        fs.renameSync(this.#partialOf(file), `${this.#place.store}/${file.name}`);
-      }
-      this.#writing = null;
-      this.#wanted.pop();
+  /**
+   * Takes the contents of each needed pack in turn. A file enters the tree and the store only after its hash is checked.
+   *
+   * @throws EnvironmentError
+   */
+  unpack(pack: number, bytes: Uint8Array): void {
+    // Later packs are already queued when a write fails. They would complete the hash of a file that lacks a part.
+    if (this.#hasFailed) throw new Error('an earlier pack of the environment could not be written');
+    try {
+      this.#writeFrom(pack * PACK_BYTES, bytes);
+    } catch (error) {
+      this.#hasFailed = true;
+      throw error;
     }
   }
 
@@ -175,6 +185,50 @@ export class TreeBuilder {
     }
     for (const entry of this.#entries) if (entry.type === 'link') fs.symlinkSync(entry.target, `${root}/${entry.path}`);
     for (const folder of this.#folders()) fs.utimesSync(folder, FILE_TIME, FILE_TIME);
+  }
+
+  #writeFrom(from: number, bytes: Uint8Array): void {
+    for (let content = this.#wanted.at(-1); content !== undefined && content.start < from + bytes.length; content = this.#wanted.at(-1)) {
+      const { start, size } = content;
+      const part = bytes.subarray(Math.max(0, start - from), start + size - from);
+      const isComplete = start + size <= from + bytes.length;
+      if (part.length === size) this.#writeWhole(content, part);
+      else this.#writePart(content, part, isComplete);
+      if (!isComplete) return;
+      this.#wanted.pop();
+    }
+  }
+
+  /** Most files lie within one pack. They are checked first and created in their place, which saves a rename. */
+  #writeWhole(content: Content, bytes: Uint8Array): void {
+    checkHash(content, sha256Hex(bytes));
+    for (const file of content.files.filter(({ isMissing }) => isMissing)) {
+      const [location, stored] = [`${this.#place.root}/${file.paths[0]}`, `${this.#place.store}/${file.name}`];
+      const descriptor = fs.openSync(location, 'wx', 0o600);
+      fs.writeFileSync(descriptor, bytes);
+      finishFile(descriptor, file.executable);
+      linkOver(location, stored, this.#partialOf(file));
+      this.#link(stored, { ...file, paths: file.paths.slice(1) });
+    }
+  }
+
+  #writePart(content: Content, part: Uint8Array, isLast: boolean): void {
+    const { hash, open } = (this.#writing ??= {
+      hash: createHash('sha256'),
+      open: new Map(
+        content.files.filter(({ isMissing }) => isMissing).map((file) => [file, fs.openSync(this.#partialOf(file), 'wx', 0o600)]),
+      ),
+    });
+    hash.update(part);
+    for (const descriptor of open.values()) fs.writeFileSync(descriptor, part);
+    if (!isLast) return;
+    checkHash(content, hash.digest('hex'));
+    for (const [file, descriptor] of open) {
+      finishFile(descriptor, file.executable);
+      this.#link(this.#partialOf(file), file);
+      fs.renameSync(this.#partialOf(file), `${this.#place.store}/${file.name}`);
+    }
+    this.#writing = null;
   }
 
   #folders(): string[] {

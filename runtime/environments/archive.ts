@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
-import { constants, createZstdDecompress, zstdDecompressSync } from 'node:zlib';
+import { promisify } from 'node:util';
+import { constants, createZstdDecompress, zstdDecompress, zstdDecompressSync } from 'node:zlib';
 
 import { sha256Hex } from '../identity/digest.ts';
 import {
@@ -105,9 +106,9 @@ export async function readManifest(source: ArchiveSource): Promise<Description &
   return { id: hash.digest('hex'), ...decodeDescription(Buffer.concat(start)), ...(lock !== '' && { lock }) };
 }
 
-function decompress(frame: Uint8Array, maxOutputLength: number, chunkSize: number): Buffer {
+function decompressManifest(frame: Uint8Array): Buffer {
   try {
-    return zstdDecompressSync(frame, { ...BOUNDED_WINDOW, maxOutputLength, chunkSize });
+    return zstdDecompressSync(frame, { ...BOUNDED_WINDOW, maxOutputLength: MAX_MANIFEST_BYTES, chunkSize: PACK_BYTES });
   } catch (cause) {
     throw damaged(cause);
   }
@@ -115,17 +116,18 @@ function decompress(frame: Uint8Array, maxOutputLength: number, chunkSize: numbe
 
 /** The whole manifest, checked against the id and every rule of the format. It blocks for seconds on the largest. @throws EnvironmentError */
 export function openManifest({ compressedManifest, packOffsets }: ArchiveHead, id: string): Manifest {
-  const bytes = decompress(compressedManifest, MAX_MANIFEST_BYTES, PACK_BYTES);
+  const bytes = decompressManifest(compressedManifest);
   if (sha256Hex(bytes) !== id) throw new EnvironmentError('its archive belongs to another environment');
   const manifest = decodeManifest(bytes);
   if (Math.ceil(totalSize(contentsOf(manifest.entries)) / PACK_BYTES) !== packOffsets.length - 1) throw damaged();
   return manifest;
 }
 
-/** The contents of a pack, which must have `size` bytes. @throws EnvironmentError */
-export function openPack(frame: Uint8Array, size: number): Buffer {
+/** The contents of a pack, which must have `size` bytes. It is decompressed in Node's thread pool. @throws EnvironmentError */
+export async function openPack(frame: Uint8Array, size: number): Promise<Buffer> {
   // With a spare byte the result fits one chunk, and is not copied.
-  const bytes = decompress(frame, size, PACK_BYTES + 1);
+  const options = { ...BOUNDED_WINDOW, maxOutputLength: size, chunkSize: PACK_BYTES + 1 };
+  const bytes = await promisify(zstdDecompress)(frame, options).catch((cause: unknown) => Promise.reject(damaged(cause)));
   if (bytes.length !== size) throw damaged();
   return bytes;
 }

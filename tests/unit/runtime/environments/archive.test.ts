@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { zstdCompressSync } from 'node:zlib';
 
 import { describe, expect, it } from 'vitest';
 
@@ -38,7 +39,7 @@ describe('a packed folder', () => {
       bytes: 18,
     });
     const { packOffsets } = await readHead(archive);
-    expect(openPack(archive.bytes.subarray(packOffsets[0]), 14).toString()).toBe('#!/bin/sh\nsame');
+    expect(String(await openPack(archive.bytes.subarray(packOffsets[0]), 14))).toBe('#!/bin/sh\nsame');
   });
 
   it.runIf(process.platform === 'linux')('is refused for a name that is not UTF-8', async () => {
@@ -83,7 +84,14 @@ describe('a forged archive', () => {
   it('cannot expand a pack beyond its size', async () => {
     const archive = forgedArchive([PREFIX, fileEntry('a', 'x')], [Buffer.alloc(4 * PACK_BYTES)]);
     const { packOffsets } = await readHead(archive);
-    expect(() => openPack(archive.bytes.subarray(packOffsets[0]), PACK_BYTES)).toThrow(EnvironmentError);
+    await expect(openPack(archive.bytes.subarray(packOffsets[0]), PACK_BYTES)).rejects.toThrow(EnvironmentError);
+  });
+
+  it('is refused for a pack that is cut off or too short, whatever follows its frame', async () => {
+    const frame = zstdCompressSync('abc');
+    for (const pack of [frame.subarray(0, -1), frame, Buffer.concat([frame, Buffer.from('no frame')])]) {
+      await expect(openPack(pack, 4)).rejects.toThrow(EnvironmentError);
+    }
   });
 
   it('is refused if it is cut off, or if any byte of its header is wrong', async () => {
