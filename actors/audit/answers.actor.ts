@@ -323,11 +323,13 @@ export const answersActor = defineActor({
       const end = await promise;
       if (end === null) return null;
       const { device: auditor, promptTokens: tokens } = end;
+      const team = devicesOf(auditor, end.stages);
+      // An excluded device may have replaced a stage of the auditor during the audit.
+      if (team.some((device) => device !== auditor && notOn.includes(device))) return null;
       // Some chat templates include the date, so a different prompt for a completion from another day proves nothing.
       if (receipt.statement.prompt !== prompt && dayOf(seen.began) !== dayOf(context.clock.wall())) return null;
       const contextSize = contextSizeAt(await deviceOf(seen.device), seen);
       const found = compareAnswer({ ...seen, contextSize }, receipt.statement, { gaps, prompt, texts, tokens }, await toleranceOf(end));
-      const team = devicesOf(auditor, end.stages);
       return { auditor, ...(team.length > 1 && { team }), trusted: (await trustedAmong(team)).length === team.length, ...found };
     }
 

@@ -9,11 +9,11 @@ export type Routes = readonly (readonly RouteStage[])[];
 
 /**
  * Whether a head has signed the stages that it was given. It may have finished before the last routes reached it. After a coordinator's
- * restart, the earlier routes are known only from the statement.
+ * restart, the earlier routes are known only from the statement, and so is whether a head or a whole replica computed it.
  */
 export function namesItsStages(signed: readonly StagePart[] | undefined, routes: Routes | undefined): boolean {
+  if (routes?.[0]?.length === 0) return true;
   if (signed === undefined || routes === undefined) return signed === undefined && routes === undefined;
-  if (routes[0]?.length === 0) return true;
   const textOf = (stages: readonly StagePart[]): string => stages.map(({ device, from, to }) => `${device} ${from} ${to}`).join();
   return routes.some((_, last) => textOf(stagesOf(routes.slice(0, last + 1))) === textOf(signed));
 }

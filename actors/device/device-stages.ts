@@ -83,6 +83,8 @@ export interface DeviceStagesArgs {
   readonly hello: AgentHello;
   readonly models: DeviceModels;
   readonly command: (message: ToAgent) => boolean;
+  /** Removes a command that has not been sent yet. Returns whether there was one. */
+  readonly withdraw: (wanted: (message: ToAgent) => boolean) => boolean;
   readonly condition: () => StageCondition;
   /** The head of this model has a new route. */
   readonly rerouted: (model: string, stages: readonly RouteStage[]) => void;
@@ -184,7 +186,7 @@ export class DeviceStages {
     if (stage === undefined) return;
     if (message.type === 'routeFailed') {
       const { type, route, code, reason } = message;
-      this.#tell(stage, { type, route, code, reason });
+      if (stage.route?.admitsFailure(message) === true) this.#tell(stage, { type, route, code, reason });
     } else if (message.type === 'stageSpeed') {
       this.#speeds[stage.gpus.length > 0 ? 'gpu' : 'cpu'] = message.bytesPerSecond;
       this.#args.announce();
@@ -206,6 +208,7 @@ export class DeviceStages {
       routeStage: ({ route, next, stages, ...claim }) => {
         const stage = this.#claimed(claim);
         if (stage?.owner?.isConfirmed !== true || route <= stage.lastRoute) return false;
+        this.#endRoute(stage);
         stage.route = new StageRoute(route, next, stage.spec.isHead);
         stage.lastRoute = route;
         if (!stage.spec.isHead) return true;
@@ -221,7 +224,7 @@ export class DeviceStages {
       holdStage: (claim) => {
         const stage = this.#claimed(claim);
         if (stage === undefined) return;
-        stage.route = null;
+        this.#endRoute(stage);
         command({ type: 'holdStages', model: claim.model });
       },
       releaseStage: ({ model, pipeline, keepsWeights }) => {
@@ -422,7 +425,13 @@ export class DeviceStages {
     stage.owner?.reply?.reject(new GridError('CONFLICT', reason));
     stage.owner?.unwatch();
     stage.owner = null;
+    this.#endRoute(stage);
+  }
+
+  /** Each route has its own flow control, so the unsent frames of earlier routes would accumulate for a slow agent. */
+  #endRoute(stage: Stage): void {
     stage.route = null;
+    while (this.#args.withdraw((message) => message.type === 'frame' && message.stage === stage.id));
   }
 
   #statusOf({ state, owner, progress, gpus, memoryBytes, lastRoute, route }: Stage): StageStatus {

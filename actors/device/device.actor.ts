@@ -105,6 +105,7 @@ export const deviceActor = defineActor({
       hello,
       models,
       command,
+      withdraw: (wanted) => downlink.remove(wanted),
       condition: () => ({ avoided: condition.wantedBack, draining: condition.takesNothing, isDisconnected: condition.isDisconnected }),
       rerouted: (model, route) => generations.rerouted(model, route, command),
       changed() {

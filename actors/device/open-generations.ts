@@ -44,6 +44,8 @@ interface Open {
   reports: number;
   /** On the head of a split model: the stages of each route that the generation has had. The first is empty if it is unknown. */
   readonly routes: (readonly RouteStage[])[] | undefined;
+  /** It was started through another coordinator, or in an earlier session. */
+  readonly isRevived: boolean;
   /** The number of new routes since its last output. */
   brokenRoutes: number;
 }
@@ -81,7 +83,7 @@ export class OpenGenerations {
   /** @param command sends the message, and returns false if the device is unreachable */
   begin(owner: GenerationRef, message: Command, command: (message: Command) => boolean, home?: ModelPoolRef): void {
     const { generation, model } = message;
-    this.#enter(generation, { owner, home, model, isLogged: message.type === 'generate' && message.note !== undefined }, false);
+    this.#enter(generation, { owner, home, model, isLogged: message.type === 'generate' && message.note !== undefined, isRevived: false });
     if (command(message)) return this.#notifyNew(generation);
     this.close(generation);
     refuse(generation, owner, 'DEVICE_LOST', 'the device is not reachable');
@@ -89,7 +91,7 @@ export class OpenGenerations {
 
   /** Registers a generation that is already running on the device. */
   add(generation: string, owner: GenerationRef, model: string): void {
-    this.#enter(generation, { owner, home: undefined, model, isLogged: true }, true);
+    this.#enter(generation, { owner, home: undefined, model, isLogged: true, isRevived: true });
     this.#notifyNew(generation);
   }
 
@@ -123,7 +125,9 @@ export class OpenGenerations {
       open.owner.tokens({ ...message, sequence });
     } else if (message.type === 'values') open.owner.values({ ...message, sequence });
     else {
-      open.owner.ended({ ...message, sequence, ...(open.routes && { routes: open.routes }) });
+      // A revived completion may have finished on a head that has been unloaded since.
+      const routes = open.routes ?? (open.isRevived && message.receipt?.statement.stages !== undefined ? [[]] : undefined);
+      open.owner.ended({ ...message, sequence, ...(routes && { routes }) });
       if (message.outcome === 'stop' || message.outcome === 'length') this.#keep(generation);
       this.close(generation);
     }
@@ -156,9 +160,8 @@ export class OpenGenerations {
   #enter(
     generation: string,
     open: Omit<Open, 'unwatch' | 'began' | 'readMs' | 'reports' | 'routes' | 'brokenRoutes'>,
-    isRevived: boolean,
   ): void {
-    const route = this.#events.routeOf(open.model, isRevived);
+    const route = this.#events.routeOf(open.model, open.isRevived);
     const unwatch = this.#events.watch(open.owner, generation);
     this.#open.set(generation, {
       ...open,

@@ -56,6 +56,8 @@ interface Held {
   id: number | null;
   /** A pipeline of this session owns it. */
   isClaimed: boolean;
+  /** For a head: its present pipeline has given it a route. Before that, a receipt would name the stages of the previous pipeline. */
+  isRouted: boolean;
   /** The last hello listed the stage, so a new session accounts for its memory. */
   isListed: boolean;
   stage?: Stage;
@@ -103,9 +105,9 @@ export class ModelStages {
   }
 
   headOf(model: string): Head | undefined {
-    const { spec, stage, isClaimed, routes } = this.#held.get(model) ?? {};
-    if (spec?.isHead !== true || stage === undefined || isClaimed !== true || routes === undefined || routes.length === 0) return undefined;
-    return { inference: stage.model, sha256: spec.sha256, routes };
+    const held = this.#held.get(model);
+    if (held?.stage === undefined || !held.isClaimed || !held.isRouted) return undefined;
+    return { inference: held.stage.model, sha256: held.spec.sha256, routes: held.routes };
   }
 
   obey(command: StageCommand): void {
@@ -118,6 +120,7 @@ export class ModelStages {
     if (!held.spec.isHead) return;
     if (command.type === 'routeStages') {
       held.route = command.route;
+      held.isRouted = true;
       held.routes.push(command.stages);
       held.speed.rerouted();
       return held.stage.reroute(command.route, command.stages.length);
@@ -147,12 +150,13 @@ export class ModelStages {
     if (known?.stage?.model.ready === true && isSameStage(known.spec, spec)) {
       known.id = id;
       known.isClaimed = true;
+      known.isRouted = false;
       return this.#tellReady(known, known.stage.model);
     }
     if (known !== undefined) this.#drop(known);
     const held: Held = {
       spec, slice: sliceKeyOf(slice), abort: new AbortController(), speed: new StageSpeed(readBytes, spec.isHead), id, isClaimed: true,
-      isListed: false, route: 0, routes: [], frameAt: Number.NEGATIVE_INFINITY,
+      isRouted: false, isListed: false, route: 0, routes: [], frameAt: Number.NEGATIVE_INFINITY,
     }; // prettier-ignore
     this.#held.set(spec.model, held);
     this.#args.context.pipe(this.#start(held, command), (result) => {

@@ -26,7 +26,7 @@ function answer(n: number, changes: Parameters<typeof seenAnswer>[0] = {}): Fini
 const AUDITED = 'answer-9';
 
 /** The result of each auditor in turn. When none is left, no other device has the model. */
-type Words = ('right' | 'wrong' | 'another prompt')[];
+type Words = ('right' | 'wrong' | 'another prompt' | 'right, with the author as a stage')[];
 
 /** Devices of Ann, who owns the serving device; of Bob; and two that enrolled with one token and have no known owner. */
 const fleet = [
@@ -74,7 +74,8 @@ async function scene(
       else {
         const prompt = word === 'another prompt' ? 'dd'.repeat(32) : signedBy(device).statement.prompt;
         sink.values?.({ from: 0, gaps: [0, 0, 0, word === 'wrong' ? 9 : 0], prompt });
-        sink.ended({ ...end, device: `auditor-${notOn.length}` });
+        const stages = word.endsWith('as a stage') ? [{ device: DEVICE, from: 0, to: 1, engine: null }] : undefined;
+        sink.ended({ ...end, device: `auditor-${notOn.length}`, ...(stages && { stages }) });
       }
       return null as unknown as ReturnType<AnswersArgs['generate']>;
     };
@@ -118,6 +119,18 @@ describe('signed completions', () => {
       await host.settle();
       expect(priorities).toEqual([-1, 0]);
     });
+  });
+
+  it('are not confirmed by a split replica that their author has joined', async () => {
+    await scene(
+      async (answers, { findings }, priorities, host) => {
+        answers.finished(answer(9));
+        await answers.flush(undefined, ASK);
+        await host.advance(100);
+        expect({ priorities, findings }).toEqual({ priorities: [-1], findings: [] });
+      },
+      ['right, with the author as a stage'],
+    );
   });
 
   it('are audited later if the auditors died during the audit', async () => {
