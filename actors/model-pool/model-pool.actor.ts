@@ -106,6 +106,7 @@ export const modelPoolActor = defineActor({
       context.pipe(services.store.reputations({ app: model.sha256 }), (result) => {
         if (!result.ok) return;
         replicas.quarantined = result.value.filter((row) => row.quarantine !== null).map((row) => row.device);
+        splits.review();
         if (waiting() > 0) serve();
       });
     }
@@ -114,7 +115,7 @@ export const modelPoolActor = defineActor({
     function scale(): void {
       // No message announces that a download is too slow, so check periodically.
       if (waiting() > 0 && replicas.all.some(isComing)) serve();
-      if (!closed && replicas.lacksKept) grow(1);
+      if (!closed && replicas.lacksKept && !replicas.grow(1) && !replicas.fitsWhole) splits.grow(true);
       const scaling = autoscale.judge(loadNow());
       if (scaling === null) return;
       const needsImages = (): boolean => queues.every(({ items }) => items.every(({ images }) => images === true));
@@ -122,8 +123,8 @@ export const modelPoolActor = defineActor({
       else replicas.shrink();
     }
 
-    function grow(count: number, forImages = false): void {
-      if (!replicas.grow(count, forImages ? replicas.textOnly : []) && !forImages && !replicas.fitsWhole) splits.grow();
+    function grow(count: number, forImages: boolean): void {
+      if (!replicas.grow(count, forImages ? replicas.textOnly : []) && !forImages && !replicas.fitsWhole) splits.grow(false);
     }
 
     /** Starts a load for a waiting request. A pool is returned if a split replica is starting on its coordinator. */
@@ -254,8 +255,9 @@ export const modelPoolActor = defineActor({
 
     function handOn(acquirer: Acquirer, pools: readonly ModelPoolRef[]): void {
       const asked = [...new Set([...(acquirer.asked ?? []), context.self])];
-      if (acquireAny({ ...acquirer, asked }, pools) === undefined)
-        acquirer.owner.noReplica(replicas.whyNot(acquirer.images, splits.whyNot));
+      const splitFailure = splits.failure ?? acquirer.splitFailure;
+      if (acquireAny({ ...acquirer, asked, splitFailure }, pools) === undefined)
+        acquirer.owner.noReplica(replicas.whyNot(acquirer.images, splits.whyNot(splitFailure)));
     }
 
     function admit(acquirer: Acquirer, entry: Entry): void {
@@ -419,6 +421,7 @@ export const modelPoolActor = defineActor({
       },
       configured(next) {
         replicas.configure(next);
+        splits.configured();
         serve();
       },
       close({ successor, isReload = false }) {
@@ -451,7 +454,7 @@ export const modelPoolActor = defineActor({
         replicas.unloadOn(device);
         if (wasReady || device !== undefined) return;
         // Requests that waited for the load would start it again immediately.
-        for (const { owner } of queues.flatMap((queue) => queue.drain())) owner.noReplica(replicas.whyNot(false, splits.whyNot));
+        for (const { owner } of queues.flatMap((queue) => queue.drain())) owner.noReplica(replicas.whyNot(false, splits.whyNot()));
       },
       report: () => ({ ...replicas.report(waiting(), splits.reports), queued: waiting(), speeds: speeds.at(context.clock.now()) }),
     };

@@ -110,6 +110,8 @@ export interface Acquirer {
   readonly asked?: readonly ModelPoolRef[];
   /** How often a pool has sent it to another one that splits the model. */
   readonly redirects?: number;
+  /** Why a split replica has failed in one of the pools that have forwarded it. */
+  readonly splitFailure?: string | undefined;
   /** The last pool in `elsewhere` has a machine that is cooling down, and queues the request if no other pool can serve it. */
   readonly lastWaits?: boolean;
   /** Use only a ready replica; do not load the model for this request. */

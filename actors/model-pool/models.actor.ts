@@ -133,8 +133,9 @@ export const modelsActor = defineActor({
       const entry = pools.get(name);
       if (entry === undefined) return;
       const isSameLoad = before.sequences === next.sequences && before.kvCache === next.kvCache && before.split === next.split;
-      if (entry.stored === null || isSameLoad) entry.ref.configured(next);
-      else entryOf(entry.model, entry.stored, true).createdAt = entry.createdAt;
+      if (entry.stored !== null && !isSameLoad) entryOf(entry.model, entry.stored, true).createdAt = entry.createdAt;
+      // New limits also apply to the completions that a replaced pool is finishing.
+      entry.ref.configured(next);
     }
 
     function foundOf({ ref, model, createdAt }: Entry): FoundModel {

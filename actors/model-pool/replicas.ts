@@ -189,7 +189,7 @@ export class Replicas {
   configure(settings: ModelSettings): void {
     this.settings = settings;
     for (const entry of this.#all.values())
-      if (!this.#permits(entry.device) && (entry.state === 'ready' || isComing(entry))) this.release(entry);
+      if (!permits(settings, this.#args.serving.get(entry.device) ?? {}) && (entry.state === 'ready' || isComing(entry))) this.release(entry);
   }
 
   /** An administrator's request for one more replica, on this device or on the best one. @throws GridError CONFLICT */

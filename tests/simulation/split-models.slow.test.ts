@@ -89,6 +89,49 @@ describe('placing a split model', () => {
       expect(machines.map(({ stage }) => stage)).toEqual([undefined, undefined, undefined]);
     }));
 
+  it('does not load a model whose load was still being planned when it was unloaded', () =>
+    SplitWorld.run(async (world) => {
+      const machines = await world.add(THREE);
+      const [{ pool }] = (await world.wait(world.hosts())) as [StageHost];
+      await world.wait(Promise.all([pool.load({ device: undefined }, ASK), pool.unload({ device: undefined }, ASK)]));
+      await world.host.advance(3_000);
+      expect(loads(machines)).toEqual([0, 0, 0]);
+    }));
+
+  it('does not lose a replica to an outdated plan for the same machines', () =>
+    SplitWorld.run(async (world) => {
+      await world.add(THREE);
+      const hosts = await world.wait(world.hosts());
+      await world.expectComplete(await world.stream(5), 5);
+      const [{ stages: running = [] } = {}] = await world.replicas();
+      const stages = running.map((stage) => ({ ...stage, site: null, ms: 1 }));
+      await world.wait((hosts[0] as StageHost).pool.startSplit({ plan: { stages, sequences: 1 }, hosts }, ASK));
+      await world.host.advance(12_000);
+      await world.expectComplete(await world.stream(5), 5);
+    }));
+
+  it('does not start a plan that was made for another number of machines', () =>
+    SplitWorld.run(async (world) => {
+      await world.add({ a: { gib: 16 }, b: { gib: 16 }, c: { gib: 16 } });
+      await world.configure({ split: 3 });
+      const hosts = await world.wait(world.hosts());
+      const stages = hosts.slice(0, 2).map(({ device }, at) => {
+        return { device, site: null, from: at * 16, to: (at + 1) * 16, engine: null, ms: 1, memoryBytes: 3 * 1024 ** 3 };
+      });
+      await world.wait((hosts[0] as StageHost).pool.startSplit({ plan: { stages, sequences: 1 }, hosts }, ASK));
+      await world.host.advance(2_000);
+      expect(await world.chain()).toHaveLength(3);
+    }));
+
+  it('does not try for ever to load an unreadable file for a request that excludes a device', () =>
+    SplitWorld.run(async (world) => {
+      await world.add(THREE);
+      await world.loseRangeTable();
+      const stream = await world.stream(5, { notOn: ['another'] });
+      await world.until(() => stream.end !== undefined, 1_000);
+      expect(stream.end).toMatchObject({ message: expect.stringContaining('its file could not be read') });
+    }));
+
   it('downloads nothing when the model is loaded again after a restart of all agents', () =>
     SplitWorld.run(async (world) => {
       const machines = await world.add({ b: {}, c: {}, d: {} });
@@ -148,6 +191,18 @@ describe.each([
       world.network.unblockAll();
       await world.expectComplete(stream, TOKENS);
       expect(loads(chain)).toEqual([1, 1, 1]);
+    }));
+
+  it('is disconnected briefly, twice, does not end the replica', () =>
+    SplitWorld.run(async (world) => {
+      await world.add(THREE);
+      await world.expectComplete(await world.stream(5), 5);
+      const chain = await world.chain();
+      for (const _outage of [1, 2]) {
+        await world.disconnect(chain[at] as Machine, 1_200);
+        await world.host.advance(12_000);
+      }
+      expect(await world.replicas()).toMatchObject([{ state: 'ready' }]);
     }));
 
   it('dies without a spare fails with the cause, and a later request reuses the other stages', () =>
@@ -233,6 +288,41 @@ describe('coordinators', () => {
       expect(loads(machines)).toEqual([1, 1, 1]);
     }));
 
+  it('do not forget the second of two replicas after a restart', () =>
+    SplitWorld.run(async (world) => {
+      const machines = await world.add({ ...THREE, d: {}, e: {}, f: {} });
+      await world.expectComplete(await world.stream(5, { quorum: 2 }), 5);
+      world.killCoordinator('one');
+      await world.startCoordinator('one');
+      await world.host.advance(4_000);
+      expect(await world.replicas()).toMatchObject([{ state: 'ready' }, { state: 'ready' }]);
+      expect(loads(machines)).toEqual([1, 1, 1, 1, 1, 1]);
+    }));
+
+  it('do not fill all machines with replicas of a model that is kept loaded', () =>
+    SplitWorld.run(async (world) => {
+      await world.startCoordinator('two');
+      const AT_TWO = { at: 'two' };
+      await world.add({ b: AT_TWO, c: AT_TWO, d: AT_TWO });
+      await world.host.advance(3_000);
+      await world.expectComplete(await world.stream(5), 5);
+      const spares = await world.add({ a: {}, e: AT_TWO, f: AT_TWO });
+      await world.configure({ keepLoaded: true });
+      await world.host.advance(8_000);
+      expect(loads(spares)).toEqual([0, 0, 0]);
+    }));
+
+  it.each(['one', 'two'])('name the lost machine in the error of a request at coordinator %s', (at) =>
+    SplitWorld.run(async (world) => {
+      await world.startCoordinator('two');
+      const [a] = await world.add({ a: {}, b: {}, c: { at: 'two' } });
+      await world.host.advance(3_000);
+      const { stream } = await streaming(world, at);
+      a?.kill();
+      expect(await failureOf(world, stream)).toMatchObject({ message: expect.stringContaining('a (layers ') });
+    }),
+  );
+
   it('relay frames to each other, and hand the replica over when its head moves', () =>
     SplitWorld.run(async (world) => {
       await world.startCoordinator('two');
@@ -281,6 +371,27 @@ describe('trust', () => {
       await world.host.advance(300);
       expect(a?.stage).toBeUndefined();
       await world.expectComplete(stream, TOKENS);
+    }));
+
+  it('sends an untrusted stage no frame of a request that follows the limit at once', () =>
+    SplitWorld.run(async (world) => {
+      const [a] = await world.add({ a: {}, b: TRUSTED, c: TRUSTED });
+      await world.expectComplete(await world.stream(5), 5);
+      await world.add({ d: TRUSTED });
+      const frames = a?.frames;
+      await world.configure({ trustedOnly: true }, 0);
+      await world.expectComplete(await world.stream(5), 5);
+      expect(a?.frames).toBe(frames);
+    }));
+
+  it('leaves no stage of a failed replica on a machine that a new limit rules out', () =>
+    SplitWorld.run(async (world) => {
+      const [a, b, c] = await world.add({ a: {}, b: TRUSTED, c: TRUSTED });
+      const { stream } = await streaming(world);
+      b?.kill();
+      await failureOf(world, stream);
+      await world.configure({ trustedOnly: true });
+      expect([a?.stage, c?.stage]).toEqual([undefined, expect.anything()]);
     }));
 
   it('names every stage that took part in the receipt, also a replaced one', () =>

@@ -78,8 +78,9 @@ export class Machine {
   /** Every stage that it has started, and the slices and whole files that it has downloaded. */
   readonly stages: SimulatedStage[] = [];
   readonly downloads: (CachedSlice | 'whole')[] = [];
-  /** The types of all commands that it has received. */
+  /** The types of all commands that it has received, and the number of frames among them. */
   readonly commands = new Set<string>();
+  frames = 0;
   at: string;
   readonly #world: SplitWorld;
   readonly #key: KeyPair;
@@ -144,6 +145,7 @@ export class Machine {
           decode: (raw) => {
             const message = readToAgent(raw);
             this.commands.add(message.type);
+            if (message.type === 'frame') this.frames += 1;
             return message;
           },
           ...events,
@@ -252,9 +254,22 @@ export class SplitWorld {
     return found;
   }
 
-  async configure(change: Parameters<typeof configureModel>[2]): Promise<void> {
+  async configure(change: Parameters<typeof configureModel>[2], settleMs = 50): Promise<void> {
     await this.wait(configureModel({ store: this.store, models: this.#refs('one').allModels }, MODEL, change));
-    await this.host.advance(50);
+    await this.host.advance(settleMs);
+  }
+
+  /** Breaks a machine's connection, and lets it connect again after `ms`. */
+  async disconnect({ name }: Machine, ms: number): Promise<void> {
+    this.network.block(name, 'one-1');
+    this.network.cut(name, 1);
+    await this.host.advance(ms);
+    this.network.unblockAll();
+  }
+
+  /** Makes the model's ranges unreadable. */
+  async loseRangeTable(): Promise<void> {
+    for await (const { sha256 } of this.#objects.list()) await this.#objects.delete(sha256);
   }
 
   hosts(): Promise<readonly StageHost[]> {
@@ -277,7 +292,7 @@ export class SplitWorld {
     return { isDrained: async () => ref !== null && (await this.wait(ref.summary(undefined, ASK))).drained === true };
   }
 
-  async stream(tokens: number, { at = 'one', quorum = 1 } = {}): Promise<Stream> {
+  async stream(tokens: number, { at = 'one', quorum = 1, notOn = [] as string[] } = {}): Promise<Stream> {
     const { pool, model } = await this.model(at);
     const stream: Stream = { id: randomUUID(), text: '' };
     const request = { prompt: 'Count', sampling: { maxTokens: tokens, temperature: 0, topP: 1, seed: 1, stop: [] } };
@@ -289,7 +304,7 @@ export class SplitWorld {
       refused: ({ reason }) => void this.crashes.push(reason),
     };
     const usage = { tenant: 'default', apiKey: 'key' };
-    this.#generate(at, { generation: stream.id, model: MODEL, modelFile: model.sha256, pool, work: { request }, usage, sink, quorum });
+    this.#generate(at, { generation: stream.id, model: MODEL, modelFile: model.sha256, pool, work: { request }, usage, sink, quorum, notOn });
     return stream;
   }
 

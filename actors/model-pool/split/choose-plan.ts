@@ -2,7 +2,7 @@ import type { StageRoom } from '#actors/device/stage-claim.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 
-import { type PlannedStage, plannedStage, planSplit, type SplitPlan, type StageMachine, tokenMsOf } from './plan-split.ts';
+import { type PlannedStage, plannedStage, planSplit, siteCountOf, type SplitPlan, type StageMachine, tokenMsOf } from './plan-split.ts';
 import type { SplitNeed } from './split-model.ts';
 
 /** Plans that reuse what the machines already have: loaded stages first, then slices on their disks. All functions are pure. */
@@ -29,8 +29,13 @@ export function planNew(need: SplitNeed, machines: readonly StockedMachine[]): S
   if (fresh === null) return null;
   const kept = withStock(need, machines, { stages: [], sequences: fresh.sequences }, 'cached');
   const cached = kept.length === 0 ? null : planSplit({ ...need, machines, kept, sequences: [fresh.sequences] });
-  const isAsGood = ({ stages }: SplitPlan): boolean =>
-    stages.length <= fresh.stages.length && tokenMsOf(stages) <= MAX_SLOWDOWN * tokenMsOf(fresh.stages);
+  const usesAvoided = ({ stages }: SplitPlan): boolean =>
+    machines.some(({ device, avoided }) => avoided && stages.some((stage) => stage.device === device));
+  const isAsGood = (plan: SplitPlan): boolean =>
+    plan.stages.length <= fresh.stages.length &&
+    siteCountOf(plan) <= siteCountOf(fresh) &&
+    (!usesAvoided(plan) || usesAvoided(fresh)) &&
+    tokenMsOf(plan.stages) <= MAX_SLOWDOWN * tokenMsOf(fresh.stages);
   return cached !== null && isAsGood(cached) ? cached : fresh;
 }
 

@@ -17,7 +17,6 @@ export class PipelineEntry {
   readonly #site: SplitSite;
   readonly #unload: () => void;
   #entry: Entry | undefined;
-  /** The last head. */
   #device = '';
   #shown = '';
 
@@ -25,6 +24,11 @@ export class PipelineEntry {
   constructor(site: SplitSite, unload: () => void) {
     this.#site = site;
     this.#unload = unload;
+  }
+
+  /** The last head. Empty before the first plan. */
+  get device(): string {
+    return this.#device;
   }
 
   /** Whether it runs completions, or is the replica that is to be kept loaded. */

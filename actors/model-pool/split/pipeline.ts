@@ -83,6 +83,16 @@ export class Pipeline {
     return this.#members.has(device);
   }
 
+  /** Whether it has a stage on the device, or is still the pool's replica there because it has found no other head yet. */
+  occupies(device: string): boolean {
+    return this.#members.has(device) || this.#entry.device === device;
+  }
+
+  /** Applies new limits or quarantines before the next request is admitted. */
+  review(): void {
+    this.#step();
+  }
+
   /** Refuses a device's request to free the stage's memory. */
   keep(device: string): void {
     this.#members.get(device)?.host.ref.keepStage(this.#claim.model);
@@ -135,7 +145,9 @@ export class Pipeline {
       if (!this.#site.allows(member.host)) this.#lose(member, 'the model may no longer run there');
     // A replacement has failed, and the stages that it was to replace still work.
     if (this.#target.some((member) => isLost(member, now)) && isUsable(this.#routed, now)) this.#target = this.#routed;
-    if (this.#traffic === 'live' && !isUsable(this.#routed, now, ROUTE_OUTAGE_MS)) this.#hold();
+    if (!this.#isPlanning && !this.#lacksStage(now)) this.#failingSince = null;
+    const isBroken = this.#routed.some(({ isGone }) => isGone);
+    if (this.#traffic === 'live' ? !isUsable(this.#routed, now, ROUTE_OUTAGE_MS) : this.#traffic === 'changing' && isBroken) this.#hold();
     const chain = [this.#target, this.#routed].find((members) => isUsable(members, now));
     if (chain !== undefined && (this.#traffic === 'held' || (this.#traffic === 'live' && chain !== this.#routed))) this.#connect(chain);
     const fallback = this.#routed.some(({ isGone }) => isGone) ? [] : this.#routed;
@@ -145,6 +157,10 @@ export class Pipeline {
     // A change of the route takes a moment, in which the head queues new requests.
     const isReady = this.#traffic !== 'held';
     this.#entry.update({ chain: isReady ? this.#routed : this.#target, isReady, sequences: this.#sequences, isStranded: this.#isStranded });
+  }
+
+  #lacksStage(now: number): boolean {
+    return this.#target.length === 0 || this.#target.some((member) => isLost(member, now));
   }
 
   #hold(): void {
@@ -241,7 +257,7 @@ export class Pipeline {
       replacementsOf(this.#target, this.#now, (device) => failures.isSuspect(device, this.#now));
     if (this.#isPlanning) return;
     this.#isStranded &&= this.#target.some(({ status }) => status?.draining === true);
-    const isUrgent = this.#target.length === 0 || this.#target.some((member) => isLost(member, now));
+    const isUrgent = this.#lacksStage(now);
     if (now - this.#searchedAt < (isUrgent ? TICK_MS : RELAXED_SEARCH_MS) || (!isUrgent && wanted().length === 0)) return;
     this.#isPlanning = true;
     this.#searchedAt = now;
@@ -258,7 +274,9 @@ export class Pipeline {
 
   #planAll(hosts: readonly StageHost[]): void {
     const { need } = this.#site;
-    const machines = this.#site.machinesOf(hosts);
+    // A found head goes on with its own completions, and leaves other loaded heads to their coordinators.
+    const isOtherHead = ({ device, orphan }: StageHost): boolean => orphan?.spec.isHead === true && device !== this.#entry.device;
+    const machines = this.#site.machinesOf(this.#found === null ? hosts : hosts.filter((host) => !isOtherHead(host)), this.id);
     const plan = planNew(need, machines);
     const isLoaded = ({ device, from, to }: PlannedStage): boolean =>
       machines.some((one) => one.device === device && one.loaded?.from === from && one.loaded.to === to);
@@ -271,7 +289,7 @@ export class Pipeline {
   }
 
   #replace(hosts: readonly StageHost[], choices: ReturnType<typeof replacementsOf>): void {
-    const all = this.#site.machinesOf(hosts).filter(({ device }) => !this.#members.has(device));
+    const all = this.#site.machinesOf(hosts, this.id).filter(({ device }) => !this.#members.has(device));
     for (const { members, mayUseAvoided } of choices) {
       const stages = this.#target.filter((member) => !members.includes(member)).map(({ plan }) => plan);
       const machines = all.filter(({ avoided }) => mayUseAvoided || !avoided);

@@ -81,6 +81,10 @@ export function tokenMsOf(stages: readonly Pick<PlannedStage, 'ms' | 'site'>[]):
   return stages.reduce((sum, { ms, site }, at) => sum + ms + (stages.at(at - 1)?.site === site ? HOP_MS : HOP_BETWEEN_SITES_MS), 0);
 }
 
+export function siteCountOf({ stages }: SplitPlan): number {
+  return new Set(stages.map(({ site }) => site)).size;
+}
+
 export function plannedStage(
   model: SplitModel,
   { device, site }: Pick<StageMachine, 'device' | 'site'>,

@@ -1,6 +1,7 @@
 import type { StageSpec } from '#contract/agent/stage-link.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
+import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -19,10 +20,10 @@ export interface SplitSite {
   readonly need: SplitNeed;
   readonly replicas: Replicas;
   readonly failures: StageFailures;
-  /** Asks the devices of all coordinators, among them those in `include`. */
-  survey(include: readonly string[]): Promise<readonly StageHost[]>;
-  /** The hosts that can take a stage now. */
-  machinesOf(hosts: readonly StageHost[]): StockedMachine[];
+  /** Asks the devices of all coordinators, among them those in `include`. `limits` defaults to the model's. */
+  survey(include: readonly string[], limits?: DeviceLimits): Promise<readonly StageHost[]>;
+  /** The hosts that can take a stage of this pipeline now, or of a new one. */
+  machinesOf(hosts: readonly StageHost[], pipeline?: string): StockedMachine[];
   /** False for a device in quarantine, and for one outside the model's limits. */
   allows(host: StageHost): boolean;
   specOf(layers: LayerRange, sequences: number): StageSpec;

@@ -31,6 +31,13 @@ export interface SplitsArgs extends Pick<SplitSite, 'hasQueue' | 'changed'> {
 /** The result of an attempt to start a pipeline: it runs here, in the pool of another coordinator, or nowhere. */
 type Outcome = 'loading' | 'nowhere' | ModelPoolRef;
 
+interface Attempt {
+  /** Devices that get no stage. */
+  readonly exclude: readonly string[];
+  /** It starts a pipeline only if no coordinator has one. */
+  readonly isFirst?: boolean;
+}
+
 const ASK = { timeoutMs: 5_000 };
 /** How long an attempt's result stands for further requests, and for loads that nobody waits for. */
 const OUTCOME_MS = 1_000;
@@ -46,6 +53,8 @@ export class Splits {
   readonly #outcomes = new Map<string, { readonly at: number; readonly outcome: Outcome }>();
   #handedOver: { readonly at: number; readonly pool: ModelPoolRef } | null = null;
   #attempts = 0;
+  /** An attempt that began before an unload starts nothing. */
+  #unloads = 0;
   #attemptedAt = Number.NEGATIVE_INFINITY;
   /** Why the last attempt found no plan. Empty if splitting would not be the answer. */
   #refusal = '';
@@ -67,12 +76,21 @@ export class Splits {
     return this.#site() !== null;
   }
 
-  /** Why no split replica serves the model. Empty if that needs no explanation. */
-  get whyNot(): string {
+  /** Why its last pipeline has failed, if that was recently. */
+  get failure(): string | undefined {
+    return this.#recentFailure?.reason;
+  }
+
+  /**
+   * Why no split replica serves the model. Empty if that needs no explanation.
+   *
+   * @param elsewhere the failure of a pipeline on another coordinator
+   */
+  whyNot(elsewhere?: string): string {
     const { replicas, serving } = this.#args;
     const need = replicas.stored && this.#needOf(replicas.stored);
     if (typeof need === 'string') return serving.size > 1 && !replicas.fitsWhole ? need : '';
-    return [...new Set([this.#recentFailure?.reason, this.#refusal])].filter(Boolean).join('; ');
+    return [...new Set([this.failure ?? elsewhere, this.#refusal])].filter(Boolean).join('; ');
   }
 
   get reports(): ReplicaReport[] {
@@ -87,13 +105,13 @@ export class Splits {
     if (this.#handedOver !== null && now - this.#handedOver.at < OUTCOME_MS) return this.#handedOver.pool;
     const known = this.#outcomes.get(exclude.join());
     if (known !== undefined && now - known.at < OUTCOME_MS) return known.outcome;
-    return this.#attempt(exclude, () => {}) ? 'loading' : 'nowhere';
+    return this.#attempt({ exclude }) ? 'loading' : 'nowhere';
   }
 
-  /** Adds a replica that no request is waiting for, if there are machines for one. */
-  grow(): void {
+  /** Adds a replica that no request is waiting for, if there are machines for one. With `isFirst`, only if no coordinator has one. */
+  grow(isFirst: boolean): void {
     if (this.#attempts > 0 || this.#isChanging || this.#now - this.#attemptedAt < BACKGROUND_MS) return;
-    this.#attempt(this.#args.replicas.avoided, () => {});
+    this.#attempt({ exclude: this.#args.replicas.avoided, isFirst });
   }
 
   /** An administrator's request for a replica. The reply comes when the machines are chosen. */
@@ -104,18 +122,37 @@ export class Splits {
       else reply.resolve();
     };
     if (this.#isChanging) answer('loading');
-    else if (!this.#attempt([], answer)) answer('nowhere');
+    else if (!this.#attempt({ exclude: [] }, answer)) answer('nowhere');
   }
 
   /** Starts a plan whose head is connected to this coordinator, unless a pipeline is being set up already. */
   start(plan: SplitPlan, hosts: readonly StageHost[]): void {
-    if (!this.#isChanging) this.#open()?.start(plan, hosts);
+    const site = this.#site();
+    if (site === null || this.#isChanging || plan.stages.some(({ device }) => this.#isOccupied(device))) return;
+    const { count, sequences } = site.need;
+    // The other coordinator may have planned with earlier settings.
+    if (plan.stages.length === (count ?? plan.stages.length) && sequences.includes(plan.sequences)) this.#open(site).start(plan, hosts);
+    else this.#attempt({ exclude: [] });
   }
 
-  /** A device has a head from an earlier session. A pipeline that lacks one finds it by itself. */
+  /** A device has a head from an earlier session. A pipeline that has lost it finds it by itself. */
   foundHead(head: Pick<StageHost, 'device' | 'ref'>): void {
-    const pipelines = [...this.#pipelines];
-    if (!pipelines.some((pipeline) => pipeline.isChanging || pipeline.has(head.device))) this.#open()?.recover(head);
+    const site = this.#site();
+    if (site !== null && !this.#isOccupied(head.device)) this.#open(site).recover(head);
+    // Its generations would otherwise wait for a route that may never come. The device ignores this if a pipeline has claimed the head.
+    else head.ref.releaseStage({ model: this.#args.model.name, pipeline: '', keepsWeights: true });
+  }
+
+  /** Applies a change of the quarantines. */
+  review(): void {
+    for (const pipeline of this.#pipelines) pipeline.review();
+  }
+
+  /** Applies new limits, also to stages that belong to no pipeline. */
+  configured(): void {
+    const { settings } = this.#args.replicas;
+    this.review();
+    if (!permits(settings, {})) this.#unloadOrphans((host) => !permits(settings, host));
   }
 
   onEvent({ pipeline: id, device, event }: Parameters<ModelPoolRef['stage']>[0]): void {
@@ -132,16 +169,10 @@ export class Splits {
 
   /** Unloads the pipelines and the orphaned stages on this device, or on all. */
   unloadOn(device: string | undefined): void {
-    const { context, model } = this.#args;
+    this.#unloads += 1;
     for (const pipeline of this.#pipelines) if (device === undefined || pipeline.has(device)) pipeline.end(false);
     this.#failed = null;
-    const site = this.#site();
-    if (site === null) return;
-    context.pipe(site.survey([]), (result) => {
-      for (const host of result.ok ? result.value : [])
-        if (host.orphan !== null && (device ?? host.device) === host.device)
-          host.ref.releaseStage({ model: model.name, pipeline: '', keepsWeights: false });
-    });
+    this.#unloadOrphans((host) => (device ?? host.device) === host.device);
   }
 
   /** @param isReload the successor needs the machines, so running completions resume there instead of finishing here */
@@ -162,13 +193,29 @@ export class Splits {
     return this.#failed !== null && this.#now - this.#failed.at < RETRY_MS ? this.#failed.report : undefined;
   }
 
+  /** A survey may be older than a pipeline's reservations, and the pool holds only one head per device. */
+  #isOccupied(device: string, except?: string): boolean {
+    return [...this.#pipelines].some((pipeline) => pipeline.id !== except && pipeline.occupies(device));
+  }
+
+  #unloadOrphans(isAffected: (host: StageHost) => boolean): void {
+    const { context, model } = this.#args;
+    const site = this.#site();
+    if (site === null) return;
+    context.pipe(site.survey([], {}), (result) => {
+      for (const host of result.ok ? result.value : [])
+        if (host.orphan !== null && isAffected(host)) host.ref.releaseStage({ model: model.name, pipeline: '', keepsWeights: false });
+    });
+  }
+
   /** Returns false, and does not call `done`, if the model cannot be split here. */
-  #attempt(exclude: readonly string[], done: (outcome: Outcome) => void): boolean {
+  #attempt({ exclude, isFirst = false }: Attempt, done: (outcome: Outcome) => void = () => {}): boolean {
     const { context, changed } = this.#args;
     const site = this.#site();
     if (site === null) return false;
     this.#attempts += 1;
     this.#attemptedAt = this.#now;
+    const unloads = this.#unloads;
     const finish = (outcome: Outcome): void => {
       this.#attempts -= 1;
       for (const [key, { at }] of this.#outcomes) if (this.#now - at >= OUTCOME_MS) this.#outcomes.delete(key);
@@ -177,14 +224,15 @@ export class Splits {
       changed();
     };
     context.pipe(site.survey([]), (result) => {
-      if (this.#isChanging) return finish('loading');
       const hosts = result.ok ? result.value : [];
+      // The outcome `loading` is not cached, so a request that is still queued makes a new attempt.
+      if (this.#isChanging || this.#unloads !== unloads || (isFirst && hosts.some(({ isTaken }) => isTaken))) return finish('loading');
       const plan = this.#isClosed ? null : this.#plan(site, hosts, exclude);
       const owner = hosts.find(({ device }) => device === plan?.stages.at(-1)?.device)?.pool;
       if (plan === null || owner === undefined) return finish('nowhere');
       if (owner !== context.self)
         return context.pipe(owner.startSplit({ plan, hosts }, ASK), (started) => finish(started.ok ? owner : 'nowhere'));
-      this.#open(site)?.start(plan, hosts);
+      this.#open(site, exclude).start(plan, hosts);
       finish('loading');
     });
     return true;
@@ -201,14 +249,14 @@ export class Splits {
     return plan;
   }
 
-  #open(site = this.#site()): Pipeline | undefined {
-    if (site === null) return undefined;
+  /** @param exclude of the requests for which it is started */
+  #open(site: SplitSite, exclude: readonly string[] = []): Pipeline {
     const pipeline = new Pipeline(site, ({ failure, successor }) => {
       this.#pipelines.delete(pipeline);
       if (failure !== undefined) this.#failed = { at: this.#now, report: failure };
       if (successor !== undefined) this.#handedOver = { at: this.#now, pool: successor };
       // A pipeline that keeps failing must not be started again at once for the same requests.
-      else if (failure !== undefined) this.#outcomes.set('', { at: this.#now, outcome: 'nowhere' });
+      else if (failure !== undefined) for (const key of ['', exclude.join()]) this.#outcomes.set(key, { at: this.#now, outcome: 'nowhere' });
       site.changed();
     });
     this.#failed = null;
@@ -241,13 +289,14 @@ export class Splits {
           changed();
         });
       },
-      survey: (include) => {
+      survey: (include, limits = replicas.settings) => {
         const table = this.#source.made ?? replicas.stored?.rangeTable;
-        return allModels().stageHosts({ model: model.name, sha256: model.sha256, table, limits: replicas.settings, include }, ASK);
+        return allModels().stageHosts({ model: model.name, sha256: model.sha256, table, limits, include }, ASK);
       },
-      machinesOf: (hosts) =>
+      machinesOf: (hosts, pipeline) =>
         hosts
           .filter((host) => !host.isTaken && !host.draining && site.allows(host) && !failures.isResting(host.device, this.#now))
+          .filter(({ device }) => !this.#isOccupied(device, pipeline))
           .map(({ device, site: location, backends, avoided, cached, orphan }) => {
             const isCurrent = orphan !== null && isSameStage(orphan.spec, site.specOf(orphan.spec, orphan.spec.sequences));
             const loaded = isCurrent ? { ...orphan.spec, engine: orphan.engine } : null;

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { planRepair } from '#actors/model-pool/split/choose-plan.ts';
+import { planNew, planRepair } from '#actors/model-pool/split/choose-plan.ts';
 import { type PlanRequest, planSplit, type SplitModel, type StageMachine } from '#actors/model-pool/split/plan-split.ts';
 
 /** A layer takes its weight plus one byte per sequence. The head takes `headBytes` more. */
@@ -141,6 +141,19 @@ describe('the planner', () => {
     const machines = [machine('a', 100, { avoided: true }), machine('b', 40), machine('c', 40), machine('d', 40)];
     expect(layersOf(machines)).toEqual({ b: 4, c: 4, d: 4 });
     expect(layersOf(machines.slice(0, 3))).toHaveProperty('a');
+  });
+
+  it.each([{ site: 'y' }, { site: 'x', avoided: true }])('does not add a machine like %o to save a download', (more) => {
+    const stocked = (one: StageMachine, cached: { from: number; to: number }[] = []) => ({ ...one, cached, loaded: null });
+    const slow = { site: 'x', bytesPerSecond: 10 };
+    // The cached slice leaves more layers than `b` holds.
+    const machines = [
+      stocked(machine('a', 80, slow), [{ from: 0, to: 5 }]),
+      stocked(machine('b', 50, slow)),
+      stocked(machine('c', 70, { ...slow, ...more })),
+    ];
+    const plan = planNew({ model: TWELVE, count: 2, sequences: [1] }, machines);
+    expect(plan?.stages.map(({ device }) => device)).toEqual(['a', 'b']);
   });
 
   it('gives up parallel sequences before it takes another machine', () => {
