@@ -77,7 +77,7 @@ const rules = [
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
         '^actors/(environments|ownership)/',
         '^actors/model-download/range-hashes\\.ts$',
-        '^actors/model-pool/model-need\\.ts$',
+        '^actors/model-pool/(choose-context|model-need)\\.ts$',
         '^actors/tenant/attempt-key\\.ts$',
         '^actors/retention/(sweep|want-object)\\.ts$',
       ],

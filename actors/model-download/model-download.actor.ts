@@ -1,10 +1,11 @@
-import { defaultUseOf } from '#contract/gguf/default-context.ts';
+import { chooseContext } from '#actors/model-pool/choose-context.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/ownership/claim-objects.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import type { PreviewModel } from '#contract/inference/model-fit.ts';
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
@@ -96,10 +97,11 @@ export const modelDownloadActor = defineActor({
     }
 
     /** The default context of a new model. It is no shorter than the one with which agents already serve the same file. */
-    async function defaultContext(name: string, { header, sha256 }: ModelParts): Promise<number> {
+    async function defaultContext(name: string, files: ModelParts): Promise<number> {
+      const { header, sha256 } = files;
       const [machines, served] = await Promise.all([models().machines(undefined, ASK), models().find(name, ASK)]);
       const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;
-      return Math.max(defaultUseOf(header, machines).contextSize, offered);
+      return Math.max(chooseContext(files, DEFAULT_SETTINGS, machines), offered);
     }
 
     function runningPull(name: string): PullReport | undefined {

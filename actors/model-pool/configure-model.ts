@@ -1,11 +1,11 @@
 import type { Services } from '#actors/services.ts';
-import { defaultUseOf } from '#contract/gguf/default-context.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel } from '#contract/inference/models.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
+import { chooseContext } from './choose-context.ts';
 import type { ModelsRef } from './model-pool.protocol.ts';
 
 const ASK = { timeoutMs: 10_000 };
@@ -43,10 +43,9 @@ export async function configureModel(
   );
   models.configured({ name, settings });
   if (stored === undefined || change.contextSize === undefined) return { name, settings };
-  const use = { sequences: settings.sequences ?? undefined, kvCache: settings.kvCache };
   const contextSize =
     change.contextSize === 'auto'
-      ? defaultUseOf(stored.header, await models.machines(undefined, ASK), use).contextSize
+      ? chooseContext(stored, settings, await models.machines(undefined, ASK))
       : change.contextSize;
   const row = await refuseWhileUnavailable(() => store.updateStoredModel(stored, { contextSize }));
   if (row !== null) models.stored(row);

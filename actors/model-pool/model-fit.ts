@@ -1,21 +1,16 @@
 import type { RemoteModel } from '#actors/model-download/model-download.protocol.ts';
-import { defaultUseOf } from '#contract/gguf/default-context.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
-import { type DeviceFit, FIT_KINDS, type FitKind, type ModelFit, type ModelPreview } from '#contract/inference/model-fit.ts';
+import { type DeviceFit, FIT_KINDS, type ModelFit, type ModelPreview } from '#contract/inference/model-fit.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import type { ModelFacts } from '#contract/inference/models.ts';
 
+import { chooseContext } from './choose-context.ts';
+import { fitKindOf } from './fit-kind.ts';
 import { minBytesOf, type ModelFiles, needOf } from './model-need.ts';
 import type { ServingMachine } from './model-pool.protocol.ts';
 import { previewSplit } from './split/preview-split.ts';
 
 const MAX_LISTED_DEVICES = 100;
-
-export function fitKindOf({ memoryBytes, gpuBytes, offloadBytes = 0 }: ServingMachine, minBytes: number): FitKind {
-  if (gpuBytes >= minBytes) return 'gpu';
-  if (offloadBytes >= minBytes) return 'offload';
-  return memoryBytes >= minBytes ? 'memory' : 'none';
-}
 
 export function modelFit(
   files: ModelFiles & { readonly size: number },
@@ -48,7 +43,7 @@ export function modelFit(
 /** @param context the context size; undefined for the one that a pull would choose */
 export function previewOf(model: RemoteModel, context: number | undefined, machines: readonly ServingMachine[]): ModelPreview {
   const { name, file, size, header, missingDiskBytes } = model;
-  const contextSize = context ?? defaultUseOf(header, machines).contextSize;
+  const contextSize = context ?? chooseContext(model, DEFAULT_SETTINGS, machines);
   const fit = modelFit(model, contextSize, DEFAULT_SETTINGS, machines);
   return { name, file, size, facts: factsOf(header), missingDiskBytes, ...fit };
 }

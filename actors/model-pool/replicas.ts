@@ -6,9 +6,9 @@ import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { Arrival } from './arrival.ts';
+import { fitKindOf } from './fit-kind.ts';
 import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
 import { deliveryOf } from './model-delivery.ts';
-import { fitKindOf } from './model-fit.ts';
 import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
 import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';

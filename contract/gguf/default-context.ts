@@ -12,15 +12,15 @@ export interface MachineMemory {
 export const DEFAULT_SEQUENCES = 4;
 
 /** Used only if it costs no parallel sequences. */
-const LARGE_CONTEXT = 65_536;
+export const LARGE_CONTEXT = 65_536;
 /** Coding agents send 10,000 to 20,000 tokens of instructions and tools before the first message. */
-const CONTEXTS = [LARGE_CONTEXT, 32_768, 16_384, 8_192];
-const MIN_CONTEXT = 4_096;
+export const CONTEXTS = [LARGE_CONTEXT, 32_768, 16_384, 8_192];
+export const MIN_CONTEXT = 4_096;
 /** A smaller context is not worth keeping a model on a GPU. */
-const MIN_GPU_CONTEXT = 16_384;
+export const MIN_GPU_CONTEXT = 16_384;
 /** The rest is for the operating system and other programs. */
-const MAIN_MEMORY_SHARE = 0.6;
-const GPU_SHARE = 0.95;
+export const MAIN_MEMORY_SHARE = 0.6;
+export const GPU_SHARE = 0.95;
 /** Assumed while no machine is connected. */
 const DESKTOP: MachineMemory = { memoryBytes: 16 * 1024 ** 3, gpuBytes: 0 };
 

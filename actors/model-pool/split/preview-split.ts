@@ -3,7 +3,7 @@ import type { SplitPreview } from '#contract/inference/split-plan.ts';
 
 import type { ServingMachine } from '../model-pool.protocol.ts';
 import { candidatesOf, whyNoPlan } from './choose-plan.ts';
-import { planSplit, tokenMsOf } from './plan-split.ts';
+import { planSplit, type StageMachine, tokenMsOf } from './plan-split.ts';
 import { splitNeedOf, type SplitSubject } from './split-model.ts';
 
 /** The plan for the connected machines with all of their memory free. */
@@ -13,12 +13,7 @@ export function previewSplit(
 ): SplitPreview {
   const need = splitNeedOf(subject);
   if (typeof need === 'string') return { stages: null, reason: need };
-  const able = connected.flatMap((machine) => {
-    const { device, name = '', backends, site = null, avoided = false, draining } = machine;
-    if (device === undefined || backends === undefined || draining === true || !permits(subject.settings, machine)) return [];
-    return [{ ...machine, device, name, backends, site, avoided }];
-  });
-  const machines = candidatesOf(able, ({ avoided }) => Number(!avoided));
+  const machines = stageMachinesOf(connected, subject.settings);
   const plan = planSplit({ ...need, machines });
   if (plan === null) return { stages: null, reason: whyNoPlan(need, machines) };
   const stages = plan.stages.map(({ device, from, to, engine, memoryBytes }) => {
@@ -26,4 +21,14 @@ export function previewSplit(
     return { device, name, from, to, engine, memoryBytes };
   });
   return { stages, sequences: plan.sequences, expectedTokensPerSecond: 1_000 / tokenMsOf(plan.stages) };
+}
+
+/** The most suitable of the machines that may run a stage, with all of their memory free. */
+export function stageMachinesOf(connected: readonly ServingMachine[], limits: DeviceLimits): (StageMachine & { readonly name: string })[] {
+  const able = connected.flatMap((machine) => {
+    const { device, name = '', backends, site = null, avoided = false, draining } = machine;
+    if (device === undefined || backends === undefined || draining === true || !permits(limits, machine)) return [];
+    return [{ ...machine, device, name, backends, site, avoided }];
+  });
+  return candidatesOf(able, ({ avoided }) => Number(!avoided));
 }

@@ -1,0 +1,59 @@
+import {
+  CONTEXTS,
+  defaultUseOf,
+  GPU_SHARE,
+  LARGE_CONTEXT,
+  MAIN_MEMORY_SHARE,
+  MIN_CONTEXT,
+  MIN_GPU_CONTEXT,
+} from '#contract/gguf/default-context.ts';
+import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
+
+import { fitKindOf } from './fit-kind.ts';
+import { minBytesOf, type ModelFiles, needOf } from './model-need.ts';
+import type { ServingMachine } from './model-pool.protocol.ts';
+import { planSplit, siteCountOf, type SplitPlan, type StageMachine } from './split/plan-split.ts';
+import { stageMachinesOf } from './split/preview-split.ts';
+import { splitNeedOf } from './split/split-model.ts';
+
+/** The context of a stored model that was given none. It never makes a model split that one machine would hold. */
+export function chooseContext(files: ModelFiles, settings: ModelSettings, connected: readonly ServingMachine[]): number {
+  const machines = connected.filter((machine) => permits(settings, machine));
+  const { contextSize } = defaultUseOf(files.header, machines, { sequences: settings.sequences ?? undefined, kvCache: settings.kvCache });
+  const minBytes = minBytesOf(needOf({ size: files.header.weightBytes, contextSize }, files, undefined, settings));
+  if (settings.split === undefined && machines.some((machine) => fitKindOf(machine, minBytes) !== 'none')) return contextSize;
+  return splitContext(files, settings, stageMachinesOf(machines, settings).map(withinShares)) ?? contextSize;
+}
+
+/**
+ * Applies the rule of `defaultUseOf` to the machines together. A longer context may take more machines, but no more sites; the largest one
+ * must cost neither a machine nor a sequence. Undefined if there is no plan.
+ */
+function splitContext({ header, adapter }: ModelFiles, settings: ModelSettings, machines: readonly StageMachine[]): number | undefined {
+  const limited = (context: number): number => Math.min(context, header.contextLength ?? MIN_CONTEXT);
+  const planFor = (context: number): (SplitPlan & { readonly hasAllSequences: boolean }) | null => {
+    const need = splitNeedOf({ header, hasAdapter: adapter != null, contextSize: limited(context), settings });
+    if (typeof need === 'string') return null;
+    const plan = planSplit({ ...need, machines });
+    return plan && { ...plan, hasAllSequences: plan.sequences === need.sequences[0] };
+  };
+  const smallest = planFor(MIN_CONTEXT);
+  if (smallest === null) return undefined;
+  const fitting = CONTEXTS.flatMap((context) => {
+    const plan = planFor(context);
+    if (plan === null || siteCountOf(plan) > siteCountOf(smallest)) return [];
+    if (context === LARGE_CONTEXT && (!plan.hasAllSequences || plan.stages.length > smallest.stages.length)) return [];
+    return [{ context, isOnGpus: plan.stages.every(({ engine }) => engine !== null) }];
+  });
+  const chosen = fitting.find(({ context, isOnGpus }) => isOnGpus && context >= MIN_GPU_CONTEXT) ?? fitting[0];
+  return limited(chosen?.context ?? MIN_CONTEXT);
+}
+
+/** The context is stored, so it must not depend on whether a machine's user is present now. The last back end uses main memory. */
+function withinShares(machine: StageMachine): StageMachine {
+  const backends = machine.backends.map((backend, at, all) => ({
+    ...backend,
+    freeBytes: backend.freeBytes * (at === all.length - 1 ? MAIN_MEMORY_SHARE : GPU_SHARE),
+  }));
+  return { ...machine, backends, avoided: false };
+}
