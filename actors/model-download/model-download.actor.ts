@@ -1,43 +1,27 @@
-import { chooseContext } from '#actors/model-pool/choose-context.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/ownership/claim-objects.ts';
-import { deleteAll } from '#actors/retention/sweep.ts';
-import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
-import type { Services } from '#actors/services.ts';
 import type { PreviewModel } from '#contract/inference/model-fit.ts';
-import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
-import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
+import type { JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
-import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
 import { missingRoom } from './disk-room.ts';
 import { downloadModel } from './download-model.ts';
 import type { HttpSession } from './http-session.ts';
 import { type RemoteFile, resolveSource } from './hub-repository.ts';
-import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from './inspect-object.ts';
 import { inspectRemoteModel } from './inspect-remote.ts';
 import { ModelDownloadProtocol, type RemoteModel, type Uploader } from './model-download.protocol.ts';
-import { refreshHeaders } from './refresh-headers.ts';
+import { ModelRegistry, nameTaken, type RegistryServices, UPLOADED } from './model-registry.ts';
 import { hubOf, type ModelSource, parseModelSource } from './model-source.ts';
 import { deletePartialFiles, partialFile, sweepPartialFiles } from './partial-files.ts';
+import { refreshHeaders } from './refresh-headers.ts';
 
 export interface ModelDownloadArgs {
-  readonly services: Services<
-    | 'listStoredModels'
-    | 'storeModel'
-    | 'updateStoredModel'
-    | 'removeStoredModel'
-    | 'recordObjects'
-    | 'sweepObjects'
-    | 'grantObjects'
-    | 'ownedObjects'
-  >;
+  readonly services: RegistryServices;
   readonly host: Host;
   /** The folder for partial downloads. */
   readonly folder: string;
@@ -50,8 +34,6 @@ export interface ModelDownloadArgs {
   readonly models: () => ModelsRef;
 }
 
-/** The source recorded for a model that was not downloaded. */
-const UPLOADED = 'an uploaded file';
 /** The most recent finished pulls remain readable. */
 const KEPT = 50;
 /** How long the partial files of a failed pull are kept for a retry. */
@@ -60,7 +42,6 @@ const SWEEP_EVERY_MS = 60_000;
 const REFRESH_RETRY_MS = 300_000;
 /** Each preview may hold a header of up to 256 MiB in memory. */
 const MAX_PREVIEWS = 4;
-const ASK = { timeoutMs: 10_000 };
 
 /**
  * A pull is downloading → checking → done, or failed. A failed pull keeps its partial files, and the next pull of the same source resumes
@@ -70,6 +51,7 @@ export const modelDownloadActor = defineActor({
   protocol: ModelDownloadProtocol,
   start(context, { services, host, folder, freeBytes, hubUrl, hubToken, randomId, models }: ModelDownloadArgs) {
     const { store, objects, log } = services;
+    const registry = new ModelRegistry(services, context.clock, models);
     const hub = hubOf(hubUrl, hubToken);
     const pulls = new Map<string, PullReport>();
     /** The abort controllers of the running pulls. */
@@ -94,14 +76,6 @@ export const modelDownloadActor = defineActor({
           if (!result.ok || !result.value) context.after(REFRESH_RETRY_MS, refresh);
         },
       );
-    }
-
-    /** The default context of a new model. It is no shorter than the one with which agents already serve the same file. */
-    async function defaultContext(name: string, files: ModelParts): Promise<number> {
-      const { header, sha256 } = files;
-      const [machines, served] = await Promise.all([models().machines(undefined, ASK), models().find(name, ASK)]);
-      const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;
-      return Math.max(chooseContext(files, DEFAULT_SETTINGS, machines), offered);
     }
 
     function runningPull(name: string): PullReport | undefined {
@@ -192,29 +166,12 @@ export const modelDownloadActor = defineActor({
           await objects.put(bytes, ref);
         },
       });
-      const row = await keep({ ...wanted, file }, wanted.source, session.signal).catch(async (error: unknown) => {
+      const row = await registry.add({ ...wanted, file }, wanted.source, session.signal).catch(async (error: unknown) => {
         if (error instanceof GridError && error.code === 'BAD_MODEL') await deletePartialFiles(folder, name);
         throw error;
       });
       await deletePartialFiles(folder, name);
       return row;
-    }
-
-    async function addUploaded({ tenant, ...wanted }: AddModel & Uploader): Promise<StoredModelRow> {
-      const { file } = wanted;
-      const stored = await refuseWhileUnavailable(() => uploadedFile(tenant, file));
-      if (stored === null) throw new GridError('OBJECT_MISSING', `object ${file.sha256} is not in the store`, { path: 'file' });
-      return keep({ ...wanted, file: stored }, UPLOADED);
-    }
-
-    /** An upload of the tenant, or the file of a stored model, which may get a second name. Null for any other object. */
-    async function uploadedFile(tenant: string, file: ObjectRef): Promise<ObjectRef | null> {
-      const claimed = (await claimObjects(services, { tenant }, [file], context.clock.wall())).get(file.sha256);
-      if (claimed !== undefined) return claimed;
-      const isModel = (await store.listStoredModels()).some(({ sha256, adapter, projector }) =>
-        [sha256, adapter?.sha256, projector?.sha256].includes(file.sha256),
-      );
-      return isModel ? wantObject(services, file, context.clock.wall()) : null;
     }
 
     /** Joins the uploaded parts, and deletes them once the whole file is stored. After a failure, the sweep deletes them. */
@@ -239,17 +196,12 @@ export const modelDownloadActor = defineActor({
       }
       await objects.put(whole(), file);
       update(id, { state: 'checking' });
-      const row = await keep(wanted, UPLOADED, signal);
-      await letGo(
+      const row = await registry.add(wanted, UPLOADED, signal);
+      await registry.deleteUnused(
         parts.map(({ sha256 }) => sha256),
         wantedAt,
       );
       return row;
-    }
-
-    /** Deletes immediately to free the space; objects that are in use, or have been used since, are left to the sweep. */
-    async function letGo(among: readonly string[], at: number): Promise<void> {
-      await refuseWhileUnavailable(() => store.sweepObjects({ before: at + 1, among }, (gone) => deleteAll(objects, gone)));
     }
 
     /** Starts `bring`, which fetches the model's file, unless the model is already stored or being pulled. */
@@ -266,12 +218,12 @@ export const modelDownloadActor = defineActor({
         throw new GridError('CONFLICT', `another source is being pulled as ${name}`, { path: 'name', fix: 'give another name' });
       }
       // Checked before a download that may take an hour, and again after it.
-      const base = await baseOf(wanted);
-      if (wanted.asProjector === true) await modelOfProjector(wanted);
-      const known = wanted.asProjector === true ? undefined : await storedModel(name);
-      if (known !== undefined && !isWanted(known, wanted, base)) throw taken(name);
+      const base = await registry.baseOf(wanted);
+      if (wanted.asProjector === true) await registry.modelOfProjector(wanted);
+      const known = wanted.asProjector === true ? undefined : await registry.find(name);
+      if (known !== undefined && !isWanted(known, wanted, base)) throw nameTaken(name);
       if (known !== undefined && (wanted.contextSize ?? known.contextSize) !== known.contextSize)
-        await register({ ...known, contextSize: wanted.contextSize ?? null });
+        await registry.register({ ...known, contextSize: wanted.contextSize ?? null });
       const id = randomId();
       const size = known?.size ?? null;
       const state = known === undefined ? 'downloading' : 'done';
@@ -295,96 +247,6 @@ export const modelDownloadActor = defineActor({
       return report;
     }
 
-    async function keep(wanted: AddModel, source: string, signal?: AbortSignal): Promise<StoredModelRow> {
-      if (wanted.asProjector === true) return keepProjector(wanted);
-      const { name, file, base: of, scale, contextSize } = wanted;
-      const base = await baseOf({ base: of, scale });
-      const files = base === null ? await modelOf(file) : await adapted(base, file, scale ?? 1);
-      const known = await storedModel(name);
-      const projector = known?.projector ?? base?.projector;
-      const row = {
-        name,
-        ...files,
-        ...(projector && { projector }),
-        contextSize: contextSize ?? (known === undefined ? await defaultContext(name, files) : known.contextSize),
-        source,
-        createdAt: context.clock.wall(),
-      };
-      signal?.throwIfAborted();
-      await register(row);
-      log.info({ model: name, bytes: file.size, source, base: of }, 'model stored');
-      return row;
-    }
-
-    async function keepProjector(wanted: AddModel): Promise<StoredModelRow> {
-      const { file } = wanted;
-      const { chunks } = await inspectStoredProjector(objects, file, await modelOfProjector(wanted));
-      const hashes = await keepBytes(services, chunks, context.clock.wall());
-      // Read again: the model may have changed or been removed while the file was read.
-      const row = { ...(await modelOfProjector(wanted)), projector: { sha256: file.sha256, size: file.size, chunks: hashes.sha256 } };
-      await register(row);
-      log.info({ model: row.name, bytes: file.size }, 'projector stored');
-      return row;
-    }
-
-    async function modelOfProjector({ name, base, contextSize }: Pick<AddModel, 'name' | 'base' | 'contextSize'>): Promise<StoredModelRow> {
-      if (base !== undefined || contextSize !== undefined)
-        throw new GridError('BAD_REQUEST', 'a projector has no base and no context size', {
-          path: 'asProjector',
-          fix: 'set them on its model',
-        });
-      const model = await storedModel(name);
-      if (model !== undefined) return model;
-      throw new GridError('NOT_FOUND', `the grid stores no model ${name} for the projector`, { path: 'name', fix: 'add the model first' });
-    }
-
-    async function register(row: StoredModelRow): Promise<void> {
-      const { name, header, contextSize } = row;
-      if (contextSize !== null && contextSize > (header.contextLength ?? contextSize)) {
-        throw new GridError('BAD_REQUEST', `the model supports a context of ${header.contextLength} tokens, not ${contextSize}`, {
-          path: 'contextSize',
-          fix: `ask for a context of at most ${header.contextLength} tokens`,
-        });
-      }
-      if (!(await refuseWhileUnavailable(() => store.storeModel(row)))) throw taken(name);
-      models().stored(row);
-    }
-
-    async function modelOf(file: ObjectRef): Promise<ModelParts> {
-      const { header, chunks } = await inspectStoredModel(objects, file);
-      const hashes = await keepBytes(services, chunks, context.clock.wall());
-      return { ...file, chunks: hashes.sha256, header, adapter: null };
-    }
-
-    /** Refers to the base's files permanently: removing the base removes only its name. */
-    async function adapted(base: StoredModelRow, file: ObjectRef, scale: number): Promise<ModelParts> {
-      const { sha256, size, chunks, header } = base;
-      for (const ref of [base, { sha256: chunks, size: chunkCount(size) * HASH_BYTES }])
-        if ((await wantObject(services, { sha256: ref.sha256, size: ref.size }, context.clock.wall())) === null) throw noBase(base.name);
-      const checked = await inspectStoredAdapter(objects, file, { sha256, size });
-      const hashes = await keepBytes(services, checked.chunks, context.clock.wall());
-      return { sha256, size, chunks, header, adapter: { ...file, chunks: hashes.sha256, scale } };
-    }
-
-    /** The base model of an adapter; null if the file is not an adapter. */
-    async function baseOf({ base: name, scale }: Pick<PullModel, 'base' | 'scale'>): Promise<StoredModelRow | null> {
-      if (name === undefined) {
-        if (scale === undefined) return null;
-        throw new GridError('BAD_REQUEST', 'only an adapter has a scale', {
-          path: 'scale',
-          fix: 'give the adapter’s base model with --base',
-        });
-      }
-      const base = await storedModel(name);
-      if (base === undefined) throw noBase(name);
-      if (base.adapter === null) return base;
-      throw new GridError('CONFLICT', `${name} has an adapter itself`, { path: 'base', fix: 'give a base model without an adapter' });
-    }
-
-    async function storedModel(name: string): Promise<StoredModelRow | undefined> {
-      return (await refuseWhileUnavailable(() => store.listStoredModels())).find((m) => m.name === name);
-    }
-
     return {
       async pull(given) {
         const source = parseModelSource(given.source, hub.url);
@@ -393,9 +255,9 @@ export const modelDownloadActor = defineActor({
         if (
           'repository' in source &&
           given.asProjector !== true &&
-          ((await storedModel(wanted.name))?.source ?? given.source) !== given.source
+          ((await registry.find(wanted.name))?.source ?? given.source) !== given.source
         )
-          throw taken(wanted.name);
+          throw nameTaken(wanted.name);
         return start(wanted, (id, signal) => fetchModel(id, signal, wanted, source));
       },
       join(wanted) {
@@ -420,18 +282,10 @@ export const modelDownloadActor = defineActor({
         return update(id, { cancelled: true, resumesAt: undefined });
       },
       inspect: (wanted) => answerWhenDone(inspect(wanted)),
-      add: (wanted) => answerWhenDone(addUploaded(wanted)),
+      add: (wanted) => answerWhenDone(registry.addUploaded(wanted)),
       async remove(name) {
         const hadRest = runningPull(name) === undefined && (await deletePartialFiles(folder, name));
-        const row = await refuseWhileUnavailable(() => store.removeStoredModel(name));
-        if (row === null) return hadRest;
-        models().removed(name);
-        const files = [row, row.adapter, row.projector].filter((file) => file != null);
-        await letGo(
-          files.flatMap(({ sha256, chunks }) => [sha256, chunks]),
-          row.createdAt,
-        );
-        return true;
+        return (await registry.remove(name)) || hadRest;
       },
     };
 
@@ -456,8 +310,6 @@ function isRunning({ state }: PullReport): boolean {
   return state === 'downloading' || state === 'checking';
 }
 
-type ModelParts = Omit<StoredModelRow, 'name' | 'contextSize' | 'source' | 'createdAt'>;
-
 /** Whether the stored model is the requested one, as far as that is known without the file. */
 function isWanted(known: StoredModelRow, { sha256, scale = 1 }: PullModel, base: StoredModelRow | null): boolean {
   if (base === null) return known.adapter === null && (sha256 ?? known.sha256) === known.sha256;
@@ -469,20 +321,7 @@ function cancelled(outcome?: string): GridError {
   return new GridError('MODEL_FAILED', `the pull was cancelled${outcome === undefined ? '' : `; ${outcome}`}`);
 }
 
-function noBase(name: string): GridError {
-  return new GridError('NOT_FOUND', `the grid stores no model ${name} to apply the adapter to`, {
-    path: 'base',
-    fix: 'add it first with `corpgrid models pull SOURCE`; `corpgrid models` lists the models',
-  });
-}
-
 function noPart({ sha256 }: ObjectRef): GridError {
   return new GridError('OBJECT_MISSING', `part ${sha256} of the file is not in the store`, { path: 'parts', fix: 'upload it again' });
 }
 
-function taken(name: string): GridError {
-  return new GridError('CONFLICT', `the name ${name} is already used for another file`, {
-    path: 'name',
-    fix: `give another name, or delete the old model with \`corpgrid models rm ${name}\``,
-  });
-}

@@ -8,6 +8,7 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { Autoscale, type PoolLoad } from './autoscale.ts';
 import { FairQueue } from './fair-queue.ts';
+import { ModelHosts } from './model-hosts.ts';
 import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type ModelsRef, type ServingDevice } from './model-pool.protocol.ts';
 import { bestFor, runningByKey, victimOf, type Active } from './model-pool.state.ts';
 import { acquireAny, avoidedOf, canServe, excludedAmong, hasRoom, mostAble, reportsOf, type ReportedPool } from './pool-choice.ts';
@@ -66,8 +67,9 @@ export const modelPoolActor = defineActor({
   start(context, args: ModelPoolArgs) {
     const { services, model, serving, allModels } = args;
     const { stored, offers, settings = DEFAULT_SETTINGS } = args.known();
-    const replicas = new Replicas({ context, services, model, stored, settings, serving, changed: serve });
-    const splits = new Splits({ context, services, model, replicas, serving, allModels, hasQueue: () => waiting() > 0, changed: serve });
+    const hosts = new ModelHosts({ model, stored, settings, serving });
+    const replicas = new Replicas({ context, services, hosts, changed: serve });
+    const splits = new Splits({ context, services, hosts, replicas, allModels, hasQueue: () => waiting() > 0, changed: serve });
     const first = new FairQueue<Waiting>();
     const later = new FairQueue<Waiting>();
     const queues = [first, later];
@@ -115,7 +117,7 @@ export const modelPoolActor = defineActor({
     function scale(): void {
       // No message announces that a download is too slow, so check periodically.
       if (waiting() > 0 && replicas.all.some(isComing)) serve();
-      if (!closed && replicas.lacksKept && !replicas.grow(1) && !replicas.fitsWhole) splits.grow(true);
+      if (!closed && replicas.lacksKept && !replicas.grow(1) && !hosts.fitsWhole) splits.grow(true);
       const scaling = autoscale.judge(loadNow());
       if (scaling === null) return;
       const needsImages = (): boolean => queues.every(({ items }) => items.every(({ images }) => images === true));
@@ -124,7 +126,7 @@ export const modelPoolActor = defineActor({
     }
 
     function grow(count: number, forImages: boolean): void {
-      if (!replicas.grow(count, forImages ? replicas.textOnly : []) && !forImages && !replicas.fitsWhole) splits.grow(false);
+      if (!replicas.grow(count, forImages ? replicas.textOnly : []) && !forImages && !hosts.fitsWhole) splits.grow(false);
     }
 
     /** Starts a load for a waiting request. A pool is returned if a split replica is starting on its coordinator. */
@@ -416,7 +418,7 @@ export const modelPoolActor = defineActor({
       },
       judged: review,
       stored(row) {
-        replicas.stored = row;
+        hosts.stored = row;
         serve();
       },
       configured(next) {
@@ -430,7 +432,7 @@ export const modelPoolActor = defineActor({
         if (successor !== null)
           for (const next of queues.flatMap((queue) => queue.drain())) handOn(next, [successor, ...(next.elsewhere ?? [])]);
         splits.close(isReload);
-        replicas.stored = null;
+        hosts.stored = null;
         for (const entry of replicas.all) {
           entry.draining = true;
           entry.coolsDown = false;
@@ -440,11 +442,11 @@ export const modelPoolActor = defineActor({
         endWhenClosed();
       },
       load({ device }) {
-        if (device === undefined && !replicas.fitsWhole && splits.isPossible) return context.answerLater((reply) => splits.load(reply));
+        if (device === undefined && !hosts.fitsWhole && splits.isPossible) return context.answerLater((reply) => splits.load(reply));
         replicas.loadOn(device);
       },
       unload({ device }) {
-        if (device === undefined && replicas.settings.keepLoaded) {
+        if (device === undefined && hosts.settings.keepLoaded) {
           throw new GridError('CONFLICT', `model ${model.name} is set to be kept loaded`, {
             fix: `turn that off first with \`corpgrid models set ${model.name} --keep-loaded off\``,
           });

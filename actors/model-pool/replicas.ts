@@ -1,17 +1,14 @@
-import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
+import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { Services } from '#actors/services.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { GridError } from '#runtime/errors.ts';
-import type { ModelRow } from '#store/rows.ts';
-import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { Arrival } from './arrival.ts';
-import { fitKindOf } from './fit-kind.ts';
-import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
 import { deliveryOf } from './model-delivery.ts';
-import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
+import type { ModelHosts } from './model-hosts.ts';
+import type { ModelNeed } from './model-need.ts';
 import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
-import { bestCandidate, loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
+import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn } from './no-replica.ts';
 import { awaitedOf, type Entry, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
 import { replicaReport } from './replica-report.ts';
@@ -31,11 +28,7 @@ type Session = Pick<Entry, 'device' | 'ref' | 'capacity'>;
 export interface ReplicasArgs {
   readonly context: Context<typeof ModelPoolProtocol>;
   readonly services: Omit<Services, 'store'>;
-  readonly model: ModelRow;
-  readonly stored: StoredModelRow | null;
-  readonly settings: ModelSettings;
-  /** Connected devices that can serve models, by id. */
-  readonly serving: ReadonlyMap<string, ServingDevice>;
+  readonly hosts: ModelHosts;
   /** Called when queued requests may have become servable, or can no longer be served. */
   readonly changed: () => void;
 }
@@ -43,6 +36,7 @@ export interface ReplicasArgs {
 /** Tracks one model's replicas, and decides where to load and unload them. The pool assigns requests to them. */
 export class Replicas {
   readonly #args: ReplicasArgs;
+  readonly #hosts: ModelHosts;
   /** The whole replicas, and the heads of the split ones, by device. A head hides the whole replica of its device. */
   readonly #all = new Map<string, Entry>();
   readonly #heads = new Map<string, Entry>();
@@ -50,21 +44,14 @@ export class Replicas {
   readonly #missed = new Set<string>();
   /** Devices that had the model ready when they became avoided. They load it again afterwards. */
   readonly #quieted = new Set<string>();
-  /** The memory estimates of devices with their own file. They are kept across reconnects. */
-  readonly #needs = new Map<string, ModelNeed>();
-  readonly #offeringImages = new Set<string>();
   /** The model has been ready on some device, so a failure now may be temporary. */
   #hasRun = false;
-  /** The file that the grid stores, or null. */
-  stored: StoredModelRow | null;
-  settings: ModelSettings;
   /** Devices that are excluded because of wrong completions. */
   quarantined: readonly string[] = [];
 
   constructor(args: ReplicasArgs) {
     this.#args = args;
-    this.stored = args.stored;
-    this.settings = args.settings;
+    this.#hosts = args.hosts;
   }
 
   get all(): Entry[] {
@@ -82,7 +69,7 @@ export class Replicas {
 
   /** Devices that get no requests: those in quarantine, and those outside the model's limits. */
   get barred(): readonly string[] {
-    const { trustedOnly, sites } = this.settings;
+    const { trustedOnly, sites } = this.#hosts.settings;
     if (trustedOnly === undefined && sites === undefined) return this.quarantined;
     return [...this.quarantined, ...this.all.flatMap(({ device }) => (this.#permits(device) ? [] : [device]))];
   }
@@ -92,11 +79,6 @@ export class Replicas {
     if (this.#heads.size === 0 || devices.length === 0) return devices;
     const heads = [...this.#heads.values()].filter(({ split }) => split?.devices.some((device) => devices.includes(device)));
     return [...new Set([...devices, ...heads.map(({ device }) => device)])];
-  }
-
-  /** Whether a connected device has the memory for a whole replica, which the settings do not rule out. */
-  get fitsWhole(): boolean {
-    return this.settings.split === undefined && this.#fitting.length > 0;
   }
 
   /** The replicas that may be assigned requests. */
@@ -120,27 +102,20 @@ export class Replicas {
 
   /** Devices that prefer no load, whether or not they have the model. */
   get avoided(): string[] {
-    const known = [...this.#args.serving.values(), ...this.all];
+    const known = [...this.#hosts.serving.values(), ...this.all];
     return known.flatMap(({ device, avoided }) => (avoided ? [device] : []));
   }
 
   /** Devices on which the model does not accept images, whether or not they have it. */
   get textOnly(): string[] {
-    const support = this.#imageSupport;
-    return [...new Set([...this.#args.serving.keys(), ...this.#all.keys()])].filter(
-      (device) => this.#heads.has(device) || !acceptsImages(support, device),
+    return [...new Set([...this.#hosts.serving.keys(), ...this.#all.keys()])].filter(
+      (device) => this.#heads.has(device) || !this.#hosts.acceptsImages(device),
     );
   }
 
-  get #imageSupport(): ImageSupport {
-    return { stored: this.stored, serving: this.#args.serving, offering: this.#offeringImages };
-  }
-
   offered({ need, images, ...session }: Session & { readonly need?: ModelNeed; readonly images?: boolean }): void {
-    if (images === true) this.#offeringImages.add(session.device);
-    else this.#offeringImages.delete(session.device);
+    this.#hosts.offered(session.device, need, images === true);
     const known = this.#all.get(session.device);
-    if (need !== undefined) this.#needs.set(session.device, need);
     // `resume` has already added this session.
     if (known?.ref === session.ref) known.capacity = known.sequences ?? session.capacity;
     else if (!this.resume(session)) this.enter(session);
@@ -160,7 +135,7 @@ export class Replicas {
 
   enter(session: Parameters<typeof newEntry>[0]): Entry {
     const { device, ref } = session;
-    const entry = newEntry(session, this.#args.serving.get(device), this.#arrival());
+    const entry = newEntry(session, this.#hosts.serving.get(device), this.#arrival());
     this.#all.set(device, entry);
     this.#args.context.watch(ref, () => {
       // A newer session of the device may have replaced the entry already.
@@ -187,18 +162,18 @@ export class Replicas {
 
   /** Applies settings that need no reload. Completions on devices outside new limits move at once. */
   configure(settings: ModelSettings): void {
-    this.settings = settings;
+    this.#hosts.settings = settings;
     for (const entry of this.#all.values())
-      if (!permits(settings, this.#args.serving.get(entry.device) ?? {}) && (entry.state === 'ready' || isComing(entry))) this.release(entry);
+      if (!this.#hosts.permits(entry.device) && (entry.state === 'ready' || isComing(entry))) this.release(entry);
   }
 
   /** An administrator's request for one more replica, on this device or on the best one. @throws GridError CONFLICT */
   loadOn(device: string | undefined): void {
-    if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#args.model.name, device, this.#whyBarred);
-    const given = device === undefined || this.stored === null ? undefined : this.#args.serving.get(device);
+    if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#hosts.model.name, device, this.#whyBarred);
+    const given = device === undefined || this.#hosts.stored === null ? undefined : this.#hosts.serving.get(device);
     const entry = device === undefined ? this.#next(() => true) : (this.#all.get(device) ?? (given && this.enter(given)));
-    if (entry === undefined) throw cannotLoadError(this.#args.model.name, device, whyNotOn(this.#situation, device));
-    if (entry.draining) throw cannotLoadError(this.#args.model.name, device, UNAVAILABLE);
+    if (entry === undefined) throw cannotLoadError(this.#hosts.model.name, device, whyNotOn(this.#situation, device));
+    if (entry.draining) throw cannotLoadError(this.#hosts.model.name, device, UNAVAILABLE);
     if (entry.state === 'offered' || entry.state === 'failed') this.load(entry);
   }
 
@@ -218,20 +193,20 @@ export class Replicas {
 
   /** Whether a machine outside `exclude` could serve the model once it has cooled down. */
   coolsDown(exclude: readonly string[]): boolean {
-    return [...this.#args.serving.values()].some((one) => {
+    return [...this.#hosts.serving.values()].some((one) => {
       const known = this.#all.get(one.device);
       // A device notifies the pools of its replicas before it updates `serving`, so the entry is more recent.
       const { coolsDown } = known ?? one;
       if (coolsDown !== true || exclude.includes(one.device) || !this.#mayLoadOn(one.device)) return false;
       if (known !== undefined) return known.state !== 'failed';
-      return this.stored !== null && bestCandidate([{ ...one, draining: false }], this.#needsBytes) !== undefined;
+      return this.#hosts.canHold({ ...one, draining: false });
     });
   }
 
   /** Loads up to `count` more whole replicas, on devices that are not avoided. Returns whether there was a device for one. */
   grow(count: number, exclude: readonly string[] = []): boolean {
     for (const entry of this.all) entry.retiring = false;
-    const isAvoided = (device: string): boolean => (this.#all.get(device) ?? this.#args.serving.get(device))?.avoided === true;
+    const isAvoided = (device: string): boolean => (this.#all.get(device) ?? this.#hosts.serving.get(device))?.avoided === true;
     for (let n = 0; n < count; n++) {
       const next = this.#next((device) => !isAvoided(device) && !this.quarantined.includes(device) && !exclude.includes(device));
       if (next === undefined) return n > 0;
@@ -242,34 +217,36 @@ export class Replicas {
 
   /** Whether the model is to be kept loaded, and has no replica. */
   get lacksKept(): boolean {
-    return this.settings.keepLoaded && this.open.length === 0 && !this.all.some(isComing);
+    return this.#hosts.settings.keepLoaded && this.open.length === 0 && !this.all.some(isComing);
   }
 
   /** Whether this is the last replica of a model that is to be kept loaded. The machine's user still has priority. */
   isKept(entry: Entry): boolean {
-    return this.settings.keepLoaded && !entry.avoided && !entry.draining && this.open.every((other) => other === entry || other.avoided);
+    return this.#hosts.settings.keepLoaded && !entry.avoided && !entry.draining && this.open.every((other) => other === entry || other.avoided);
   }
 
   shrink(): void {
     this.#quieted.clear();
     const entry = retired(this.open);
     if (entry === undefined) return;
-    this.#args.services.log.info({ model: this.#args.model.name, device: entry.device }, 'unloaded a replica that is no longer needed');
+    this.#args.services.log.info({ model: this.#hosts.model.name, device: entry.device }, 'unloaded a replica that is no longer needed');
     entry.retiring = true;
     this.releaseDrained(entry);
   }
 
   load(entry: Entry): void {
-    const { context, services, model, changed } = this.#args;
+    const { context, services, changed } = this.#args;
+    const { model } = this.#hosts;
     if (!this.#mayLoadOn(entry.device)) return;
     entry.state = 'loading';
     entry.arrival = this.#arrival();
     entry.doneBytes = undefined;
     services.log.info({ model: model.name, device: entry.device }, 'loading model');
-    const order = { model: model.name, sha256: model.sha256, pool: context.self, ...this.#needAt(entry.device) };
-    if (this.stored === null) return void entry.ref.loadModel(order);
+    const order = { model: model.name, sha256: model.sha256, pool: context.self, ...this.#hosts.needAt(entry.device) };
+    const stored = this.#hosts.storedFor(entry.device);
+    if (stored === null) return void entry.ref.loadModel(order);
     // The download URLs are always sent, because only the device knows whether it still has the file.
-    context.pipe(deliveryOf(services.objects, this.#storedFor(entry.device, this.stored), model.contextSize), (result) => {
+    context.pipe(deliveryOf(services.objects, stored, model.contextSize), (result) => {
       // Meanwhile the device may have been drained, or its memory given to other work.
       if (this.#all.get(entry.device) !== entry || entry.state !== 'loading') return;
       if (result.ok) return void entry.ref.loadModel({ ...order, file: result.value });
@@ -309,7 +286,7 @@ export class Replicas {
   release(entry: Entry): void {
     entry.state = 'offered';
     entry.warm.forget();
-    this.#args.services.log.info({ model: this.#args.model.name, device: entry.device }, 'unloading model');
+    this.#args.services.log.info({ model: this.#hosts.model.name, device: entry.device }, 'unloading model');
     if (entry.split === undefined) this.#unload(entry);
     else entry.split.unload();
   }
@@ -359,18 +336,15 @@ export class Replicas {
 
   /** The error for a request that gets no replica. */
   whyNot(images: boolean | undefined, whyNotSplit: string): GridError {
-    const forImages = images ? whyNoImages(this.#imageSupport, this.#args.model.name) : null;
+    const forImages = images ? this.#hosts.whyNoImages() : null;
     return forImages ?? noReplicaError(this.#situation, this.#hasRun, whyNotSplit);
   }
 
   get #situation(): PoolSituation {
-    const { model, serving } = this.#args;
-    const needsBytes = this.stored === null ? null : this.#needsBytes;
+    const { serving, situation } = this.#hosts;
     return {
-      model: model.name,
+      ...situation,
       replicas: this.all,
-      serving,
-      needsBytes,
       hasQuarantine: this.quarantined.length > 0,
       isRuledOut: serving.size > 0 && ![...serving.keys()].some((device) => this.#permits(device)),
     };
@@ -378,19 +352,11 @@ export class Replicas {
 
   /** @param waiting acquirers in the pool's queues */
   report(waiting: number, split: readonly ReplicaReport[]): PoolReport {
-    const { model } = this.#args;
-    const needed = this.stored === null ? null : this.#needsBytes;
-    const fitting = needed === null ? [] : this.#fitting;
+    const { model, stored, report } = this.#hosts;
     const whole = [...this.#all.values()].filter(({ device }) => !split.some((replica) => replica.device === device));
     return {
-      model,
-      stored: this.stored,
-      settings: this.settings,
-      needsBytes: needed === null ? null : needOf(model, this.stored, undefined, this.settings).needsBytes,
-      minBytes: needed,
-      fitsOn: fitting.map((d) => d.name).sort(),
-      fitsGpusOf: fitting.flatMap((d) => (this.#gpusHold(d.device) ? [d.name] : [])).sort(),
-      replicas: [...split, ...whole.map((entry) => replicaReport(entry, (this.stored ?? model).size))],
+      ...report,
+      replicas: [...split, ...whole.map((entry) => replicaReport(entry, (stored ?? model).size))],
       room: {
         waiting,
         slots: new Map(this.open.map(({ device, capacity }) => [device, capacity])),
@@ -401,70 +367,40 @@ export class Replicas {
     };
   }
 
-  get #fitting(): ServingDevice[] {
-    const needed = this.#needsBytes;
-    return [...this.#args.serving.values()].filter((one) => permits(this.settings, one) && fitKindOf(one, needed) !== 'none');
-  }
-
   #permits(device: string): boolean {
     // The pipeline of a head checks all of its stages.
-    return this.#heads.has(device) || permits(this.settings, this.#args.serving.get(device) ?? {});
+    return this.#heads.has(device) || this.#hosts.permits(device);
   }
 
   #mayLoadOn(device: string): boolean {
-    return this.settings.split === undefined && !this.#heads.has(device) && this.#permits(device);
+    return this.#hosts.settings.split === undefined && !this.#heads.has(device) && this.#permits(device);
   }
 
   get #whyBarred(): string {
-    const isSplit = this.settings.split !== undefined || this.#heads.size > 0;
+    const isSplit = this.#hosts.settings.split !== undefined || this.#heads.size > 0;
     return isSplit ? 'it is split over several machines; unload it first' : 'its settings limit it to other devices';
   }
 
   /** Serving devices that could download the file and have no replica entry yet. */
   get #fresh(): ServingDevice[] {
-    return this.stored === null
+    return this.#hosts.stored === null
       ? []
-      : [...this.#args.serving.values()].filter(({ device }) => !this.#all.has(device) && this.#mayLoadOn(device));
+      : [...this.#hosts.serving.values()].filter(({ device }) => !this.#all.has(device) && this.#mayLoadOn(device));
   }
 
   get #soon(): string[] {
     const now = this.#args.context.clock.now();
     const known = this.all.filter((r) => (isComing(r) ? !r.draining && !r.arrival.isLate(now) : mayLoad(r, now + WORTH_WAITING_MS)));
-    const fresh = this.#fresh.filter((one) => bestCandidate([one], this.#needsBytes) !== undefined);
+    const fresh = this.#fresh.filter((one) => this.#hosts.canHold(one));
     return [...known, ...fresh].flatMap(({ device }) => (this.quarantined.includes(device) || !this.#permits(device) ? [] : [device]));
   }
 
-  /** With the fewest sequences that the settings allow. */
-  get #needsBytes(): number {
-    return minBytesOf(needOf(this.#args.model, this.stored, undefined, this.settings));
-  }
-
-  #needAt(device: string): ModelNeed {
-    return needOf(this.#args.model, this.stored && this.#storedFor(device, this.stored), this.#needs.get(device), this.settings);
-  }
-
-  /** A device that cannot use the projector neither downloads it nor needs its memory. */
-  #storedFor(device: string, stored: StoredModelRow): StoredModelRow {
-    return acceptsImages(this.#imageSupport, device) ? stored : { ...stored, projector: undefined };
-  }
-
-  #gpusHold(device: string): boolean {
-    return (this.#args.serving.get(device)?.gpuBytes ?? 0) >= minBytesOf(this.#needAt(device));
-  }
-
-  /** Where to load next. Prefers a device that is not avoided, then one whose GPUs hold the model, then one that had it before. */
-  #next(willing: (device: string) => boolean): Entry | undefined {
-    const gpusHold = (device: string): boolean => this.#gpusHold(device);
-    const known = loadable(
-      this.all.filter(({ device }) => willing(device) && this.#mayLoadOn(device)),
-      this.#args.context.clock.now(),
-      gpusHold,
-    );
-    const fresh = this.#fresh.filter(({ device }) => willing(device));
-    const candidate = bestCandidate(fresh, this.#needsBytes);
-    const last = ({ device, avoided }: Pick<Entry, 'device' | 'avoided'>): number => (avoided ? 2 : 0) + (gpusHold(device) ? 0 : 1);
-    if (known !== undefined && (candidate === undefined || last(known) <= last(candidate))) return known;
-    return candidate && this.enter(candidate);
+  /** The replica to load next, among the devices that are `eligible`. */
+  #next(eligible: (device: string) => boolean): Entry | undefined {
+    const known = this.all.filter(({ device }) => eligible(device) && this.#mayLoadOn(device));
+    const fresh = this.#fresh.filter(({ device }) => eligible(device));
+    const best = this.#hosts.best(known, fresh, this.#args.context.clock.now());
+    return best === undefined || 'state' in best ? best : this.enter(best);
   }
 
   /** One load serves all queued requests. A second one starts only where it would finish sooner. */
@@ -480,12 +416,11 @@ export class Replicas {
   }
 
   #arrival(): Arrival {
-    return new Arrival(this.#args.model.size, this.#args.context.clock.now());
+    return new Arrival(this.#hosts.model.size, this.#args.context.clock.now());
   }
 
   #unload({ ref }: Entry): void {
-    const { context, model } = this.#args;
-    ref.unloadModel({ model: model.name, pool: context.self });
+    ref.unloadModel({ model: this.#hosts.model.name, pool: this.#args.context.self });
   }
 
   #failed(entry: Entry, reason: string): void {

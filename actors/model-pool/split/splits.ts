@@ -2,11 +2,10 @@ import type { Services } from '#actors/services.ts';
 import { isSameStage } from '#contract/agent/stage-link.ts';
 import { permits } from '#contract/inference/model-settings.ts';
 import type { Context, Reply } from '#runtime/actor/actor.ts';
-import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
-import { minBytesOf, needOf } from '../model-need.ts';
-import type { ModelPoolProtocol, ModelPoolRef, ModelsRef, ReplicaReport, ServingDevice, StageHost } from '../model-pool.protocol.ts';
+import type { ModelHosts } from '../model-hosts.ts';
+import type { ModelPoolProtocol, ModelPoolRef, ModelsRef, ReplicaReport, StageHost } from '../model-pool.protocol.ts';
 import { RETRY_MS } from '../model-pool.state.ts';
 import { cannotLoadError } from '../no-replica.ts';
 import type { Replicas } from '../replicas.ts';
@@ -21,9 +20,8 @@ import { StageFailures } from './stage-failures.ts';
 export interface SplitsArgs extends Pick<SplitSite, 'hasQueue' | 'changed'> {
   readonly context: Context<typeof ModelPoolProtocol>;
   readonly services: Services<'updateStoredModel'>;
-  readonly model: ModelRow;
+  readonly hosts: ModelHosts;
   readonly replicas: Replicas;
-  readonly serving: ReadonlyMap<string, ServingDevice>;
   /** The models of all coordinators. */
   readonly allModels: () => ModelsRef;
 }
@@ -87,9 +85,9 @@ export class Splits {
    * @param elsewhere the failure of a pipeline on another coordinator
    */
   whyNot(elsewhere?: string): string {
-    const { replicas, serving } = this.#args;
-    const need = replicas.stored && this.#needOf(replicas.stored);
-    if (typeof need === 'string') return serving.size > 1 && !replicas.fitsWhole ? need : '';
+    const { stored, serving, fitsWhole } = this.#args.hosts;
+    const need = stored && this.#needOf(stored);
+    if (typeof need === 'string') return serving.size > 1 && !fitsWhole ? need : '';
     return [...new Set([this.failure ?? elsewhere, this.#refusal])].filter(Boolean).join('; ');
   }
 
@@ -118,7 +116,7 @@ export class Splits {
   load(reply: Reply<void>): void {
     const answer = (outcome: Outcome): void => {
       if (outcome === 'nowhere')
-        reply.reject(cannotLoadError(this.#args.model.name, undefined, this.#refusal || 'no device has room for it'));
+        reply.reject(cannotLoadError(this.#args.hosts.model.name, undefined, this.#refusal || 'no device has room for it'));
       else reply.resolve();
     };
     if (this.#isChanging) answer('loading');
@@ -140,7 +138,7 @@ export class Splits {
     const site = this.#site();
     if (site !== null && !this.#isOccupied(head.device)) this.#open(site).recover(head);
     // Its generations would otherwise wait for a route that may never come. The device ignores this if a pipeline has claimed the head.
-    else head.ref.releaseStage({ model: this.#args.model.name, pipeline: '', keepsWeights: true });
+    else head.ref.releaseStage({ model: this.#args.hosts.model.name, pipeline: '', keepsWeights: true });
   }
 
   /** Applies a change of the quarantines. */
@@ -150,7 +148,7 @@ export class Splits {
 
   /** Applies new limits, also to stages that belong to no pipeline. */
   configured(): void {
-    const { settings } = this.#args.replicas;
+    const { settings } = this.#args.hosts;
     this.review();
     if (!permits(settings, {})) this.#unloadOrphans((host) => !permits(settings, host));
   }
@@ -199,12 +197,12 @@ export class Splits {
   }
 
   #unloadOrphans(isAffected: (host: StageHost) => boolean): void {
-    const { context, model } = this.#args;
+    const { context, hosts } = this.#args;
     const site = this.#site();
     if (site === null) return;
     context.pipe(site.survey([], {}), (result) => {
       for (const host of result.ok ? result.value : [])
-        if (host.orphan !== null && isAffected(host)) host.ref.releaseStage({ model: model.name, pipeline: '', keepsWeights: false });
+        if (host.orphan !== null && isAffected(host)) host.ref.releaseStage({ model: hosts.model.name, pipeline: '', keepsWeights: false });
     });
   }
 
@@ -239,10 +237,9 @@ export class Splits {
   }
 
   #plan(site: SplitSite, hosts: readonly StageHost[], exclude: readonly string[]): SplitPlan | null {
-    const { model, replicas } = this.#args;
-    const wholeBytes = minBytesOf(needOf(model, replicas.stored, undefined, replicas.settings));
+    const { minBytes } = this.#args.hosts;
     this.#refusal = '';
-    if (site.need.count === null && hosts.some((host) => host.wholeBytes >= wholeBytes && !host.draining && site.allows(host))) return null;
+    if (site.need.count === null && hosts.some((host) => host.wholeBytes >= minBytes && !host.draining && site.allows(host))) return null;
     const machines = site.machinesOf(hosts).filter(({ device }) => !exclude.includes(device));
     const plan = planNew(site.need, machines);
     if (plan === null && (hosts.length > 1 || site.need.count !== null)) this.#refusal = whyNoPlan(site.need, machines);
@@ -265,14 +262,14 @@ export class Splits {
   }
 
   #needOf({ header, adapter }: StoredModelRow): ReturnType<typeof splitNeedOf> {
-    const { model, replicas } = this.#args;
-    return splitNeedOf({ header, hasAdapter: adapter !== null, contextSize: model.contextSize, settings: replicas.settings });
+    const { model, settings } = this.#args.hosts;
+    return splitNeedOf({ header, hasAdapter: adapter !== null, contextSize: model.contextSize, settings });
   }
 
   /** Null if the model cannot be split, or no device of this coordinator could be its head. */
   #site(): SplitSite | null {
-    const { context, services, model, replicas, serving, allModels, hasQueue, changed } = this.#args;
-    const { stored } = replicas;
+    const { context, services, hosts, replicas, allModels, hasQueue, changed } = this.#args;
+    const { model, stored, serving } = hosts;
     if (stored === null || this.#isClosed || ![...serving.values()].some(({ backends }) => backends !== undefined)) return null;
     const need = this.#needOf(stored);
     if (typeof need === 'string') return null;
@@ -289,12 +286,12 @@ export class Splits {
           changed();
         });
       },
-      survey: (include, limits = replicas.settings) => {
-        const table = this.#source.made ?? replicas.stored?.rangeTable;
+      survey: (include, limits = hosts.settings) => {
+        const table = this.#source.made ?? hosts.stored?.rangeTable;
         return allModels().stageHosts({ model: model.name, sha256: model.sha256, table, limits, include }, ASK);
       },
-      machinesOf: (hosts, pipeline) =>
-        hosts
+      machinesOf: (surveyed, pipeline) =>
+        surveyed
           .filter((host) => !host.isTaken && !host.draining && site.allows(host) && !failures.isResting(host.device, this.#now))
           .filter(({ device }) => !this.#isOccupied(device, pipeline))
           .map(({ device, site: location, backends, avoided, cached, orphan }) => {
@@ -302,12 +299,12 @@ export class Splits {
             const loaded = isCurrent ? { ...orphan.spec, engine: orphan.engine } : null;
             return { device, site: location, backends, cached, loaded, avoided: avoided || failures.isLastResort(device, this.#now) };
           }),
-      allows: (host) => permits(replicas.settings, host) && !replicas.quarantined.includes(host.device),
+      allows: (host) => permits(hosts.settings, host) && !replicas.quarantined.includes(host.device),
       specOf: ({ from, to }, sequences) => ({
         model: model.name, sha256: stored.sha256, from, to, isHead: to === need.model.cuts.at(-1), contextSize: model.contextSize, sequences,
-        kvCache: replicas.settings.kvCache,
+        kvCache: hosts.settings.kvCache,
       }),
-      delivery: () => this.#source.deliveryOf(replicas.stored ?? stored),
+      delivery: () => this.#source.deliveryOf(hosts.stored ?? stored),
       isClosed: () => this.#isClosed,
     }; // prettier-ignore
     return site;

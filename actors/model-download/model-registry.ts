@@ -1,0 +1,193 @@
+import { chooseContext } from '#actors/model-pool/choose-context.ts';
+import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { claimObjects } from '#actors/ownership/claim-objects.ts';
+import { deleteAll } from '#actors/retention/sweep.ts';
+import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
+import type { Services } from '#actors/services.ts';
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
+import type { AddModel, PullModel } from '#contract/inference/models.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { ObjectRef } from '#runtime/objects/objects.ts';
+import type { StoredModelRow } from '#store/stored-models.ts';
+
+import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
+import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from './inspect-object.ts';
+import type { Uploader } from './model-download.protocol.ts';
+
+export type RegistryServices = Services<
+  | 'listStoredModels'
+  | 'storeModel'
+  | 'updateStoredModel'
+  | 'removeStoredModel'
+  | 'recordObjects'
+  | 'sweepObjects'
+  | 'grantObjects'
+  | 'ownedObjects'
+>;
+
+type ModelParts = Omit<StoredModelRow, 'name' | 'contextSize' | 'source' | 'createdAt'>;
+
+/** The source recorded for a model that was not downloaded. */
+export const UPLOADED = 'an uploaded file';
+const ASK = { timeoutMs: 10_000 };
+
+/** The names of the grid's stored models. It has no state of its own: it writes to the store, and notifies the models of all coordinators. */
+export class ModelRegistry {
+  readonly #services: RegistryServices;
+  readonly #clock: Host['clock'];
+  readonly #models: () => ModelsRef;
+
+  constructor(services: RegistryServices, clock: Host['clock'], models: () => ModelsRef) {
+    this.#services = services;
+    this.#clock = clock;
+    this.#models = models;
+  }
+
+  /** Removes a model, and the files that nothing else uses. Returns whether there was one. */
+  async remove(name: string): Promise<boolean> {
+    const row = await refuseWhileUnavailable(() => this.#services.store.removeStoredModel(name));
+    if (row === null) return false;
+    this.#models().removed(name);
+    const files = [row, row.adapter, row.projector].filter((file) => file != null);
+    const hashes = files.flatMap(({ sha256, chunks }) => [sha256, chunks]);
+    await this.deleteUnused(hashes, row.createdAt);
+    return true;
+  }
+
+  /** Checks a file in the object store, and registers it as a model, an adapter or a projector. */
+  async add(wanted: AddModel, source: string, signal?: AbortSignal): Promise<StoredModelRow> {
+    if (wanted.asProjector === true) return this.#addProjector(wanted);
+    const { name, file, base: of, scale, contextSize } = wanted;
+    const base = await this.baseOf({ base: of, scale });
+    const files = base === null ? await this.#modelOf(file) : await this.#adapted(base, file, scale ?? 1);
+    const known = await this.find(name);
+    const projector = known?.projector ?? base?.projector;
+    const row = {
+      name,
+      ...files,
+      ...(projector && { projector }),
+      contextSize: contextSize ?? (known === undefined ? await this.#defaultContext(name, files) : known.contextSize),
+      source,
+      createdAt: this.#clock.wall(),
+    };
+    signal?.throwIfAborted();
+    await this.register(row);
+    this.#services.log.info({ model: name, bytes: file.size, source, base: of }, 'model stored');
+    return row;
+  }
+
+  async #addProjector(wanted: AddModel): Promise<StoredModelRow> {
+    const { file } = wanted;
+    const { chunks } = await inspectStoredProjector(this.#services.objects, file, await this.modelOfProjector(wanted));
+    const hashes = await keepBytes(this.#services, chunks, this.#clock.wall());
+    // Read again: the model may have changed or been removed while the file was read.
+    const row = { ...(await this.modelOfProjector(wanted)), projector: { sha256: file.sha256, size: file.size, chunks: hashes.sha256 } };
+    await this.register(row);
+    this.#services.log.info({ model: row.name, bytes: file.size }, 'projector stored');
+    return row;
+  }
+
+  async modelOfProjector({ name, base, contextSize }: Pick<AddModel, 'name' | 'base' | 'contextSize'>): Promise<StoredModelRow> {
+    if (base !== undefined || contextSize !== undefined)
+      throw new GridError('BAD_REQUEST', 'a projector has no base and no context size', {
+        path: 'asProjector',
+        fix: 'set them on its model',
+      });
+    const model = await this.find(name);
+    if (model !== undefined) return model;
+    throw new GridError('NOT_FOUND', `the grid stores no model ${name} for the projector`, { path: 'name', fix: 'add the model first' });
+  }
+
+  async register(row: StoredModelRow): Promise<void> {
+    const { name, header, contextSize } = row;
+    if (contextSize !== null && contextSize > (header.contextLength ?? contextSize)) {
+      throw new GridError('BAD_REQUEST', `the model supports a context of ${header.contextLength} tokens, not ${contextSize}`, {
+        path: 'contextSize',
+        fix: `ask for a context of at most ${header.contextLength} tokens`,
+      });
+    }
+    if (!(await refuseWhileUnavailable(() => this.#services.store.storeModel(row)))) throw nameTaken(name);
+    this.#models().stored(row);
+  }
+
+  async #modelOf(file: ObjectRef): Promise<ModelParts> {
+    const { header, chunks } = await inspectStoredModel(this.#services.objects, file);
+    const hashes = await keepBytes(this.#services, chunks, this.#clock.wall());
+    return { ...file, chunks: hashes.sha256, header, adapter: null };
+  }
+
+  /** Refers to the base's files permanently: removing the base removes only its name. */
+  async #adapted(base: StoredModelRow, file: ObjectRef, scale: number): Promise<ModelParts> {
+    const { sha256, size, chunks, header } = base;
+    for (const ref of [base, { sha256: chunks, size: chunkCount(size) * HASH_BYTES }])
+      if ((await wantObject(this.#services, { sha256: ref.sha256, size: ref.size }, this.#clock.wall())) === null) throw noBase(base.name);
+    const checked = await inspectStoredAdapter(this.#services.objects, file, { sha256, size });
+    const hashes = await keepBytes(this.#services, checked.chunks, this.#clock.wall());
+    return { sha256, size, chunks, header, adapter: { ...file, chunks: hashes.sha256, scale } };
+  }
+
+  /** The base model of an adapter; null if the file is not an adapter. */
+  async baseOf({ base: name, scale }: Pick<PullModel, 'base' | 'scale'>): Promise<StoredModelRow | null> {
+    if (name === undefined) {
+      if (scale === undefined) return null;
+      throw new GridError('BAD_REQUEST', 'only an adapter has a scale', {
+        path: 'scale',
+        fix: 'give the adapter’s base model with --base',
+      });
+    }
+    const base = await this.find(name);
+    if (base === undefined) throw noBase(name);
+    if (base.adapter === null) return base;
+    throw new GridError('CONFLICT', `${name} has an adapter itself`, { path: 'base', fix: 'give a base model without an adapter' });
+  }
+
+  async find(name: string): Promise<StoredModelRow | undefined> {
+    return (await refuseWhileUnavailable(() => this.#services.store.listStoredModels())).find((m) => m.name === name);
+  }
+
+  async addUploaded({ tenant, ...wanted }: AddModel & Uploader): Promise<StoredModelRow> {
+    const { file } = wanted;
+    const stored = await refuseWhileUnavailable(() => this.#uploadedFile(tenant, file));
+    if (stored === null) throw new GridError('OBJECT_MISSING', `object ${file.sha256} is not in the store`, { path: 'file' });
+    return this.add({ ...wanted, file: stored }, UPLOADED);
+  }
+
+  /** An upload of the tenant, or the file of a stored model, which may get a second name. Null for any other object. */
+  async #uploadedFile(tenant: string, file: ObjectRef): Promise<ObjectRef | null> {
+    const claimed = (await claimObjects(this.#services, { tenant }, [file], this.#clock.wall())).get(file.sha256);
+    if (claimed !== undefined) return claimed;
+    const isModel = (await this.#services.store.listStoredModels()).some(({ sha256, adapter, projector }) =>
+      [sha256, adapter?.sha256, projector?.sha256].includes(file.sha256),
+    );
+    return isModel ? wantObject(this.#services, file, this.#clock.wall()) : null;
+  }
+
+  /** Deletes immediately to free the space; objects that are in use, or have been used since, are left to the sweep. */
+  async deleteUnused(among: readonly string[], at: number): Promise<void> {
+    await refuseWhileUnavailable(() => this.#services.store.sweepObjects({ before: at + 1, among }, (gone) => deleteAll(this.#services.objects, gone)));
+  }
+
+  /** The default context of a new model. It is no shorter than the one with which agents already serve the same file. */
+  async #defaultContext(name: string, files: ModelParts): Promise<number> {
+    const { header, sha256 } = files;
+    const [machines, served] = await Promise.all([this.#models().machines(undefined, ASK), this.#models().find(name, ASK)]);
+    const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;
+    return Math.max(chooseContext(files, DEFAULT_SETTINGS, machines), offered);
+  }
+}
+
+export function nameTaken(name: string): GridError {
+  return new GridError('CONFLICT', `the name ${name} is already used for another file`, {
+    path: 'name',
+    fix: `give another name, or delete the old model with \`corpgrid models rm ${name}\``,
+  });
+}
+
+function noBase(name: string): GridError {
+  return new GridError('NOT_FOUND', `the grid stores no model ${name} to apply the adapter to`, {
+    path: 'base',
+    fix: 'add it first with `corpgrid models pull SOURCE`; `corpgrid models` lists the models',
+  });
+}

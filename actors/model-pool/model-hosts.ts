@@ -1,0 +1,133 @@
+import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
+import type { GridError } from '#runtime/errors.ts';
+import type { ModelRow } from '#store/rows.ts';
+import type { StoredModelRow } from '#store/stored-models.ts';
+
+import { fitKindOf } from './fit-kind.ts';
+import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
+import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
+import type { PoolReport, ServingDevice } from './model-pool.protocol.ts';
+import { bestCandidate, loadable, type Replica } from './model-pool.state.ts';
+import type { PoolSituation } from './no-replica.ts';
+
+export interface ModelHostsArgs {
+  readonly model: ModelRow;
+  readonly stored: StoredModelRow | null;
+  readonly settings: ModelSettings;
+  /** Connected devices that can serve models, by id. */
+  readonly serving: ReadonlyMap<string, ServingDevice>;
+}
+
+/** What a whole replica of one model needs on each device, and which devices suit it. It does not know where the model is loaded. */
+export class ModelHosts {
+  readonly model: ModelRow;
+  readonly serving: ReadonlyMap<string, ServingDevice>;
+  /** The file that the grid stores, or null. */
+  stored: StoredModelRow | null;
+  settings: ModelSettings;
+  /** The memory estimates of devices with their own file. They are kept across reconnects. */
+  readonly #needs = new Map<string, ModelNeed>();
+  readonly #offeringImages = new Set<string>();
+
+  constructor({ model, serving, stored, settings }: ModelHostsArgs) {
+    this.model = model;
+    this.serving = serving;
+    this.stored = stored;
+    this.settings = settings;
+  }
+
+  /** Records what a device reports about its own copy of the file. */
+  offered(device: string, need: ModelNeed | undefined, images: boolean): void {
+    if (images) this.#offeringImages.add(device);
+    else this.#offeringImages.delete(device);
+    if (need !== undefined) this.#needs.set(device, need);
+  }
+
+  /** Whether the device is within the model's limits. */
+  permits(device: string): boolean {
+    return permits(this.settings, this.serving.get(device) ?? {});
+  }
+
+  /** With the fewest sequences that the settings allow. */
+  get minBytes(): number {
+    return minBytesOf(this.#need);
+  }
+
+  /** Whether a connected device has the memory for a whole replica, which the settings do not rule out. */
+  get fitsWhole(): boolean {
+    return this.settings.split === undefined && this.#fitting.length > 0;
+  }
+
+  /** Whether the device could be given the stored file now. */
+  canHold(device: ServingDevice): boolean {
+    return this.stored !== null && bestCandidate([device], this.minBytes) !== undefined;
+  }
+
+  needAt(device: string): ModelNeed {
+    return needOf(this.model, this.storedFor(device), this.#needs.get(device), this.settings);
+  }
+
+  /** A device that cannot use the projector neither downloads it nor needs its memory. */
+  storedFor(device: string): StoredModelRow | null {
+    const { stored } = this;
+    return stored === null || this.acceptsImages(device) ? stored : { ...stored, projector: undefined };
+  }
+
+  acceptsImages(device: string): boolean {
+    return acceptsImages(this.#imageSupport, device);
+  }
+
+  whyNoImages(): GridError | null {
+    return whyNoImages(this.#imageSupport, this.model.name);
+  }
+
+  /**
+   * Where to load next. Prefers a device that is not avoided, then one whose GPUs hold the model, then one that had it before.
+   *
+   * @param known the replicas of devices that have, or have had, the file
+   * @param fresh the devices that could download it
+   */
+  best<R extends Replica>(known: readonly R[], fresh: readonly ServingDevice[], now: number): R | ServingDevice | undefined {
+    const gpusHold = (device: string): boolean => this.#gpusHold(device);
+    const rank = ({ device, avoided }: Pick<Replica, 'device' | 'avoided'>): number => (avoided ? 2 : 0) + (gpusHold(device) ? 0 : 1);
+    const replica = loadable(known, now, gpusHold);
+    const candidate = bestCandidate(fresh, this.minBytes);
+    return replica !== undefined && (candidate === undefined || rank(replica) <= rank(candidate)) ? replica : candidate;
+  }
+
+  /** The part of a pool's report that does not depend on its replicas. */
+  get report(): Omit<PoolReport, 'replicas'> {
+    const { model, stored, settings } = this;
+    const fitting = stored === null ? [] : this.#fitting;
+    return {
+      model,
+      stored,
+      settings,
+      needsBytes: stored === null ? null : this.#need.needsBytes,
+      minBytes: stored === null ? null : this.minBytes,
+      fitsOn: fitting.map(({ name }) => name).sort(),
+      fitsGpusOf: fitting.flatMap(({ device, name }) => (this.#gpusHold(device) ? [name] : [])).sort(),
+    };
+  }
+
+  get situation(): Pick<PoolSituation, 'model' | 'serving' | 'needsBytes'> {
+    return { model: this.model.name, serving: this.serving, needsBytes: this.stored === null ? null : this.minBytes };
+  }
+
+  get #need(): ModelNeed {
+    return needOf(this.model, this.stored, undefined, this.settings);
+  }
+
+  get #fitting(): ServingDevice[] {
+    const { minBytes } = this;
+    return [...this.serving.values()].filter((one) => permits(this.settings, one) && fitKindOf(one, minBytes) !== 'none');
+  }
+
+  get #imageSupport(): ImageSupport {
+    return { stored: this.stored, serving: this.serving, offering: this.#offeringImages };
+  }
+
+  #gpusHold(device: string): boolean {
+    return (this.serving.get(device)?.gpuBytes ?? 0) >= minBytesOf(this.needAt(device));
+  }
+}
