@@ -13,7 +13,7 @@ import { revivedGenerationActor } from '#actors/generation/revived-generation.ac
 import { openUsageJournal } from '#actors/generation/usage-journal.ts';
 import { historyActor } from '#actors/history/history.actor.ts';
 import { createJobService } from '#actors/job/job-service.ts';
-import { freeBytesOf } from '#actors/model-download/disk-room.ts';
+import { freeBytesOf } from '#actors/model-download/disk-space.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';

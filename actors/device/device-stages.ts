@@ -29,7 +29,7 @@ import {
   type StageCondition,
   type StageEvent,
   stageKeyOf,
-  type StageRoom,
+  type StageCapacity,
   type StageStatus,
 } from './stage-claim.ts';
 import { StageRoute } from './stage-route.ts';
@@ -74,7 +74,7 @@ interface Owner {
 
 type StageHandlers = Pick<
   Handlers<typeof DeviceProtocol>,
-  'stageRoom' | 'reserveStage' | 'loadStage' | 'routeStage' | 'holdStage' | 'releaseStage' | 'keepStage' | 'stageStatus' | 'stageFrame'
+  'stageCapacity' | 'reserveStage' | 'loadStage' | 'routeStage' | 'holdStage' | 'releaseStage' | 'keepStage' | 'stageStatus' | 'stageFrame'
 >;
 
 export interface DeviceStagesArgs {
@@ -196,7 +196,7 @@ export class DeviceStages {
   handlers(): StageHandlers {
     const { context, command } = this.#args;
     return {
-      stageRoom: ({ model, table }) => this.#room(model, table),
+      stageCapacity: ({ model, table }) => this.#capacity(model, table),
       reserveStage: (order) => context.answerLater<StageStatus>((reply) => this.#reserve(order, reply)),
       loadStage: ({ slice, readBytes, ...claim }) => {
         const stage = this.#claimed(claim);
@@ -250,7 +250,7 @@ export class DeviceStages {
     };
   }
 
-  #room(model: string, table: string | undefined): StageRoom {
+  #capacity(model: string, table: string | undefined): StageCapacity {
     const stage = this.#stages.get(model);
     const backends = this.#backends(this.#memory.reclaimable([model, stageKeyOf(model)]));
     const { gpus, features } = this.#args.hello.capabilities;

@@ -14,7 +14,7 @@ import type { LeasedAttempt } from '#store/open-work.ts';
 
 import type { GrantedGpus } from './awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
-import type { RouteStage, StageClaim, StageRoom, StageStatus } from './stage-claim.ts';
+import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './stage-claim.ts';
 
 export interface LoadOrder {
   readonly model: string;
@@ -82,7 +82,7 @@ export const DeviceProtocol = protocol('device', {
   /** Does nothing if the model's name now belongs to another pool. `pool` is absent if the model has none. */
   unloadModel: tell<{ model: string; pool?: ModelPoolRef | undefined }>(),
   /** `table`: the hash of the model's range table, if it has one. */
-  stageRoom: ask<{ model: string; table: string | undefined }, StageRoom>(),
+  stageCapacity: ask<{ model: string; table: string | undefined }, StageCapacity>(),
   /** Reserves memory for a stage, or claims an equal orphan. Nothing is loaded yet. Refused with CONFLICT. */
   reserveStage: ask<{ spec: StageSpec; pool: ModelPoolRef; pipeline: string; bytes: number }, StageStatus>(),
   loadStage: tell<StageClaim & { slice: SliceDelivery; readBytes: number }>(),

@@ -22,7 +22,7 @@ export interface Backend {
 }
 
 /** What a device can give to a model now. Its free memory includes what idle models would release. */
-export interface StageRoom {
+export interface StageCapacity {
   readonly backends: readonly Backend[];
   /** The largest whole replica that it could load. */
   readonly wholeBytes: number;

@@ -19,7 +19,7 @@ export interface ModelDownload {
   /** Where the part with this index is downloaded to. */
   readonly partOf: (index: number) => string;
   /** These two count the bytes of all parts. */
-  readonly missingRoom: (received: number, size: number) => Promise<number>;
+  readonly missingSpace: (received: number, size: number) => Promise<number>;
   readonly onProgress: (received: number, size: number) => void;
   readonly onChecking: () => void;
   readonly store: (bytes: AsyncIterable<Uint8Array>, ref: ObjectRef) => Promise<void>;
@@ -90,7 +90,7 @@ async function downloadParts(
         url: remote.url,
         part,
         sha256: remotes.length === 1 ? wanted.sha256 : undefined,
-        missingRoom: (received) => wanted.missingRoom(before + received, size),
+        missingSpace: (received) => wanted.missingSpace(before + received, size),
         onProgress: (received) => wanted.onProgress(before + received, size),
         inspect,
       },

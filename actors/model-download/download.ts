@@ -17,7 +17,7 @@ export interface Download extends HttpSession {
   /** The expected hash, if the user gave one. */
   readonly sha256: string | undefined;
   /** The disk space that the rest lacks, in bytes; 0 if it fits. Checked again as the file grows, because others use the disk too. */
-  readonly missingRoom: (received: number, size: number) => Promise<number>;
+  readonly missingSpace: (received: number, size: number) => Promise<number>;
   readonly onProgress: (received: number, size: number) => void;
   /** Checks the bytes received so far, every 8 MiB. A GridError ends the download. */
   readonly inspect?: (received: number) => Promise<void>;
@@ -62,11 +62,11 @@ export async function download(wanted: Download, known?: Remote): Promise<{ sha2
   if (!resumes) await forget(part);
   const received = await bytesIn(part);
   wanted.onProgress(received, remote.size);
-  await checkRoom(wanted, received, remote.size);
+  await checkSpace(wanted, received, remote.size);
   if (!resumes) await writeFile(recordOf(part), JSON.stringify(remote), { mode: 0o600 });
   await withRetries(
     wanted,
-    (attempt) => appendRest(wanted, remote, attempt),
+    (attempt) => appendRemainder(wanted, remote, attempt),
     () => bytesIn(part),
   );
   const sha256 = await hashOf(createReadStream(part, { highWaterMark: 1024 * 1024 }), wanted.signal);
@@ -120,15 +120,15 @@ async function bytesIn(part: string): Promise<number> {
   );
 }
 
-async function checkRoom({ missingRoom }: Download, received: number, size: number): Promise<void> {
-  const missing = await missingRoom(received, size);
+async function checkSpace({ missingSpace }: Download, received: number, size: number): Promise<void> {
+  const missing = await missingSpace(received, size);
   if (missing === 0) return;
   throw new GridError('TOO_LARGE', `the file has ${size} bytes, and ${missing} more would have to be free on the grid's disk`, {
     fix: 'delete unused models with `corpgrid models rm`, or give the grid more disk space',
   });
 }
 
-async function appendRest(wanted: Download, { url, size, etag }: Remote, attempt: Attempt): Promise<void> {
+async function appendRemainder(wanted: Download, { url, size, etag }: Remote, attempt: Attempt): Promise<void> {
   const { part, onProgress, rangeBytes = RANGE_BYTES } = wanted;
   let received = await bytesIn(part);
   const file = await open(part, 'a', 0o600);
@@ -157,7 +157,7 @@ async function appendRest(wanted: Download, { url, size, etag }: Remote, attempt
         await file.writeFile(chunk);
         onProgress(received, size);
         if (received < checkAt) continue;
-        await checkRoom(wanted, received, size);
+        await checkSpace(wanted, received, size);
         await wanted.inspect?.(received);
         checkAt = received + CHECK_EVERY_BYTES;
       }

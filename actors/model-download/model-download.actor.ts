@@ -9,7 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
-import { missingRoom } from './disk-room.ts';
+import { missingSpace } from './disk-space.ts';
 import { downloadModel } from './download-model.ts';
 import type { HttpSession } from './http-session.ts';
 import { type RemoteFile, resolveSource } from './hub-repository.ts';
@@ -35,9 +35,9 @@ export interface ModelDownloadArgs {
 }
 
 /** The most recent finished pulls remain readable. */
-const KEPT = 50;
+const MAX_FINISHED_PULLS = 50;
 /** How long the partial files of a failed pull are kept for a retry. */
-const REST_KEPT_MS = 24 * 3_600_000;
+const PARTIAL_FILE_TTL_MS = 24 * 3_600_000;
 const SWEEP_EVERY_MS = 60_000;
 const REFRESH_RETRY_MS = 300_000;
 /** Each preview may hold a header of up to 256 MiB in memory. */
@@ -62,7 +62,7 @@ export const modelDownloadActor = defineActor({
     // The sweep blocks the mailbox, so that no pull starts meanwhile.
     context.every(SWEEP_EVERY_MS, () => {
       const busy = new Set([...pulls.values()].filter(isRunning).map(({ name }) => name));
-      return sweepPartialFiles(folder, context.clock.wall() - REST_KEPT_MS, busy).catch((error: unknown) =>
+      return sweepPartialFiles(folder, context.clock.wall() - PARTIAL_FILE_TTL_MS, busy).catch((error: unknown) =>
         log.warn({ error }, 'the leftovers of failed pulls were not deleted'),
       );
     });
@@ -87,7 +87,7 @@ export const modelDownloadActor = defineActor({
      */
     async function missingFor(id: string, received: number, size: number): Promise<number> {
       const before = [...pulls.values()].slice(0, [...pulls.keys()].indexOf(id));
-      return missingRoom(await freeBytes(), [...before.filter(isRunning), { received, size }]);
+      return missingSpace(await freeBytes(), [...before.filter(isRunning), { received, size }]);
     }
 
     function update(id: string, change: Partial<PullReport>): PullReport {
@@ -99,8 +99,8 @@ export const modelDownloadActor = defineActor({
     }
 
     function trim(): void {
-      const over = [...pulls.values()].filter((p) => !isRunning(p));
-      for (const { id } of over.slice(0, Math.max(0, over.length - KEPT))) pulls.delete(id);
+      const finished = [...pulls.values()].filter((p) => !isRunning(p));
+      for (const { id } of finished.slice(0, Math.max(0, finished.length - MAX_FINISHED_PULLS))) pulls.delete(id);
     }
 
     function sessionOf(signal: AbortSignal): HttpSession {
@@ -113,7 +113,7 @@ export const modelDownloadActor = defineActor({
       try {
         const model = await inspectRemoteModel(sessionOf(stopping.signal), parseModelSource(source, hub.url), withProjector);
         const downloads = [...[...pulls.values()].filter(isRunning), { received: 0, size: model.size }];
-        return { ...model, missingDiskBytes: missingRoom(await freeBytes(), downloads) };
+        return { ...model, missingDiskBytes: missingSpace(await freeBytes(), downloads) };
       } finally {
         previews -= 1;
       }
@@ -158,7 +158,7 @@ export const modelDownloadActor = defineActor({
         sha256,
         kind: wanted.asProjector === true ? 'projector' : base === undefined ? 'model' : 'adapter',
         partOf: (index) => partialFile(folder, name, index),
-        missingRoom: (received, size) => missingFor(id, received, size),
+        missingSpace: (received, size) => missingFor(id, received, size),
         onProgress: (received, size) => void update(id, { received, size }),
         onChecking: () => void update(id, { state: 'checking' }),
         async store(bytes, ref) {
@@ -204,10 +204,10 @@ export const modelDownloadActor = defineActor({
       return row;
     }
 
-    /** Starts `bring`, which fetches the model's file, unless the model is already stored or being pulled. */
+    /** Starts `fetchRow`, which fetches and registers the model's file, unless the model is already stored or being pulled. */
     async function start(
       wanted: PullModel & { name: string },
-      bring: (id: string, signal: AbortSignal) => Promise<StoredModelRow>,
+      fetchRow: (id: string, signal: AbortSignal) => Promise<StoredModelRow>,
     ): Promise<PullReport> {
       const { source, name } = wanted;
       const running = runningPull(name);
@@ -233,7 +233,7 @@ export const modelDownloadActor = defineActor({
       if (known !== undefined) return report;
       const canceller = new AbortController();
       cancellers.set(id, canceller);
-      const work = bring(id, AbortSignal.any([stopping.signal, canceller.signal])).catch(async (error: unknown) => {
+      const work = fetchRow(id, AbortSignal.any([stopping.signal, canceller.signal])).catch(async (error: unknown) => {
         if (!canceller.signal.aborted) throw error;
         await deletePartialFiles(folder, name);
         throw error instanceof GridError ? error : cancelled();
@@ -284,8 +284,8 @@ export const modelDownloadActor = defineActor({
       inspect: (wanted) => answerWhenDone(inspect(wanted)),
       add: (wanted) => answerWhenDone(registry.addUploaded(wanted)),
       async remove(name) {
-        const hadRest = runningPull(name) === undefined && (await deletePartialFiles(folder, name));
-        return (await registry.remove(name)) || hadRest;
+        const hadPartialFiles = runningPull(name) === undefined && (await deletePartialFiles(folder, name));
+        return (await registry.remove(name)) || hadPartialFiles;
       },
     };
 

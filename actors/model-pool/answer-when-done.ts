@@ -7,7 +7,7 @@ import type { Protocol } from '#runtime/actor/protocol.ts';
 export function answerWhenDone<T, R>(
   context: Pick<Context<Protocol>, 'answerLater' | 'pipe'>,
   work: Promise<T>,
-  answer: (brought: T) => R,
+  answer: (value: T) => R,
 ): R {
   return context.answerLater<R>((reply) =>
     context.pipe(work, (result) => (result.ok ? reply.resolve(answer(result.value)) : reply.reject(result.error))),

@@ -15,7 +15,7 @@ export class Arrival {
   #bytes: number | null = null;
   #received = 0;
   /** The download rate in the last complete window, in bytes per second. */
-  #pace = Number.POSITIVE_INFINITY;
+  #rate = Number.POSITIVE_INFINITY;
 
   /** @param size the size of the model file */
   constructor(size: number, now: number) {
@@ -24,33 +24,33 @@ export class Arrival {
   }
 
   /** @param received the bytes downloaded so far; undefined once the replica is loading */
-  heard(received: number | undefined, now: number): void {
+  onProgress(received: number | undefined, now: number): void {
     const isNext = this.#bytes === null || received === undefined;
     if (received !== undefined) this.#received = received;
     if (!isNext && now - this.#from < WINDOW_MS) return;
-    if (!isNext) this.#pace = this.#paceAt(now);
+    if (!isNext) this.#rate = this.#rateAt(now);
     this.#from = now;
     this.#bytes = received ?? null;
   }
 
   /** Whether a machine that already has the file would load the model sooner. */
   isLong(now: number): boolean {
-    return this.#bytes === null ? this.isLate(now) : this.#restMs(now) > LOAD_MS;
+    return this.#bytes === null ? this.isLate(now) : this.#remainingMs(now) > LOAD_MS;
   }
 
   /** Whether any other machine would probably be ready sooner, because this download is slow or the load is stuck. */
   isLate(now: number): boolean {
     if (this.#bytes === null) return now - this.#from > LONG_LOAD_MS;
-    return this.#paceAt(now) < WIRED_BYTES_PER_S && this.#restMs(now) > LONG_LOAD_MS;
+    return this.#rateAt(now) < WIRED_BYTES_PER_S && this.#remainingMs(now) > LONG_LOAD_MS;
   }
 
-  #restMs(now: number): number {
+  #remainingMs(now: number): number {
     const rest = this.#size - this.#received;
-    return rest <= 0 ? 0 : (rest / this.#paceAt(now)) * 1_000;
+    return rest <= 0 ? 0 : (rest / this.#rateAt(now)) * 1_000;
   }
 
-  #paceAt(now: number): number {
+  #rateAt(now: number): number {
     const ms = now - this.#from;
-    return ms < WINDOW_MS ? this.#pace : ((this.#received - (this.#bytes ?? 0)) / ms) * 1_000;
+    return ms < WINDOW_MS ? this.#rate : ((this.#received - (this.#bytes ?? 0)) / ms) * 1_000;
   }
 }

@@ -1,11 +1,11 @@
 /**
  * Decides how many replicas a model should have, from its queue and its running completions.
  *
- *   steady ──pressed for `growAfterMs`──▶ grow ──▶ steady (no further growth until the new replicas are ready)
- *   steady ──calm for `shrinkAfterMs`──▶ shrink by one ──▶ steady (the next one after the same time)
+ *   steady ──overloaded for `growAfterMs`──▶ grow ──▶ steady (no further growth until the new replicas are ready)
+ *   steady ──underused for `shrinkAfterMs`──▶ shrink by one ──▶ steady (the next one after the same time)
  *
- * Pressed: a request has waited too long, or the queue would fill all slots. Calm: the queue is empty, and half of the slots would be
- * free with one replica less. The band between the two, and the two delays, keep replicas from being loaded and unloaded in turns. The
+ * Overloaded: a request has waited too long, or the queue would fill all slots. Underused: the queue is empty, and half of the slots
+ * would be free with one replica less. The band between the two, and the two delays, keep replicas from being loaded and unloaded in turns. The
  * first and the last replica are handled elsewhere: the first is loaded on demand, and the last is unloaded after a long idle time.
  */
 
@@ -27,7 +27,7 @@ export interface PoolLoad {
 export type Scaling = { readonly grow: number } | { readonly shrink: true } | null;
 
 export interface AutoscaleTimes {
-  /** A request that has waited this long puts the pool under pressure. */
+  /** A request that has waited this long marks the pool as overloaded. */
   readonly waitMs: number;
   readonly growAfterMs: number;
   readonly shrinkAfterMs: number;
@@ -36,40 +36,40 @@ export interface AutoscaleTimes {
 /** A load takes seconds, and two seconds distinguish a queue from a burst. Unloading is not urgent: it only frees unused memory. */
 export const TIMES: AutoscaleTimes = { waitMs: 3_000, growAfterMs: 2_000, shrinkAfterMs: 300_000 };
 
-const CALM_SHARE = 0.5;
+const MAX_UNDERUSED_SHARE = 0.5;
 
 export class Autoscale {
   readonly #times: AutoscaleTimes;
-  #pressedSince: number | null = null;
-  #calmSince: number | null = null;
+  #overloadedSince: number | null = null;
+  #underusedSince: number | null = null;
 
   constructor(times: AutoscaleTimes = TIMES) {
     this.#times = times;
   }
 
-  judge(load: PoolLoad): Scaling {
+  decide(load: PoolLoad): Scaling {
     const { growAfterMs, shrinkAfterMs } = this.#times;
     const { now, waiting, ready } = load;
-    this.#pressedSince = this.#isPressed(load) ? (this.#pressedSince ?? now) : null;
-    this.#calmSince = isCalm(load) ? (this.#calmSince ?? now) : null;
-    if (this.#pressedSince !== null && now - this.#pressedSince >= growAfterMs) {
-      this.#pressedSince = null;
+    this.#overloadedSince = this.#isOverloaded(load) ? (this.#overloadedSince ?? now) : null;
+    this.#underusedSince = isUnderused(load) ? (this.#underusedSince ?? now) : null;
+    if (this.#overloadedSince !== null && now - this.#overloadedSince >= growAfterMs) {
+      this.#overloadedSince = null;
       // Add as many replicas as the queue would fill, but at most double them: the queue may be gone before they are ready.
       return { grow: Math.max(1, Math.min(ready, Math.ceil(waiting / load.slotsOfOne))) };
     }
-    if (this.#calmSince !== null && now - this.#calmSince >= shrinkAfterMs) {
-      this.#calmSince = now;
+    if (this.#underusedSince !== null && now - this.#underusedSince >= shrinkAfterMs) {
+      this.#underusedSince = now;
       return { shrink: true };
     }
     return null;
   }
 
-  #isPressed({ waiting, oldestMs, ready, coming, slots }: PoolLoad): boolean {
+  #isOverloaded({ waiting, oldestMs, ready, coming, slots }: PoolLoad): boolean {
     if (waiting === 0 || ready === 0 || coming > 0) return false;
     return oldestMs >= this.#times.waitMs || waiting >= slots;
   }
 }
 
-function isCalm({ waiting, ready, coming, slots, slotsOfOne, active }: PoolLoad): boolean {
-  return waiting === 0 && coming === 0 && ready > 1 && active <= (slots - slotsOfOne) * CALM_SHARE;
+function isUnderused({ waiting, ready, coming, slots, slotsOfOne, active }: PoolLoad): boolean {
+  return waiting === 0 && coming === 0 && ready > 1 && active <= (slots - slotsOfOne) * MAX_UNDERUSED_SHARE;
 }

@@ -26,10 +26,10 @@ export class FairQueue<T> {
   }
 
   push(key: string, item: T, priority = 0): void {
-    const line = this.#waiting.get(key);
+    const queue = this.#waiting.get(key);
     this.#size += 1;
-    if (line !== undefined) {
-      line.splice(line.findLastIndex((other) => other.priority >= priority) + 1, 0, { item, priority });
+    if (queue !== undefined) {
+      queue.splice(queue.findLastIndex((other) => other.priority >= priority) + 1, 0, { item, priority });
       return;
     }
     this.#lift(key);
@@ -48,7 +48,7 @@ export class FairQueue<T> {
    */
   dropFor(key: string): T | undefined {
     let longest: { item: T }[] = [];
-    for (const line of this.#waiting.values()) if (line.length > longest.length) longest = line;
+    for (const queue of this.#waiting.values()) if (queue.length > longest.length) longest = queue;
     if (longest.length <= this.waiting(key) + 1) return undefined;
     this.#size -= 1;
     return longest.pop()?.item;
@@ -56,7 +56,7 @@ export class FairQueue<T> {
 
   /** All queued items, in no particular order. */
   get items(): T[] {
-    return [...this.#waiting.values()].flatMap((line) => line.map(({ item }) => item));
+    return [...this.#waiting.values()].flatMap((queue) => queue.map(({ item }) => item));
   }
 
   /**
@@ -70,7 +70,7 @@ export class FairQueue<T> {
   }
 
   /** The queued items of a key, in serving order. */
-  *line(key: string): Generator<T> {
+  *itemsOf(key: string): Generator<T> {
     for (const { item } of this.#waiting.get(key) ?? []) yield item;
   }
 
@@ -90,12 +90,12 @@ export class FairQueue<T> {
   /** Removes the first matching item. Returns whether there was one. */
   remove(wanted: (item: T) => boolean, keys: Iterable<string> = this.#waiting.keys()): boolean {
     for (const key of keys) {
-      const line = this.#waiting.get(key) ?? [];
-      const at = line.findIndex(({ item }) => wanted(item));
+      const queue = this.#waiting.get(key) ?? [];
+      const at = queue.findIndex(({ item }) => wanted(item));
       if (at < 0) continue;
-      line.splice(at, 1);
+      queue.splice(at, 1);
       this.#size -= 1;
-      if (line.length === 0) this.#waiting.delete(key);
+      if (queue.length === 0) this.#waiting.delete(key);
       return true;
     }
     return false;

@@ -11,10 +11,10 @@ import { FairQueue } from './fair-queue.ts';
 import { ModelHosts } from './model-hosts.ts';
 import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type ModelsRef, type ServingDevice } from './model-pool.protocol.ts';
 import { bestFor, runningByKey, victimOf, type Active } from './model-pool.state.ts';
-import { acquireAny, avoidedOf, canServe, excludedAmong, hasRoom, mostAble, reportsOf, type ReportedPool } from './pool-choice.ts';
+import { acquireAny, avoidedOf, canServe, excludedAmong, hasFreeSlot, byAvailability, reportsOf, type ReportedPool } from './pool-choice.ts';
 import { RecentSpeeds } from './recent-speeds.ts';
 import { type Entry, isComing } from './replica-entry.ts';
-import { IDLE_IN_QUIET_MS, Replicas } from './replicas.ts';
+import { AVOIDED_IDLE_MS, Replicas } from './replicas.ts';
 import { Splits } from './split/splits.ts';
 
 /** The capacity of each queue. When it is full, the key with the most queued requests gets BUSY. */
@@ -47,7 +47,7 @@ const REVIEW_MS = 30_000;
 const MAX_REDIRECTS = 3;
 
 /** How often the pool decides whether to scale. */
-const JUDGE_MS = 1_000;
+const SCALE_MS = 1_000;
 
 type Waiting = Acquirer & { readonly since: number };
 
@@ -77,8 +77,8 @@ export const modelPoolActor = defineActor({
     const speeds = new RecentSpeeds();
     const active = new Map<GenerationRef, Active>();
     /** The model's pools on other coordinators, as learned from acquirers. */
-    let beside: ReadonlySet<ModelPoolRef> = new Set();
-    let isAskingBeside = false;
+    let peers: ReadonlySet<ModelPoolRef> = new Set();
+    let isAskingPeers = false;
     /** The replicas on which each generation holds a slot (several while it moves), and the function that stops watching it. */
     const slots = new Map<GenerationRef, { readonly replicas: Entry[]; readonly unwatch: () => void }>();
     let closed = false;
@@ -93,9 +93,9 @@ export const modelPoolActor = defineActor({
     }));
 
     for (const offer of offers) replicas.offered(offer);
-    context.every(IDLE_IN_QUIET_MS / 2, () => replicas.releaseIdle());
-    context.every(JUDGE_MS, scale);
-    context.every(JUDGE_MS, askBeside);
+    context.every(AVOIDED_IDLE_MS / 2, () => replicas.releaseIdle());
+    context.every(SCALE_MS, scale);
+    context.every(SCALE_MS, offloadToPeers);
     context.every(REVIEW_MS, review);
     review();
     // Waiting generations must ask again, here or elsewhere.
@@ -113,12 +113,12 @@ export const modelPoolActor = defineActor({
       });
     }
 
-    /** Adds replicas while the queue is long, and removes one after a long calm. The devices' ledgers decide whether the memory is free. */
+    /** Adds replicas while the queue is long, and removes one after a long time of low use. The devices' ledgers decide whether the memory is free. */
     function scale(): void {
       // No message announces that a download is too slow, so check periodically.
       if (waiting() > 0 && replicas.all.some(isComing)) serve();
       if (!closed && replicas.lacksKept && !replicas.grow(1) && !hosts.fitsWhole) splits.grow(true);
-      const scaling = autoscale.judge(loadNow());
+      const scaling = autoscale.decide(loadNow());
       if (scaling === null) return;
       const needsImages = (): boolean => queues.every(({ items }) => items.every(({ images }) => images === true));
       if ('grow' in scaling) grow(scaling.grow, needsImages());
@@ -138,14 +138,14 @@ export const modelPoolActor = defineActor({
     }
 
     /** Moves queued requests to other coordinators that have free slots, or that alone could have the model ready soon. */
-    function askBeside(): void {
-      if (waiting() === 0 || beside.size === 0 || isAskingBeside) return;
-      isAskingBeside = true;
-      context.pipe(reportsOf([...beside]), (result) => {
-        isAskingBeside = false;
+    function offloadToPeers(): void {
+      if (waiting() === 0 || peers.size === 0 || isAskingPeers) return;
+      isAskingPeers = true;
+      context.pipe(reportsOf([...peers]), (result) => {
+        isAskingPeers = false;
         if (!result.ok) return;
         // A pool that did not reply is dropped until an acquirer names it again.
-        beside = new Set(result.value.map(({ pool }) => pool));
+        peers = new Set(result.value.map(({ pool }) => pool));
         while (moveOne(result.value));
       });
     }
@@ -153,12 +153,12 @@ export const modelPoolActor = defineActor({
     function moveOne(others: readonly ReportedPool[]): boolean {
       for (const { queue, key, next } of inTurn(true)) {
         const exclude = [...excludedAmong(others, next), ...(next.notAvoided === true ? others.flatMap(avoidedOf) : [])];
-        const [best, ...rest] = mostAble(others, exclude);
-        if (best === undefined || !(hasRoom(best, exclude) || (isStuck(next) && canServe(best, exclude)))) continue;
+        const [best, ...rest] = byAvailability(others, exclude);
+        if (best === undefined || !(hasFreeSlot(best, exclude) || (isStuck(next) && canServe(best, exclude)))) continue;
         queue.take(key, next);
         queue.charge(key, 1);
         best.sent += 1;
-        handOn(next, [best.pool, ...rest.map(({ pool }) => pool), context.self]);
+        forward(next, [best.pool, ...rest.map(({ pool }) => pool), context.self]);
         return true;
       }
       return false;
@@ -176,11 +176,11 @@ export const modelPoolActor = defineActor({
       const ready = replicas.open;
       const sum = (of: (entry: Entry) => number): number => ready.reduce((total, entry) => total + of(entry), 0);
       // Requests with `readyOnly` do not justify another replica.
-      const pressing = queues.flatMap((queue) => queue.items).filter(({ readyOnly }) => readyOnly !== true);
+      const counted = queues.flatMap((queue) => queue.items).filter(({ readyOnly }) => readyOnly !== true);
       return {
         now,
-        waiting: pressing.length,
-        oldestMs: pressing.reduce((oldest, { since }) => Math.max(oldest, now - since), 0),
+        waiting: counted.length,
+        oldestMs: counted.reduce((oldest, { since }) => Math.max(oldest, now - since), 0),
         ready: ready.length,
         coming: replicas.awaited.length,
         slots: sum((r) => r.capacity),
@@ -198,7 +198,7 @@ export const modelPoolActor = defineActor({
       for (const queue of queues.filter(({ size }) => size > 0)) {
         for (const key of queue.keys(runningByKey(active.values(), queue === later))) {
           const tried = new Set<string>();
-          for (const next of queue.line(key)) {
+          for (const next of queue.itemsOf(key)) {
             const not = `${next.exclude.join()} ${next.notAvoided === true} ${next.images === true}`;
             if (!tried.has(not)) yield { queue, key, next };
             if (!withOthers) break;
@@ -237,7 +237,7 @@ export const modelPoolActor = defineActor({
         const load = next.readyOnly === true ? 'nowhere' : loadFor(next, exclude);
         if (typeof load !== 'string') {
           queue.take(key, next);
-          handOn({ ...next, redirects: (next.redirects ?? 0) + 1 }, [load, ...(next.elsewhere ?? []).filter((pool) => pool !== load)]);
+          forward({ ...next, redirects: (next.redirects ?? 0) + 1 }, [load, ...(next.elsewhere ?? []).filter((pool) => pool !== load)]);
           return true;
         }
         if (load === 'nowhere') {
@@ -246,8 +246,8 @@ export const modelPoolActor = defineActor({
           // No other replica is left to ask.
           if (coolsDown && elsewhere.length === 0) continue;
           queue.take(key, next);
-          if (coolsDown && !lastWaits) handOn({ ...next, lastWaits: true }, [...elsewhere, context.self]);
-          else handOn(next, elsewhere);
+          if (coolsDown && !lastWaits) forward({ ...next, lastWaits: true }, [...elsewhere, context.self]);
+          else forward(next, elsewhere);
           return true;
         }
       }
@@ -255,7 +255,7 @@ export const modelPoolActor = defineActor({
       return false;
     }
 
-    function handOn(acquirer: Acquirer, pools: readonly ModelPoolRef[]): void {
+    function forward(acquirer: Acquirer, pools: readonly ModelPoolRef[]): void {
       const asked = [...new Set([...(acquirer.asked ?? []), context.self])];
       const splitFailure = splits.failure ?? acquirer.splitFailure;
       if (acquireAny({ ...acquirer, asked, splitFailure }, pools) === undefined)
@@ -291,7 +291,7 @@ export const modelPoolActor = defineActor({
     }
 
     /** @param tokens null when the slot was not used at all */
-    function giveBack(device: string, owner: GenerationRef, tokens: number | null): void {
+    function releaseSlot(device: string, owner: GenerationRef, tokens: number | null): void {
       const held = slots.get(owner);
       const entry = held?.replicas.find((replica) => replica.device === device);
       if (held === undefined || entry === undefined) return;
@@ -335,12 +335,12 @@ export const modelPoolActor = defineActor({
         serve();
       },
       back: (session) => void replicas.resume(session),
-      state({ device, memoryBytes, engine = null, ...said }) {
+      state({ device, memoryBytes, engine = null, ...report }) {
         const entry = replicas.wholeAt(device);
         if (entry === undefined) return;
         entry.memoryBytes = memoryBytes;
         entry.engine = engine;
-        replicas.state(entry, said);
+        replicas.state(entry, report);
         serve();
       },
       avoid({ device, on }) {
@@ -369,13 +369,13 @@ export const modelPoolActor = defineActor({
       startSplit: ({ plan, hosts }) => splits.start(plan, hosts),
       suspect: (devices) => splits.suspect(devices),
       acquire(acquirer) {
-        if (reloadedAs !== null) return handOn(acquirer, [reloadedAs, ...(acquirer.elsewhere ?? [])]);
+        if (reloadedAs !== null) return forward(acquirer, [reloadedAs, ...(acquirer.elsewhere ?? [])]);
         // When no request is waiting, none can be overtaken.
         const free = waiting() > 0 ? undefined : bestFor(acquirer.prompt ?? [], replicas.all, excludedFor(acquirer));
         const queue = canWait(acquirer) ? later : first;
         const { elsewhere = [], asked = [] } = acquirer;
         const others = [...elsewhere, ...asked].filter((pool) => pool !== context.self);
-        if (others.some((pool) => !beside.has(pool))) beside = new Set([...beside, ...others]);
+        if (others.some((pool) => !peers.has(pool))) peers = new Set([...peers, ...others]);
         if (free !== undefined) {
           queue.pass(acquirer.key);
           return admit(acquirer, free);
@@ -401,13 +401,13 @@ export const modelPoolActor = defineActor({
         if (queues.some((queue) => queue.remove((acquirer) => acquirer.owner === owner))) serve();
       },
       gone(owner) {
-        for (const { device } of slots.get(owner)?.replicas.slice() ?? []) giveBack(device, owner, 0);
+        for (const { device } of slots.get(owner)?.replicas.slice() ?? []) releaseSlot(device, owner, 0);
         slots.delete(owner);
         endWhenClosed();
       },
       release({ device, owner, tokens, unused = false, speed }) {
         if (speed !== undefined) speeds.add({ ...speed, device }, context.clock.now());
-        giveBack(device, owner, unused ? null : tokens);
+        releaseSlot(device, owner, unused ? null : tokens);
       },
       stays(owner) {
         const known = active.get(owner);
@@ -430,7 +430,7 @@ export const modelPoolActor = defineActor({
         closed = true;
         if (isReload) reloadedAs = successor;
         if (successor !== null)
-          for (const next of queues.flatMap((queue) => queue.drain())) handOn(next, [successor, ...(next.elsewhere ?? [])]);
+          for (const next of queues.flatMap((queue) => queue.drain())) forward(next, [successor, ...(next.elsewhere ?? [])]);
         splits.close(isReload);
         hosts.stored = null;
         for (const entry of replicas.all) {

@@ -1,4 +1,4 @@
-import type { Backend, StageEvent, StageRoom } from '#actors/device/stage-claim.ts';
+import type { Backend, StageEvent, StageCapacity } from '#actors/device/stage-claim.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
 import type { DeviceLimits, ModelSettings } from '#contract/inference/model-settings.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
@@ -39,7 +39,7 @@ export interface ServingDevice {
   readonly trusted?: boolean;
   /** Its ways to run a stage of a split model with all of its memory free. Absent if its agent runs none. */
   readonly backends?: readonly Backend[] | undefined;
-  /** The models of which it has had a stage lately. */
+  /** The models of which it has had a stage recently. */
   readonly stages?: readonly string[];
 }
 
@@ -55,7 +55,7 @@ export interface HostQuery {
 }
 
 /** A device of any coordinator, and what it can give to one model now. */
-export interface StageHost extends StageRoom, Pick<ServingDevice, 'device' | 'name' | 'ref' | 'avoided' | 'draining'> {
+export interface StageHost extends StageCapacity, Pick<ServingDevice, 'device' | 'name' | 'ref' | 'avoided' | 'draining'> {
   /** The model's pool on the device's coordinator. */
   readonly pool: ModelPoolRef;
   readonly site: string | null;

@@ -38,7 +38,7 @@ export const RETRY_MS = 30_000;
 /** The cost of each completion that already runs on a replica, in prompt blocks: sharing a batch slows a request too. */
 const BLOCKS_PER_GENERATION = 2;
 /** The extra cost of a CPU replica, in prompt blocks: it is chosen only when the GPU replicas have this much more to do. */
-const BLOCKS_OF_PROCESSOR = 8 * BLOCKS_PER_GENERATION;
+const CPU_PENALTY_BLOCKS = 8 * BLOCKS_PER_GENERATION;
 /** A cost that exceeds any saving from a cached prompt. */
 const LAST_RESORT = 1e9;
 
@@ -54,7 +54,7 @@ export function bestFor<R extends Replica & { readonly warm: WarmPrompts }>(
   let best: { readonly replica: R; readonly cost: number } | undefined;
   for (const r of replicas) {
     if (r.state !== 'ready' || r.draining || r.active >= r.capacity || exclude.includes(r.device)) continue;
-    const slower = (r.avoided || r.retiring ? LAST_RESORT : 0) + (r.engine === null ? BLOCKS_OF_PROCESSOR : 0);
+    const slower = (r.avoided || r.retiring ? LAST_RESORT : 0) + (r.engine === null ? CPU_PENALTY_BLOCKS : 0);
     const cost = slower + r.active * BLOCKS_PER_GENERATION + r.warm.cost(prompt);
     const equal = best !== undefined && cost === best.cost;
     const colder = best !== undefined && (r.warm.cold - best.replica.warm.cold || (r.device < best.replica.device ? 1 : -1)) > 0;
@@ -164,11 +164,11 @@ export function victimOf({
   if (yielding !== undefined) return yielding;
   const counts = runningByKey(active, canWait);
   const mine = counts.get(key) ?? 0;
-  const [most] = [...counts].sort((a, b) => b[1] - a[1]);
-  if (most === undefined || most[0] === key) return undefined;
-  const [hog, runs] = most;
+  const [heaviest] = [...counts].sort((a, b) => b[1] - a[1]);
+  if (heaviest === undefined || heaviest[0] === key) return undefined;
+  const [heaviestKey, runs] = heaviest;
   const shares = mine + 1 < runs;
-  const turns = mine === 0 && queue.waiting(hog) > 0 && queue.served(key) < queue.served(hog);
+  const turns = mine === 0 && queue.waiting(heaviestKey) > 0 && queue.served(key) < queue.served(heaviestKey);
   if (!shares && !turns) return undefined;
-  return active.findLast((a) => a.canWait === canWait && a.key === hog && mayGo(a));
+  return active.findLast((a) => a.canWait === canWait && a.key === heaviestKey && mayGo(a));
 }

@@ -38,7 +38,7 @@ export const modelsRouterActor = defineActor({
     /** By name and file: a device may offer another file under the same name at any time. */
     const addresses = new Map<string, Address>();
     /** Lookups in flight, by name, so that concurrent requests share one. */
-    const looking = new Map<string, Promise<readonly (FoundModel | null)[]>>();
+    const lookups = new Map<string, Promise<readonly (FoundModel | null)[]>>();
     let opened = 0;
     let peers = '';
 
@@ -76,21 +76,21 @@ export const modelsRouterActor = defineActor({
       return address;
     }
 
-    function look(name: string): Promise<readonly (FoundModel | null)[]> {
-      const known = looking.get(name);
+    function lookUp(name: string): Promise<readonly (FoundModel | null)[]> {
+      const known = lookups.get(name);
       if (known !== undefined) return known;
       const asked = gathered((models) => models.find(name, ASK)).finally(() => {
-        if (looking.get(name) === asked) looking.delete(name);
+        if (lookups.get(name) === asked) lookups.delete(name);
       });
-      looking.set(name, asked);
+      lookups.set(name, asked);
       return asked;
     }
 
     function find(name: string): FoundModel | null {
       const at = context.clock.now();
-      const lately = foundModels.find(name, at);
-      if (lately !== undefined) return lately;
-      return answerWhenDone(context, look(name), (everywhere) => {
+      const cached = foundModels.find(name, at);
+      if (cached !== undefined) return cached;
+      return answerWhenDone(context, lookUp(name), (everywhere) => {
         const found = joined(everywhere.filter((one) => one !== null));
         foundModels.remember(name, found, at);
         return found;
@@ -141,17 +141,17 @@ export const modelsRouterActor = defineActor({
           (everywhere) => everywhere.flat(),
         ),
       stored(row) {
-        looking.clear();
+        lookups.clear();
         foundModels.forget(row.name);
         for (const models of all()) models.stored(row);
       },
       removed(name) {
-        looking.clear();
+        lookups.clear();
         foundModels.forget(name);
         for (const models of all()) models.removed(name);
       },
       configured(row) {
-        looking.clear();
+        lookups.clear();
         foundModels.forget(row.name);
         for (const models of all()) models.configured(row);
       },

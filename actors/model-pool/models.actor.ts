@@ -62,7 +62,7 @@ export const modelsActor = defineActor({
     const settingsOf = (name: string): ModelSettings => settings.get(name) ?? DEFAULT_SETTINGS;
     let opened = 0;
     /** Counts change notifications, so that `reload` can detect one that arrived during its read. */
-    let news = 0;
+    let notifications = 0;
 
     function isHeld({ stored, model }: Entry): boolean {
       return stored !== null || [...offers.values()].some(({ models }) => models.some((offered) => isSame(offered, model)));
@@ -82,7 +82,7 @@ export const modelsActor = defineActor({
       const entry = open(wanted, stored);
       for (const one of former) one?.ref.close({ successor: entry.ref, isReload: one.model.sha256 === sha256 });
       // Models that had either name are assigned their names again.
-      for (const offer of offers.values()) tellOffer({ ...offer, models: offer.models.filter((offered) => offered.name === name) });
+      for (const offer of offers.values()) forwardOffer({ ...offer, models: offer.models.filter((offered) => offered.name === name) });
       return entry;
     }
 
@@ -101,7 +101,7 @@ export const modelsActor = defineActor({
       pools.delete(name);
     }
 
-    function tellOffer(offer: Offer): void {
+    function forwardOffer(offer: Offer): void {
       for (const offered of offer.models) {
         const { sequences: _sequences, needsBytes: _needsBytes, layers: _layers, images: _images, ...model } = offered;
         entryOf(model).ref.offered(offerOf(offer, offered));
@@ -154,12 +154,12 @@ export const modelsActor = defineActor({
 
     /** Messages from another coordinator are lost while the two are disconnected, so the store is the source of truth. */
     function reload(): void {
-      const before = news;
+      const before = notifications;
       context.pipe(readStore(), (result) => {
         // If the store is unavailable, the next review tries again.
         if (!result.ok) return;
         // A notification that arrived during the read may be newer than its result.
-        if (news !== before) return reload();
+        if (notifications !== before) return reload();
         const [models, rows] = result.value;
         const kept = new Set(models.map(({ name }) => name));
         for (const [name, entry] of pools) if (entry.stored !== null && !kept.has(name)) removed(name);
@@ -206,7 +206,7 @@ export const modelsActor = defineActor({
           // A newer session of the device may have replaced it already.
           if (offers.get(device)?.ref === ref) offers.delete(device);
         });
-        tellOffer(offer);
+        forwardOffer(offer);
         context.pipe(firstSeen(models), (result) => {
           if (!result.ok) return services.log.warn({ error: result.error }, 'models not recorded');
           for (const [index, model] of models.entries())
@@ -217,14 +217,14 @@ export const modelsActor = defineActor({
       },
       serving(device) {
         const { device: id, ref, capacity, draining, avoided, coolsDown } = device;
-        const isNews = serving.get(id)?.ref !== ref;
+        const isNewSession = serving.get(id)?.ref !== ref;
         serving.set(id, device);
         for (const entry of pools.values()) {
-          if (isNews) entry.ref.back({ device: id, ref, capacity });
+          if (isNewSession) entry.ref.back({ device: id, ref, capacity });
           entry.ref.draining({ device: id, on: draining, coolsDown });
           entry.ref.avoid({ device: id, on: avoided });
         }
-        if (!isNews) return;
+        if (!isNewSession) return;
         context.watch(device.ref, () => {
           // A newer session of the device may have replaced it already.
           if (serving.get(device.device)?.ref === device.ref) serving.delete(device.device);
@@ -249,15 +249,15 @@ export const modelsActor = defineActor({
         return answerWhenDone(context, surveyHosts(serving.values(), entry.ref, query), (hosts) => hosts);
       },
       stored(row) {
-        news += 1;
+        notifications += 1;
         stored(row);
       },
       removed(name) {
-        news += 1;
+        notifications += 1;
         removed(name);
       },
       configured(row) {
-        news += 1;
+        notifications += 1;
         configured(row);
       },
       machines: () => Array.from(serving.values(), ({ ref: _ref, stages: _stages, ...machine }) => machine),

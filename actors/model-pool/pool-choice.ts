@@ -23,14 +23,14 @@ export async function reportsOf(pools: readonly ModelPoolRef[]): Promise<Reporte
  *
  * @param exclude devices that must not serve the request
  */
-export function mostAble(pools: readonly ReportedPool[], exclude: readonly string[]): ReportedPool[] {
+export function byAvailability(pools: readonly ReportedPool[], exclude: readonly string[]): ReportedPool[] {
   if (pools.length < 2) return [...pools];
   const waits = new Map(pools.map((pool) => [pool, waitOf(pool, exclude)]));
   return pools.toSorted((a, b) => (waits.get(a) ?? 0) - (waits.get(b) ?? 0));
 }
 
 /** Whether it reports a free slot that no request is waiting for. */
-export function hasRoom(pool: ReportedPool, exclude: readonly string[]): boolean {
+export function hasFreeSlot(pool: ReportedPool, exclude: readonly string[]): boolean {
   return pool.report?.room !== undefined && waitOf(pool, exclude) < FULL;
 }
 
@@ -55,20 +55,20 @@ const COULD_LOAD = 2e6;
 const NOTHING = 3e6;
 
 /** The assumed slots of a replica that reports no number, or accepts any number. */
-const USUAL_SLOTS = 16;
+const ASSUMED_SLOTS = 16;
 
 function waitOf({ report, sent }: ReportedPool, exclude: readonly string[]): number {
   if (report === null) return NOTHING;
   const { fitsOn, room } = report;
   const replicas = report.replicas.filter(({ device }) => !exclude.includes(device));
   // Coordinators of an older version do not report the slots of their replicas.
-  const slotsOf = ({ device }: ReplicaReport): number => (room === undefined ? USUAL_SLOTS : (room.slots.get(device) ?? 0));
+  const slotsOf = ({ device }: ReplicaReport): number => (room === undefined ? ASSUMED_SLOTS : (room.slots.get(device) ?? 0));
   const ready = replicas.filter((replica) => replica.state === 'ready' && slotsOf(replica) > 0);
   if (ready.length > 0) {
     const sum = (of: (replica: ReplicaReport) => number): number => ready.reduce((total, replica) => total + of(replica), 0);
     const queue = (room?.waiting ?? 0) + sent;
     const free = sum((replica) => Math.max(0, slotsOf(replica) - replica.active)) - queue;
-    return (free > 0 ? 0 : FULL) + (sum(({ active }) => active) + queue) / sum((replica) => Math.min(slotsOf(replica), USUAL_SLOTS));
+    return (free > 0 ? 0 : FULL) + (sum(({ active }) => active) + queue) / sum((replica) => Math.min(slotsOf(replica), ASSUMED_SLOTS));
   }
   const soon = room?.soon?.filter((device) => !exclude.includes(device));
   if (soon?.length === 0) return NOTHING;

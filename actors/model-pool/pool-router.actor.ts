@@ -5,7 +5,7 @@ import type { ModelRow } from '#store/rows.ts';
 
 import { answerWhenDone } from './answer-when-done.ts';
 import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type PoolReport } from './model-pool.protocol.ts';
-import { acquireAny, excludedAmong, mergedReport, mostAble, type ReportedPool, reportsOf } from './pool-choice.ts';
+import { acquireAny, excludedAmong, mergedReport, byAvailability, type ReportedPool, reportsOf } from './pool-choice.ts';
 
 export interface PoolRouterArgs {
   readonly model: ModelRow;
@@ -28,15 +28,15 @@ export const poolRouterActor = defineActor({
     /** Acquirers that wait for the pool lookup. */
     const asking = new Map<GenerationRef, Acquirer>();
     let known: { readonly at: number; readonly pools: readonly ReportedPool[] } | undefined;
-    let looking = false;
+    let isLookingUp = false;
 
-    async function look(): Promise<readonly ReportedPool[]> {
+    async function lookUp(): Promise<readonly ReportedPool[]> {
       const found = await pools();
       return found.length < 2 ? found.map((pool) => ({ pool, report: null, sent: 0 })) : reportsOf(found);
     }
 
     function forward(acquirer: Acquirer, among: readonly ReportedPool[]): boolean {
-      const order = mostAble(among, excludedAmong(among, acquirer));
+      const order = byAvailability(among, excludedAmong(among, acquirer));
       const taker = acquireAny(
         acquirer,
         order.map(({ pool }) => pool),
@@ -49,10 +49,10 @@ export const poolRouterActor = defineActor({
       // The known pools may have ended meanwhile, as when the model was reloaded with other settings.
       if (known !== undefined && context.clock.now() - known.at < FRESH_MS && forward(acquirer, known.pools)) return;
       asking.set(acquirer.owner, acquirer);
-      if (looking) return;
-      looking = true;
-      context.pipe(look(), (result) => {
-        looking = false;
+      if (isLookingUp) return;
+      isLookingUp = true;
+      context.pipe(lookUp(), (result) => {
+        isLookingUp = false;
         const found = result.ok ? result.value : [];
         known = { at: context.clock.now(), pools: found };
         const waiting = [...asking.values()];
@@ -116,25 +116,25 @@ export const poolRouterActor = defineActor({
       // No device has the model any more.
       close: () => context.stop(),
       // Devices talk to the pool of their own coordinator, generations to the one that gave them a replica.
-      offered: unasked,
-      back: unasked,
-      draining: unasked,
-      avoid: unasked,
-      makeRoom: unasked,
-      state: unasked,
-      release: unasked,
-      stays: unasked,
-      adopt: unasked,
-      gone: unasked,
-      stored: unasked,
-      configured: unasked,
-      stage: unasked,
-      foundHead: unasked,
-      startSplit: unasked,
+      offered: misrouted,
+      back: misrouted,
+      draining: misrouted,
+      avoid: misrouted,
+      makeRoom: misrouted,
+      state: misrouted,
+      release: misrouted,
+      stays: misrouted,
+      adopt: misrouted,
+      gone: misrouted,
+      stored: misrouted,
+      configured: misrouted,
+      stage: misrouted,
+      foundHead: misrouted,
+      startSplit: misrouted,
     };
   },
 });
 
-function unasked(): never {
-  throw new GridError('INTERNAL', 'each coordinator’s pool is told by its own devices, and by the generations that it served');
+function misrouted(): never {
+  throw new GridError('INTERNAL', 'this message belongs to the pool of one coordinator, not to the router');
 }

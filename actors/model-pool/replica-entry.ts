@@ -7,10 +7,10 @@ import { WarmPrompts } from './warm-prompts.ts';
 
 /** The delay before a replica whose host crashed is reloaded. It doubles with each crash, and resets after a long run. */
 const CRASH_RETRY_MS = 250;
-const LONG_LIFE_MS = 600_000;
+const STABLE_MS = 600_000;
 
 /** The assumed sequences of a replica that reports no number. */
-const USUAL_WARM = 16;
+const ASSUMED_SEQUENCES = 16;
 
 export type Entry = Replica & {
   readonly ref: DeviceRef;
@@ -38,7 +38,7 @@ export type Entry = Replica & {
 
 /** A replica that is not loaded. `serving` is undefined for a device that has not reported its condition. */
 export function newEntry(
-  { device, ref, capacity = USUAL_WARM }: Pick<Entry, 'device' | 'ref'> & { readonly capacity?: number | undefined },
+  { device, ref, capacity = ASSUMED_SEQUENCES }: Pick<Entry, 'device' | 'ref'> & { readonly capacity?: number | undefined },
   serving: ServingDevice | undefined,
   arrival: Arrival,
 ): Entry {
@@ -46,14 +46,14 @@ export function newEntry(
   return {
     device, ref, capacity, state: 'offered', memoryBytes: 0, engine: null, active: 0, failedAt: 0, retryMs: RETRY_MS, reason: '', draining,
     avoided, coolsDown, retiring: false, crashes: 0, usedAt: 0, hasFile: false, arrival,
-    warm: new WarmPrompts(Number.isFinite(capacity) ? capacity : USUAL_WARM),
+    warm: new WarmPrompts(Number.isFinite(capacity) ? capacity : ASSUMED_SEQUENCES),
   }; // prettier-ignore
 }
 
 /** Marks a replica as failed. Returns whether to reload it after `retryMs`; one that crashes repeatedly is loaded only on demand. */
 export function markFailed(entry: Entry, reason: string, now: number): boolean {
   const crashed = entry.state === 'ready';
-  const before = now - entry.failedAt < LONG_LIFE_MS ? entry.crashes : 0;
+  const before = now - entry.failedAt < STABLE_MS ? entry.crashes : 0;
   entry.crashes = crashed ? before + 1 : 0;
   entry.failedAt = now;
   entry.retryMs = crashed ? Math.min(RETRY_MS, CRASH_RETRY_MS * 2 ** (entry.crashes - 1)) : RETRY_MS;

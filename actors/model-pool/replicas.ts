@@ -18,7 +18,7 @@ import { WarmPrompts } from './warm-prompts.ts';
 const WORTH_WAITING_MS = 5_000;
 /** The idle time after which a replica is unloaded. It is shorter on an avoided device, but still spans two turns of a chat. */
 const IDLE_MS = 30 * 60_000;
-export const IDLE_IN_QUIET_MS = 60_000;
+export const AVOIDED_IDLE_MS = 60_000;
 
 type StateOfReplica = Pick<Parameters<ModelPoolRef['state']>[0], 'state' | 'reason' | 'receivedBytes' | 'sequences' | 'cpuBytes'>;
 
@@ -41,9 +41,9 @@ export class Replicas {
   readonly #all = new Map<string, Entry>();
   readonly #heads = new Map<string, Entry>();
   /** Devices that disconnected with the model ready. They load it again as soon as they reconnect. */
-  readonly #missed = new Set<string>();
+  readonly #disconnected = new Set<string>();
   /** Devices that had the model ready when they became avoided. They load it again afterwards. */
-  readonly #quieted = new Set<string>();
+  readonly #suspended = new Set<string>();
   /** The model has been ready on some device, so a failure now may be temporary. */
   #hasRun = false;
   /** Devices that are excluded because of wrong completions. */
@@ -128,9 +128,9 @@ export class Replicas {
     const { device, ref } = session;
     // The new session may arrive before the old one has ended.
     const before = this.#all.get(device);
-    const again = this.#missed.delete(device) || (before !== undefined && before.ref !== ref && isWanted(before));
-    if (again) this.load(this.enter(session));
-    return again;
+    const reloads = this.#disconnected.delete(device) || (before !== undefined && before.ref !== ref && isWanted(before));
+    if (reloads) this.load(this.enter(session));
+    return reloads;
   }
 
   enter(session: Parameters<typeof newEntry>[0]): Entry {
@@ -140,8 +140,8 @@ export class Replicas {
     this.#args.context.watch(ref, () => {
       // A newer session of the device may have replaced the entry already.
       if (this.#all.get(device)?.ref === ref) {
-        if (isWanted(entry)) this.#missed.add(device);
-        this.#quieted.delete(device);
+        if (isWanted(entry)) this.#disconnected.add(device);
+        this.#suspended.delete(device);
         this.#all.delete(device);
       }
       this.#args.changed();
@@ -169,7 +169,7 @@ export class Replicas {
 
   /** An administrator's request for one more replica, on this device or on the best one. @throws GridError CONFLICT */
   loadOn(device: string | undefined): void {
-    if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#hosts.model.name, device, this.#whyBarred);
+    if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#hosts.model.name, device, this.#whyBarred(device));
     const given = device === undefined || this.#hosts.stored === null ? undefined : this.#hosts.serving.get(device);
     const entry = device === undefined ? this.#next(() => true) : (this.#all.get(device) ?? (given && this.enter(given)));
     if (entry === undefined) throw cannotLoadError(this.#hosts.model.name, device, whyNotOn(this.#situation, device));
@@ -182,7 +182,7 @@ export class Replicas {
     const { context, changed } = this.#args;
     const others = this.all.filter((r) => !exclude.includes(r.device));
     const now = context.clock.now();
-    const next = this.#nextBeside(others.filter(isComing), (device) => !exclude.includes(device));
+    const next = this.#additional(others.filter(isComing), (device) => !exclude.includes(device));
     if (next !== undefined) this.load(next);
     if (next !== undefined || others.some(isComing)) return 'loading';
     const soonest = Math.min(...others.filter((r) => r.state === 'failed' && !r.draining && this.#mayLoadOn(r.device)).map(retryAt));
@@ -226,7 +226,7 @@ export class Replicas {
   }
 
   shrink(): void {
-    this.#quieted.clear();
+    this.#suspended.clear();
     const entry = retired(this.open);
     if (entry === undefined) return;
     this.#args.services.log.info({ model: this.#hosts.model.name, device: entry.device }, 'unloaded a replica that is no longer needed');
@@ -267,7 +267,7 @@ export class Replicas {
       entry.capacity = sequences;
       entry.warm = new WarmPrompts(sequences);
     }
-    if (state === 'loading' || state === 'downloading') entry.arrival.heard(receivedBytes, this.#args.context.clock.now());
+    if (state === 'loading' || state === 'downloading') entry.arrival.onProgress(receivedBytes, this.#args.context.clock.now());
     if (state !== 'unloaded' && state !== 'failed') entry.hasFile = state !== 'downloading';
     if (state === 'failed') this.#failed(entry, reason);
     else entry.state = state === 'unloaded' ? 'offered' : state;
@@ -293,7 +293,7 @@ export class Replicas {
 
   /** An administrator's request to unload on this device, or on all. It also cancels the reloads of lost and crashed replicas. */
   unloadOn(device: string | undefined): void {
-    for (const lost of [this.#missed, this.#quieted]) {
+    for (const lost of [this.#disconnected, this.#suspended]) {
       if (device === undefined) lost.clear();
       else lost.delete(device);
     }
@@ -316,20 +316,20 @@ export class Replicas {
   avoid(entry: Entry, on: boolean): void {
     entry.avoided = on;
     if (on) {
-      if (isWanted(entry)) this.#quieted.add(entry.device);
+      if (isWanted(entry)) this.#suspended.add(entry.device);
       this.releaseDrained(entry);
       this.releaseIdle();
-    } else if (!entry.draining && this.#quieted.delete(entry.device) && entry.state === 'offered') this.load(entry);
+    } else if (!entry.draining && this.#suspended.delete(entry.device) && entry.state === 'offered') this.load(entry);
   }
 
   /** Unloads a model that has been unused for a long time. */
   releaseIdle(): void {
     const now = this.#args.context.clock.now();
     for (const entry of this.all) {
-      const idleMs = entry.avoided ? IDLE_IN_QUIET_MS : IDLE_MS;
+      const idleMs = entry.avoided ? AVOIDED_IDLE_MS : IDLE_MS;
       if (entry.state !== 'ready' || entry.active > 0 || now - entry.usedAt < idleMs || this.isKept(entry)) continue;
       // An idle replica is not reloaded when its machine accepts load again.
-      this.#quieted.delete(entry.device);
+      this.#suspended.delete(entry.device);
       this.release(entry);
     }
   }
@@ -376,8 +376,8 @@ export class Replicas {
     return this.#hosts.settings.split === undefined && !this.#heads.has(device) && this.#permits(device);
   }
 
-  get #whyBarred(): string {
-    const isSplit = this.#hosts.settings.split !== undefined || this.#heads.size > 0;
+  #whyBarred(device: string): string {
+    const isSplit = this.#hosts.settings.split !== undefined || this.#heads.has(device);
     return isSplit ? 'it is split over several machines; unload it first' : 'its settings limit it to other devices';
   }
 
@@ -404,15 +404,15 @@ export class Replicas {
   }
 
   /** One load serves all queued requests. A second one starts only where it would finish sooner. */
-  #nextBeside(coming: readonly Entry[], willing: (device: string) => boolean): Entry | undefined {
+  #additional(coming: readonly Entry[], eligible: (device: string) => boolean): Entry | undefined {
     const now = this.#args.context.clock.now();
-    if (coming.length === 0) return this.#next(willing);
+    if (coming.length === 0) return this.#next(eligible);
     if (!coming.every(({ arrival }) => arrival.isLong(now))) return undefined;
     const having = loadable(
-      this.all.filter(({ device, hasFile, avoided }) => hasFile && !avoided && willing(device) && this.#mayLoadOn(device)),
+      this.all.filter(({ device, hasFile, avoided }) => hasFile && !avoided && eligible(device) && this.#mayLoadOn(device)),
       now,
     );
-    return having ?? (awaitedOf(coming, now).length === 0 ? this.#next(willing) : undefined);
+    return having ?? (awaitedOf(coming, now).length === 0 ? this.#next(eligible) : undefined);
   }
 
   #arrival(): Arrival {

@@ -1,4 +1,4 @@
-import type { StageRoom } from '#actors/device/stage-claim.ts';
+import type { StageCapacity } from '#actors/device/stage-claim.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 
@@ -7,7 +7,7 @@ import type { SplitNeed } from './split-model.ts';
 
 /** Plans that reuse what the machines already have: loaded stages first, then slices on their disks. All functions are pure. */
 
-export interface StockedMachine extends StageMachine, Pick<StageRoom, 'cached'> {
+export interface StockedMachine extends StageMachine, Pick<StageCapacity, 'cached'> {
   /** A loaded stage that belongs to no pipeline, and has the model's current settings. */
   readonly loaded: (LayerRange & Pick<PlannedStage, 'engine'> & { readonly sequences: number }) | null;
 }
@@ -80,13 +80,13 @@ function withStock(
 
 /** Why there is no plan, as the end of a sentence about the model. */
 export function whyNoPlan({ model, count, sequences }: SplitNeed, machines: readonly StageMachine[]): string {
-  const most = Math.min(MAX_STAGES, model.cuts.length - 1);
-  if (count !== null && count > most) return `it has at most ${most} stages`;
+  const maxStages = Math.min(MAX_STAGES, model.cuts.length - 1);
+  if (count !== null && count > maxStages) return `it has at most ${maxStages} stages`;
   const usable = machines.filter(({ backends }) => backends.length > 0);
   if (usable.length < (count ?? 2))
     return `it needs ${count ?? 'several'} machines for its stages, and ${usable.length} ${usable.length === 1 ? 'is' : 'are'} available`;
-  const rooms = usable.map(({ backends }) => Math.max(...backends.map(({ freeBytes }) => freeBytes))).sort((a, b) => b - a);
-  const chosen = rooms.slice(0, count ?? most);
+  const sizes = usable.map(({ backends }) => Math.max(...backends.map(({ freeBytes }) => freeBytes))).sort((a, b) => b - a);
+  const chosen = sizes.slice(0, count ?? maxStages);
   const needed = model.bytesOf(0, model.cuts.at(-1) ?? 0, sequences.at(-1) ?? 1);
   const free = chosen.reduce((sum, bytes) => sum + bytes, 0);
   return `its layers need more than ${gib(needed)} GiB, and do not fit the ${gib(free)} GiB that ${chosen.length} machines have free`;

@@ -2,7 +2,7 @@ import type { ReplicaReport, StageHost } from '../model-pool.protocol.ts';
 import type { Entry } from '../replica-entry.ts';
 import { downloadedShare, type Member, stageReport } from './pipeline.state.ts';
 import { tokenMsOf } from './plan-split.ts';
-import type { SplitSite } from './split-site.ts';
+import type { PoolAccess } from './pool-access.ts';
 
 interface PipelineView {
   /** The stages of the route if it is ready, and otherwise those of the target. */
@@ -14,15 +14,15 @@ interface PipelineView {
 
 /** Presents a pipeline to the pool as a replica on its head's device, which is where completions are sent. */
 export class PipelineEntry {
-  readonly #site: SplitSite;
+  readonly #pool: PoolAccess;
   readonly #unload: () => void;
   #entry: Entry | undefined;
   #device = '';
   #shown = '';
 
   /** @param unload ends the pipeline */
-  constructor(site: SplitSite, unload: () => void) {
-    this.#site = site;
+  constructor(pool: PoolAccess, unload: () => void) {
+    this.#pool = pool;
     this.#unload = unload;
   }
 
@@ -33,24 +33,24 @@ export class PipelineEntry {
 
   /** Whether it runs completions, or is the replica that is to be kept loaded. */
   get isBusy(): boolean {
-    return this.#entry !== undefined && (this.#entry.active > 0 || this.#site.replicas.isKept(this.#entry));
+    return this.#entry !== undefined && (this.#entry.active > 0 || this.#pool.replicas.isKept(this.#entry));
   }
 
   headedBy({ device, ref }: Pick<StageHost, 'device' | 'ref'>): void {
     if (this.#entry?.ref === ref) return;
     this.remove();
     this.#device = device;
-    this.#entry = this.#site.replicas.enterSplit({ device, ref }, { devices: [device], unload: this.#unload });
+    this.#entry = this.#pool.replicas.enterSplit({ device, ref }, { devices: [device], unload: this.#unload });
   }
 
   remove(): void {
-    if (this.#entry !== undefined) this.#site.replicas.leaveSplit(this.#entry);
+    if (this.#entry !== undefined) this.#pool.replicas.leaveSplit(this.#entry);
     this.#entry = undefined;
     this.#shown = '';
   }
 
   update({ chain, isReady, sequences, isStranded }: PipelineView): void {
-    const { replicas, model } = this.#site;
+    const { replicas, model } = this.#pool;
     const head = chain.at(-1);
     if (head !== undefined) this.headedBy(head.host);
     const entry = this.#entry;
@@ -59,7 +59,7 @@ export class PipelineEntry {
     const state = isReady ? 'ready' : share === undefined ? 'loading' : 'downloading';
     const devices = chain.length === 0 ? [entry.device] : chain.map(({ plan }) => plan.device);
     const avoided = chain.some(({ status }) => status?.avoided === true);
-    const draining = isStranded || this.#site.isClosed();
+    const draining = isStranded || this.#pool.isClosed();
     const shown = [state, share, devices, avoided, draining].join();
     if (shown === this.#shown) return;
     this.#shown = shown;
@@ -69,11 +69,11 @@ export class PipelineEntry {
     entry.engine = chain.every(({ status }) => status?.engine != null) ? (head?.status?.engine ?? null) : null;
     if (!isReady || entry.state !== 'ready') replicas.state(entry, { state, sequences, receivedBytes: share && share * model.size });
     replicas.releaseDrained(entry);
-    this.#site.changed();
+    this.#pool.changed();
   }
 
   report(chain: readonly Member[]): ReplicaReport {
-    const now = this.#site.context.clock.now();
+    const now = this.#pool.context.clock.now();
     const { state = 'loading', engine = null, active = 0, sequences } = this.#entry ?? {};
     const stages = chain.map((member) => stageReport(member, now));
     const progress = state === 'downloading' ? downloadedShare(chain) : undefined;

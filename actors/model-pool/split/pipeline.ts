@@ -8,7 +8,7 @@ import { planNew, planRepair, whyNoPlan } from './choose-plan.ts';
 import { PipelineEntry } from './pipeline-entry.ts';
 import { isLost, isUsable, type Member, replacementsOf, ROUTE_OUTAGE_MS } from './pipeline.state.ts';
 import type { PlannedStage, SplitPlan } from './plan-split.ts';
-import type { SplitSite } from './split-site.ts';
+import type { PoolAccess } from './pool-access.ts';
 import type { FailureKind } from './stage-failures.ts';
 
 /** How a pipeline has ended. Neither field is set if it was unloaded. */
@@ -36,7 +36,7 @@ const BAD_FRAME_MS = 60_000;
 /** One replica of a split model; pipeline.state.ts describes its states. It runs inside the pool of its head's coordinator. */
 export class Pipeline {
   readonly id: string;
-  readonly #site: SplitSite;
+  readonly #pool: PoolAccess;
   readonly #claim: StageClaim;
   readonly #onEnd: (end: PipelineEnd) => void;
   readonly #entry: PipelineEntry;
@@ -60,13 +60,13 @@ export class Pipeline {
   #found: { readonly ref: DeviceRef; readonly at: number } | null = null;
   #isEnded = false;
 
-  constructor(site: SplitSite, onEnd: (end: PipelineEnd) => void) {
-    const { context, model } = site;
+  constructor(pool: PoolAccess, onEnd: (end: PipelineEnd) => void) {
+    const { context, model } = pool;
     this.id = `${context.clock.wall().toString(36)}-${context.random().toString(36).slice(2, 10)}`;
-    this.#site = site;
+    this.#pool = pool;
     this.#claim = { model: model.name, pipeline: this.id };
     this.#onEnd = onEnd;
-    this.#entry = new PipelineEntry(site, () => this.end(this.#isStranded));
+    this.#entry = new PipelineEntry(pool, () => this.end(this.#isStranded));
     this.#timers = [context.every(TICK_MS, () => this.#step()), context.every(RENEW_MS, () => this.#renew())];
   }
 
@@ -134,7 +134,7 @@ export class Pipeline {
   }
 
   get #now(): number {
-    return this.#site.context.clock.now();
+    return this.#pool.context.clock.now();
   }
 
   /** Does whatever the current state calls for. It runs after every event, and periodically for the timeouts. */
@@ -142,7 +142,7 @@ export class Pipeline {
     if (this.#isEnded) return;
     const now = this.#now;
     for (const member of this.#members.values())
-      if (!this.#site.allows(member.host)) this.#lose(member, 'the model may no longer run there');
+      if (!this.#pool.allows(member.host)) this.#lose(member, 'the model may no longer run there');
     // A replacement has failed, and the stages that it was to replace still work.
     if (this.#target.some((member) => isLost(member, now)) && isUsable(this.#routed, now)) this.#target = this.#routed;
     if (!this.#isPlanning && !this.#lacksStage(now)) this.#failingSince = null;
@@ -170,7 +170,7 @@ export class Pipeline {
 
   /** Gives the stages a new route. The head gets it last, because it sends the first frame. */
   #connect(chain: readonly Member[]): void {
-    const { context, log, model } = this.#site;
+    const { context, log, model } = this.#pool;
     const route = 1 + Math.max(this.#route, ...chain.map(({ status }) => status?.route ?? 0));
     const stages = chain.map(({ plan: { device, from, to }, status }) => ({ device, from, to, engine: status?.engine ?? null }));
     const give = async ({ host }: Member, at: number): Promise<boolean> =>
@@ -190,12 +190,12 @@ export class Pipeline {
       this.#traffic = 'live';
       log.info({ model: model.name, route, stages: stages.map((stage) => `${stage.device} ${layersText(stage)}`) }, 'split model routed');
       this.#step();
-      this.#site.changed();
+      this.#pool.changed();
     });
   }
 
   #routeFailed(reporter: Member, { code, reason }: Extract<StageEvent, { type: 'routeFailed' }>): void {
-    const { log, model } = this.#site;
+    const { log, model } = this.#pool;
     const chain = this.#routed;
     log.warn({ model: model.name, device: reporter.plan.device, code, reason }, 'the route of a split model failed');
     if (code === 'ROUTE_SILENT') {
@@ -230,7 +230,7 @@ export class Pipeline {
     const asked = [...this.#members.values()].filter(({ status }) => status !== null);
     const before = asked.map(({ status }) => status);
     const replies = asked.map(({ host }) => host.ref.stageStatus(this.#claim, ASK).catch(() => undefined));
-    this.#site.context.pipe(Promise.all(replies), (result) => {
+    this.#pool.context.pipe(Promise.all(replies), (result) => {
       if (this.#isEnded || !result.ok) return;
       for (const [at, member] of asked.entries()) {
         const status = result.value[at];
@@ -252,7 +252,7 @@ export class Pipeline {
 
   /** Looks for machines, if a stage is missing or should move. */
   #search(now: number): void {
-    const { context, failures } = this.#site;
+    const { context, failures } = this.#pool;
     const wanted = (): ReturnType<typeof replacementsOf> =>
       replacementsOf(this.#target, this.#now, (device) => failures.isSuspect(device, this.#now));
     if (this.#isPlanning) return;
@@ -261,39 +261,39 @@ export class Pipeline {
     if (now - this.#searchedAt < (isUrgent ? TICK_MS : RELAXED_SEARCH_MS) || (!isUrgent && wanted().length === 0)) return;
     this.#isPlanning = true;
     this.#searchedAt = now;
-    context.pipe(this.#site.survey(this.#target.map(({ plan }) => plan.device)), (result) => {
+    context.pipe(this.#pool.survey(this.#target.map(({ plan }) => plan.device)), (result) => {
       if (this.#isEnded) return;
       this.#isPlanning = false;
       const hosts = result.ok ? result.value : [];
       if (this.#target.length === 0) this.#planAll(hosts);
       else this.#replace(hosts, wanted());
       this.#step();
-      this.#site.changed();
+      this.#pool.changed();
     });
   }
 
   #planAll(hosts: readonly StageHost[]): void {
-    const { need } = this.#site;
+    const { need } = this.#pool;
     // A found head goes on with its own completions, and leaves other loaded heads to their coordinators.
     const isOtherHead = ({ device, orphan }: StageHost): boolean => orphan?.spec.isHead === true && device !== this.#entry.device;
-    const machines = this.#site.machinesOf(this.#found === null ? hosts : hosts.filter((host) => !isOtherHead(host)), this.id);
+    const machines = this.#pool.machinesOf(this.#found === null ? hosts : hosts.filter((host) => !isOtherHead(host)), this.id);
     const plan = planNew(need, machines);
     const isLoaded = ({ device, from, to }: PlannedStage): boolean =>
       machines.some((one) => one.device === device && one.loaded?.from === from && one.loaded.to === to);
     if (this.#found !== null && plan?.stages.every(isLoaded) !== true) {
       if (this.#now - this.#found.at < RECONNECT_MS) return;
-      if (!this.#entry.isBusy && !this.#site.hasQueue()) return this.end(true);
+      if (!this.#entry.isBusy && !this.#pool.hasQueue()) return this.end(true);
     }
     if (plan === null) this.#noPlan(whyNoPlan(need, machines));
     else this.#reserve(plan, hosts);
   }
 
   #replace(hosts: readonly StageHost[], choices: ReturnType<typeof replacementsOf>): void {
-    const all = this.#site.machinesOf(hosts, this.id).filter(({ device }) => !this.#members.has(device));
+    const all = this.#pool.machinesOf(hosts, this.id).filter(({ device }) => !this.#members.has(device));
     for (const { members, mayUseAvoided } of choices) {
       const stages = this.#target.filter((member) => !members.includes(member)).map(({ plan }) => plan);
       const machines = all.filter(({ avoided }) => mayUseAvoided || !avoided);
-      const plan = planRepair(this.#site.need, machines, { stages, sequences: this.#sequences });
+      const plan = planRepair(this.#pool.need, machines, { stages, sequences: this.#sequences });
       if (plan !== null) return this.#reserve(plan, hosts);
     }
     const lost = this.#target.filter((member) => isLost(member, this.#now));
@@ -309,7 +309,7 @@ export class Pipeline {
   }
 
   #fail(reason: string): void {
-    const { log, model } = this.#site;
+    const { log, model } = this.#pool;
     log.warn({ model: model.name, reason }, 'split model failed');
     const { device } = this.report;
     this.end(true, { failure: { device, state: 'failed', memoryBytes: 0, engine: null, active: 0, reason } });
@@ -317,7 +317,7 @@ export class Pipeline {
 
   /** Reserves the memory of all new stages of a plan, and loads them only if every device has granted it. */
   #reserve(plan: SplitPlan, hosts: readonly StageHost[]): void {
-    const { context, log, model } = this.#site;
+    const { context, log, model } = this.#pool;
     const before = this.#target;
     const keptAs = (stage: PlannedStage): Member | undefined => before.find((member) => member.plan === stage);
     const head = plan.stages.at(-1);
@@ -337,7 +337,7 @@ export class Pipeline {
     log.info({ model: model.name, stages: added.map(({ plan: stage }) => `${stage.device} ${layersText(stage)}`) }, 'loading stages');
     let open = added.length;
     for (const member of added) {
-      const order = { spec: this.#site.specOf(member.plan, plan.sequences), pool: context.self, pipeline: this.id };
+      const order = { spec: this.#pool.specOf(member.plan, plan.sequences), pool: context.self, pipeline: this.id };
       context.pipe(member.host.ref.reserveStage({ ...order, bytes: member.plan.memoryBytes }, RESERVE), (result) => {
         if (this.#isEnded) return;
         if (result.ok) this.#setStatus(member, result.value);
@@ -348,7 +348,7 @@ export class Pipeline {
   }
 
   #reserved(added: readonly Member[], before: readonly Member[]): void {
-    const { context, need } = this.#site;
+    const { context, need } = this.#pool;
     this.#isPlanning = false;
     if (added.some(({ isGone }) => isGone)) {
       for (const member of added) this.#release(member, true);
@@ -361,7 +361,7 @@ export class Pipeline {
       this.#found.ref.releaseStage({ model: this.#claim.model, pipeline: '', keepsWeights: false });
     this.#found = null;
     this.#failingSince = null;
-    context.pipe(this.#site.delivery(), (result) => {
+    context.pipe(this.#pool.delivery(), (result) => {
       if (this.#isEnded) return;
       if (!result.ok) return this.#fail(`its file could not be read: ${result.error instanceof Error ? result.error.message : 'unknown'}`);
       for (const { host, plan } of added.filter(({ isGone }) => !isGone)) {
@@ -379,7 +379,7 @@ export class Pipeline {
   #admit(plan: PlannedStage, hosts: readonly StageHost[]): Member | undefined {
     const host = hosts.find(({ device }) => device === plan.device);
     if (host === undefined) return undefined;
-    const unwatch = this.#site.context.watch(host.ref, () => {
+    const unwatch = this.#pool.context.watch(host.ref, () => {
       this.#lose(member, 'its device was lost');
       this.#step();
     });
@@ -391,7 +391,7 @@ export class Pipeline {
   /** @param kind absent if the stage is not at fault */
   #lose(member: Member, reason: string, kind?: FailureKind): void {
     if (member.isGone) return;
-    const { log, model, failures } = this.#site;
+    const { log, model, failures } = this.#pool;
     const { host, plan } = member;
     log.warn({ model: model.name, device: plan.device, from: plan.from, to: plan.to, reason }, 'stage lost');
     if (kind !== undefined) failures.record(plan.device, kind, this.#route > 0, this.#now);

@@ -104,8 +104,8 @@ function gapsOf(stages: readonly LayerRange[], layers: number): LayerRange[] {
 
 /** Groups of machines in the order of the first three preferences. A plan uses one group; the groups of a tier are equally good. */
 function* tiersOf(all: readonly StageMachine[], kept: readonly PlannedStage[]): Generator<(readonly StageMachine[])[]> {
-  const willing = all.filter(({ avoided }) => !avoided);
-  for (const machines of willing.length < all.length ? [willing, all] : [all]) {
+  const preferred = all.filter(({ avoided }) => !avoided);
+  for (const machines of preferred.length < all.length ? [preferred, all] : [all]) {
     const sites = [...Map.groupBy(machines, ({ site }) => site)].filter(([site]) => kept.every((stage) => stage.site === site));
     for (const groups of [sites.map(([, group]) => group), [machines]]) {
       yield groups.map((group) => group.map((one) => ({ ...one, backends: one.backends.filter(({ engine }) => engine !== null) })));
@@ -128,15 +128,15 @@ function complete({ model, machines, count, kept = [] }: PlanRequest, sequences:
       readBytesOf: model.readBytesOf,
     };
     const unused = machines.filter(({ device }) => !stages.some((stage) => stage.device === device));
-    const seats = unused.flatMap(({ device, backends }) => backends.map((backend) => ({ ...backend, device })));
-    const most = (count ?? MAX_STAGES) - stages.length - gaps.length;
-    const least = gaps.length > 0 ? 1 : Math.max(1, (count ?? 2) - stages.length);
+    const available = unused.flatMap(({ device, backends }) => backends.map((backend) => ({ ...backend, device })));
+    const maxSize = (count ?? MAX_STAGES) - stages.length - gaps.length;
+    const minSize = gaps.length > 0 ? 1 : Math.max(1, (count ?? 2) - stages.length);
     let chain = null;
-    for (let size = least; size <= most && chain === null; size++) chain = chainOf(span, seats, size);
+    for (let size = minSize; size <= maxSize && chain === null; size++) chain = chainOf(span, available, size);
     if (chain === null) return null;
-    for (const { seat, ...range } of chain) {
-      const site = unused.find(({ device }) => device === seat.device)?.site ?? null;
-      stages.push(plannedStage(model, { device: seat.device, site }, seat, { ...range, sequences }));
+    for (const { backend, ...range } of chain) {
+      const site = unused.find(({ device }) => device === backend.device)?.site ?? null;
+      stages.push(plannedStage(model, { device: backend.device, site }, backend, { ...range, sequences }));
     }
   }
   return stages.length === (count ?? stages.length) ? { stages: stages.sort((a, b) => a.from - b.from), sequences } : null;

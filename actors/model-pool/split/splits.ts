@@ -14,10 +14,10 @@ import { Pipeline, type PipelineEnd } from './pipeline.ts';
 import type { SplitPlan } from './plan-split.ts';
 import { SliceSource } from './slice-source.ts';
 import { splitNeedOf } from './split-model.ts';
-import type { SplitSite } from './split-site.ts';
+import type { PoolAccess } from './pool-access.ts';
 import { StageFailures } from './stage-failures.ts';
 
-export interface SplitsArgs extends Pick<SplitSite, 'hasQueue' | 'changed'> {
+export interface SplitsArgs extends Pick<PoolAccess, 'hasQueue' | 'changed'> {
   readonly context: Context<typeof ModelPoolProtocol>;
   readonly services: Services<'updateStoredModel'>;
   readonly hosts: ModelHosts;
@@ -71,7 +71,7 @@ export class Splits {
 
   /** Whether this coordinator can try to split the model. */
   get isPossible(): boolean {
-    return this.#site() !== null;
+    return this.#pool() !== null;
   }
 
   /** Why its last pipeline has failed, if that was recently. */
@@ -116,7 +116,7 @@ export class Splits {
   load(reply: Reply<void>): void {
     const answer = (outcome: Outcome): void => {
       if (outcome === 'nowhere')
-        reply.reject(cannotLoadError(this.#args.hosts.model.name, undefined, this.#refusal || 'no device has room for it'));
+        reply.reject(cannotLoadError(this.#args.hosts.model.name, undefined, this.#refusal || 'no device has enough free memory'));
       else reply.resolve();
     };
     if (this.#isChanging) answer('loading');
@@ -125,18 +125,18 @@ export class Splits {
 
   /** Starts a plan whose head is connected to this coordinator, unless a pipeline is being set up already. */
   start(plan: SplitPlan, hosts: readonly StageHost[]): void {
-    const site = this.#site();
-    if (site === null || this.#isChanging || plan.stages.some(({ device }) => this.#isOccupied(device))) return;
-    const { count, sequences } = site.need;
+    const pool = this.#pool();
+    if (pool === null || this.#isChanging || plan.stages.some(({ device }) => this.#isOccupied(device))) return;
+    const { count, sequences } = pool.need;
     // The other coordinator may have planned with earlier settings.
-    if (plan.stages.length === (count ?? plan.stages.length) && sequences.includes(plan.sequences)) this.#open(site).start(plan, hosts);
+    if (plan.stages.length === (count ?? plan.stages.length) && sequences.includes(plan.sequences)) this.#open(pool).start(plan, hosts);
     else this.#attempt({ exclude: [] });
   }
 
   /** A device has a head from an earlier session. A pipeline that has lost it finds it by itself. */
   foundHead(head: Pick<StageHost, 'device' | 'ref'>): void {
-    const site = this.#site();
-    if (site !== null && !this.#isOccupied(head.device)) this.#open(site).recover(head);
+    const pool = this.#pool();
+    if (pool !== null && !this.#isOccupied(head.device)) this.#open(pool).recover(head);
     // Its generations would otherwise wait for a route that may never come. The device ignores this if a pipeline has claimed the head.
     else head.ref.releaseStage({ model: this.#args.hosts.model.name, pipeline: '', keepsWeights: true });
   }
@@ -198,9 +198,9 @@ export class Splits {
 
   #unloadOrphans(isAffected: (host: StageHost) => boolean): void {
     const { context, hosts } = this.#args;
-    const site = this.#site();
-    if (site === null) return;
-    context.pipe(site.survey([], {}), (result) => {
+    const pool = this.#pool();
+    if (pool === null) return;
+    context.pipe(pool.survey([], {}), (result) => {
       for (const host of result.ok ? result.value : [])
         if (host.orphan !== null && isAffected(host)) host.ref.releaseStage({ model: hosts.model.name, pipeline: '', keepsWeights: false });
     });
@@ -209,8 +209,8 @@ export class Splits {
   /** Returns false, and does not call `done`, if the model cannot be split here. */
   #attempt({ exclude, isFirst = false }: Attempt, done: (outcome: Outcome) => void = () => {}): boolean {
     const { context, changed } = this.#args;
-    const site = this.#site();
-    if (site === null) return false;
+    const pool = this.#pool();
+    if (pool === null) return false;
     this.#attempts += 1;
     this.#attemptedAt = this.#now;
     const unloads = this.#unloads;
@@ -221,40 +221,40 @@ export class Splits {
       done(outcome);
       changed();
     };
-    context.pipe(site.survey([]), (result) => {
+    context.pipe(pool.survey([]), (result) => {
       const hosts = result.ok ? result.value : [];
       // The outcome `loading` is not cached, so a request that is still queued makes a new attempt.
       if (this.#isChanging || this.#unloads !== unloads || (isFirst && hosts.some(({ isTaken }) => isTaken))) return finish('loading');
-      const plan = this.#isClosed ? null : this.#plan(site, hosts, exclude);
+      const plan = this.#isClosed ? null : this.#plan(pool, hosts, exclude);
       const owner = hosts.find(({ device }) => device === plan?.stages.at(-1)?.device)?.pool;
       if (plan === null || owner === undefined) return finish('nowhere');
       if (owner !== context.self)
         return context.pipe(owner.startSplit({ plan, hosts }, ASK), (started) => finish(started.ok ? owner : 'nowhere'));
-      this.#open(site, exclude).start(plan, hosts);
+      this.#open(pool, exclude).start(plan, hosts);
       finish('loading');
     });
     return true;
   }
 
-  #plan(site: SplitSite, hosts: readonly StageHost[], exclude: readonly string[]): SplitPlan | null {
+  #plan(pool: PoolAccess, hosts: readonly StageHost[], exclude: readonly string[]): SplitPlan | null {
     const { minBytes } = this.#args.hosts;
     this.#refusal = '';
-    if (site.need.count === null && hosts.some((host) => host.wholeBytes >= minBytes && !host.draining && site.allows(host))) return null;
-    const machines = site.machinesOf(hosts).filter(({ device }) => !exclude.includes(device));
-    const plan = planNew(site.need, machines);
-    if (plan === null && (hosts.length > 1 || site.need.count !== null)) this.#refusal = whyNoPlan(site.need, machines);
+    if (pool.need.count === null && hosts.some((host) => host.wholeBytes >= minBytes && !host.draining && pool.allows(host))) return null;
+    const machines = pool.machinesOf(hosts).filter(({ device }) => !exclude.includes(device));
+    const plan = planNew(pool.need, machines);
+    if (plan === null && (hosts.length > 1 || pool.need.count !== null)) this.#refusal = whyNoPlan(pool.need, machines);
     return plan;
   }
 
   /** @param exclude of the requests for which it is started */
-  #open(site: SplitSite, exclude: readonly string[] = []): Pipeline {
-    const pipeline = new Pipeline(site, ({ failure, successor }) => {
+  #open(pool: PoolAccess, exclude: readonly string[] = []): Pipeline {
+    const pipeline = new Pipeline(pool, ({ failure, successor }) => {
       this.#pipelines.delete(pipeline);
       if (failure !== undefined) this.#failed = { at: this.#now, report: failure };
       if (successor !== undefined) this.#handedOver = { at: this.#now, pool: successor };
       // A pipeline that keeps failing must not be started again at once for the same requests.
       else if (failure !== undefined) for (const key of ['', exclude.join()]) this.#outcomes.set(key, { at: this.#now, outcome: 'nowhere' });
-      site.changed();
+      pool.changed();
     });
     this.#failed = null;
     this.#pipelines.add(pipeline);
@@ -267,7 +267,7 @@ export class Splits {
   }
 
   /** Null if the model cannot be split, or no device of this coordinator could be its head. */
-  #site(): SplitSite | null {
+  #pool(): PoolAccess | null {
     const { context, services, hosts, replicas, allModels, hasQueue, changed } = this.#args;
     const { model, stored, serving } = hosts;
     if (stored === null || this.#isClosed || ![...serving.values()].some(({ backends }) => backends !== undefined)) return null;
@@ -275,7 +275,7 @@ export class Splits {
     if (typeof need === 'string') return null;
     const failures = this.#failures;
     let isQueued = false;
-    const site: SplitSite = {
+    const pool: PoolAccess = {
       context, log: services.log, model, need, replicas, failures, hasQueue,
       // A pipeline may change while the pool serves its queue, which must not be entered again.
       changed() {
@@ -292,12 +292,12 @@ export class Splits {
       },
       machinesOf: (surveyed, pipeline) =>
         surveyed
-          .filter((host) => !host.isTaken && !host.draining && site.allows(host) && !failures.isResting(host.device, this.#now))
+          .filter((host) => !host.isTaken && !host.draining && pool.allows(host) && !failures.isResting(host.device, this.#now))
           .filter(({ device }) => !this.#isOccupied(device, pipeline))
-          .map(({ device, site: location, backends, avoided, cached, orphan }) => {
-            const isCurrent = orphan !== null && isSameStage(orphan.spec, site.specOf(orphan.spec, orphan.spec.sequences));
+          .map(({ device, site, backends, avoided, cached, orphan }) => {
+            const isCurrent = orphan !== null && isSameStage(orphan.spec, pool.specOf(orphan.spec, orphan.spec.sequences));
             const loaded = isCurrent ? { ...orphan.spec, engine: orphan.engine } : null;
-            return { device, site: location, backends, cached, loaded, avoided: avoided || failures.isLastResort(device, this.#now) };
+            return { device, site, backends, cached, loaded, avoided: avoided || failures.isLastResort(device, this.#now) };
           }),
       allows: (host) => permits(hosts.settings, host) && !replicas.quarantined.includes(host.device),
       specOf: ({ from, to }, sequences) => ({
@@ -307,6 +307,6 @@ export class Splits {
       delivery: () => this.#source.deliveryOf(hosts.stored ?? stored),
       isClosed: () => this.#isClosed,
     }; // prettier-ignore
-    return site;
+    return pool;
   }
 }

@@ -1,6 +1,6 @@
 import type { Backend } from '#actors/device/stage-claim.ts';
 
-export interface Seat extends Backend {
+export interface DeviceBackend extends Backend {
   readonly device: string;
 }
 
@@ -17,7 +17,7 @@ export interface Span {
 }
 
 export interface Link {
-  readonly seat: Seat;
+  readonly backend: DeviceBackend;
   readonly from: number;
   readonly to: number;
 }
@@ -26,26 +26,26 @@ export interface Link {
 const MIN_GAIN = 1.1;
 
 /** Divides a span among exactly `count` different machines, in pipeline order. Null if they cannot hold it. */
-export function chainOf(span: Span, seats: readonly Seat[], count: number): Link[] | null {
-  const roomiest = roomiestChain(span, seats, count);
-  return roomiest && (assignLayers(span, withFasterSeats(span, roomiest, seats)) ?? assignLayers(span, roomiest));
+export function chainOf(span: Span, backends: readonly DeviceBackend[], count: number): Link[] | null {
+  const largest = largestChain(span, backends, count);
+  return largest && (assignLayers(span, withFasterBackends(span, largest, backends)) ?? assignLayers(span, largest));
 }
 
-function roomiestChain(span: Span, seats: readonly Seat[], count: number): Seat[] | null {
-  const byRoom = seats.toSorted((a, b) => b.freeBytes - a.freeBytes || byDevice(a, b));
-  const machines = [...Map.groupBy(byRoom, ({ device }) => device).values()].flatMap((own) => own.slice(0, 1));
+function largestChain(span: Span, backends: readonly DeviceBackend[], count: number): DeviceBackend[] | null {
+  const bySize = backends.toSorted((a, b) => b.freeBytes - a.freeBytes || byDevice(a, b));
+  const machines = [...Map.groupBy(bySize, ({ device }) => device).values()].flatMap((own) => own.slice(0, 1));
   if (machines.length < count || span.cuts.length <= count) return null;
   // The order is by id and not by free memory, so that the same machines get the same layers again and download nothing.
   const chosen = machines.slice(0, count).sort(byDevice);
   for (const last of chosen.toReversed()) {
-    const chain = [...chosen.filter((seat) => seat !== last), last];
+    const chain = [...chosen.filter((backend) => backend !== last), last];
     if (holds(span, chain)) return chain;
   }
   return null;
 }
 
-/** Whether the chain holds the span, if each seat from the last one on takes all that it can. */
-function holds({ cuts, bytesOf }: Span, chain: readonly Seat[]): boolean {
+/** Whether the chain holds the span, if each machine from the last one on takes all that it can. */
+function holds({ cuts, bytesOf }: Span, chain: readonly DeviceBackend[]): boolean {
   let end = cuts.length - 1;
   for (const [at, { freeBytes }] of [...chain.entries()].reverse()) {
     let start = end;
@@ -56,14 +56,14 @@ function holds({ cuts, bytesOf }: Span, chain: readonly Seat[]): boolean {
   return end === 0;
 }
 
-function withFasterSeats(span: Span, given: readonly Seat[], seats: readonly Seat[]): readonly Seat[] {
+function withFasterBackends(span: Span, given: readonly DeviceBackend[], backends: readonly DeviceBackend[]): readonly DeviceBackend[] {
   const bytes = span.bytesOf(span.cuts[0] ?? 0, span.cuts.at(-1) ?? 0);
   let chain = given;
-  for (const seat of seats.toSorted((a, b) => b.bytesPerSecond - a.bytesPerSecond || byDevice(a, b))) {
-    const own = chain.filter(({ device }) => device === seat.device);
+  for (const backend of backends.toSorted((a, b) => b.bytesPerSecond - a.bytesPerSecond || byDevice(a, b))) {
+    const own = chain.filter(({ device }) => device === backend.device);
     const replaceable = own.length > 0 ? own : chain.toSorted((a, b) => a.bytesPerSecond - b.bytesPerSecond);
-    for (const old of replaceable.filter(({ bytesPerSecond }) => bytesPerSecond * MIN_GAIN < seat.bytesPerSecond)) {
-      const changed = chain.with(chain.indexOf(old), seat);
+    for (const old of replaceable.filter(({ bytesPerSecond }) => bytesPerSecond * MIN_GAIN < backend.bytesPerSecond)) {
+      const changed = chain.with(chain.indexOf(old), backend);
       if (roughSeconds(bytes, changed) >= roughSeconds(bytes, chain) || !holds(span, changed)) continue;
       chain = changed;
       break;
@@ -72,8 +72,8 @@ function withFasterSeats(span: Span, given: readonly Seat[], seats: readonly Sea
   return chain;
 }
 
-/** The time per token if the fastest seats are filled first, and each seat gets a little. */
-function roughSeconds(bytes: number, chain: readonly Seat[]): number {
+/** The time per token if the fastest machines are filled first, and each machine gets a little. */
+function roughSeconds(bytes: number, chain: readonly DeviceBackend[]): number {
   let rest = bytes;
   let seconds = 0;
   for (const { freeBytes, bytesPerSecond } of chain.toSorted((a, b) => b.bytesPerSecond - a.bytesPerSecond)) {
@@ -88,21 +88,21 @@ function roughSeconds(bytes: number, chain: readonly Seat[]): number {
  * Chooses the cuts by dynamic programming. One stream waits for the sum of the stages' times, and concurrent streams for the slowest stage.
  * The cost is therefore each time plus its square: much faster machines are filled first, and equal machines get equal shares.
  */
-function assignLayers({ cuts, excludedLengths, bytesOf, readBytesOf }: Span, chain: readonly Seat[]): Link[] | null {
+function assignLayers({ cuts, excludedLengths, bytesOf, readBytesOf }: Span, chain: readonly DeviceBackend[]): Link[] | null {
   const [first = 0] = cuts;
   const last = cuts.at(-1) ?? 0;
   const unit = Math.max(1, readBytesOf(first, last)) / Math.max(...chain.map(({ bytesPerSecond }) => bytesPerSecond));
   /** The cheapest links so far, by the layer at which they end. */
   let best = new Map([[first, { cost: 0, links: [] as Link[] }]]);
-  for (const seat of chain) {
+  for (const backend of chain) {
     const next: typeof best = new Map();
     for (const [from, before] of best) {
       for (const to of cuts.slice(cuts.indexOf(from) + 1)) {
-        if (bytesOf(from, to) > seat.freeBytes) break;
+        if (bytesOf(from, to) > backend.freeBytes) break;
         if (excludedLengths.includes(to - from)) continue;
-        const time = readBytesOf(from, to) / seat.bytesPerSecond / unit;
+        const time = readBytesOf(from, to) / backend.bytesPerSecond / unit;
         const cost = before.cost + time + time ** 2;
-        if (cost < (next.get(to)?.cost ?? Infinity)) next.set(to, { cost, links: [...before.links, { seat, from, to }] });
+        if (cost < (next.get(to)?.cost ?? Infinity)) next.set(to, { cost, links: [...before.links, { backend, from, to }] });
       }
     }
     best = next;
@@ -110,6 +110,6 @@ function assignLayers({ cuts, excludedLengths, bytesOf, readBytesOf }: Span, cha
   return best.get(last)?.links ?? null;
 }
 
-function byDevice(a: Seat, b: Seat): number {
+function byDevice(a: DeviceBackend, b: DeviceBackend): number {
   return a.device < b.device ? -1 : Number(a.device > b.device);
 }

@@ -13,8 +13,8 @@ export async function surveyHosts(serving: Iterable<ServingDevice>, pool: ModelP
     include.includes(device) || stages?.includes(model) === true ? 3 : draining ? 0 : avoided ? 1 : 2,
   );
   const hosts = asked.map(async ({ device, name, ref, site = null, trusted = false, avoided, draining }) => {
-    const room = await ref.stageRoom({ model, table }, ASK).catch(() => null);
-    return room === null ? [] : [{ device, name, ref, pool, site, trusted, avoided, draining, ...room }];
+    const capacity = await ref.stageCapacity({ model, table }, ASK).catch(() => null);
+    return capacity === null ? [] : [{ device, name, ref, pool, site, trusted, avoided, draining, ...capacity }];
   });
   return (await Promise.all(hosts)).flat();
 }

@@ -29,7 +29,7 @@ function order(over: Partial<Download> = {}): Download {
     url: `${server.url}/x.gguf`,
     part,
     sha256: undefined,
-    missingRoom: async () => 0,
+    missingSpace: async () => 0,
     signal: new AbortController().signal,
     after(ms, run) {
       if (ms < 30_000) setImmediate(run);
@@ -135,19 +135,19 @@ describe('a download', () => {
   });
 
   it('refuses a file that does not fit on the disk before fetching it', async () => {
-    await expect(download(order({ missingRoom: async () => 1 }))).rejects.toMatchObject({ code: 'TOO_LARGE' });
+    await expect(download(order({ missingSpace: async () => 1 }))).rejects.toMatchObject({ code: 'TOO_LARGE' });
     expect(existsSync(part)).toBe(false);
   });
 
   it('stops before the disk is full when others use up the space meanwhile', async () => {
     server.file = randomBytes(40 * MIB);
     const asked: number[] = [];
-    const missingRoom = async (received: number): Promise<number> => (asked.push(received) > 1 ? 1 : 0);
-    await expect(download(order({ missingRoom }))).rejects.toMatchObject({ code: 'TOO_LARGE' });
+    const missingSpace = async (received: number): Promise<number> => (asked.push(received) > 1 ? 1 : 0);
+    await expect(download(order({ missingSpace }))).rejects.toMatchObject({ code: 'TOO_LARGE' });
     expect(asked).toEqual([0, statSync(part).size]);
     expect(statSync(part).size).toBeLessThan(20 * MIB);
     // Bytes that are already on disk need no space on resumption.
-    expect(await download(order({ missingRoom: async (received) => (received >= (asked[1] ?? 0) ? 0 : 1) }))).toMatchObject({
+    expect(await download(order({ missingSpace: async (received) => (received >= (asked[1] ?? 0) ? 0 : 1) }))).toMatchObject({
       size: 40 * MIB,
     });
   });

@@ -65,7 +65,7 @@ async function pull(source: string, token?: string, sha256?: string): Promise<un
     sha256,
     kind: 'model',
     partOf: (index) => partialFile(folder, 'm', index),
-    missingRoom: async () => 0,
+    missingSpace: async () => 0,
     onProgress: (bytes) => void (received = bytes),
     onChecking() {},
     store: async (bytes) => void stored.push(Buffer.concat(await Array.fromAsync(bytes))),
@@ -121,7 +121,7 @@ describe('a pull from a hub', () => {
 
   it('asks for a large file in bounded ranges', async () => {
     const url = `${hub.url}/o/m/resolve/main/m-Q4_K_M.gguf`;
-    const wanted = { url, part: partialFile(folder, 'm', 0), sha256: undefined, missingRoom: async () => 0, onProgress() {} };
+    const wanted = { url, part: partialFile(folder, 'm', 0), sha256: undefined, missingSpace: async () => 0, onProgress() {} };
     expect(await download({ ...sessionWith(), ...wanted, rangeBytes: 300 })).toEqual(FILE);
     const ranges = hub.requests.filter(({ to }) => to === 'cdn').map(({ range }) => range);
     expect(ranges).toEqual(['bytes=0-0', 'bytes=0-299', 'bytes=300-599', 'bytes=600-']);

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { RESERVE_BYTES } from '#actors/model-download/disk-room.ts';
+import { RESERVE_BYTES } from '#actors/model-download/disk-space.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
 import type { ModelDownloadRef } from '#actors/model-download/model-download.protocol.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';

@@ -4,7 +4,7 @@ import { FairQueue } from '#actors/model-pool/fair-queue.ts';
 
 /** Serves the next request of a key. */
 function next(queue: FairQueue<string>, key: string): string | undefined {
-  const [item] = queue.line(key);
+  const [item] = queue.itemsOf(key);
   if (item !== undefined) queue.take(key, item);
   return item;
 }
@@ -77,7 +77,7 @@ describe('the fair queue', () => {
     for (const item of ['a1', 'a2', 'a3']) queue.push('a', item);
     expect(queue.remove((item) => item === 'a2')).toBe(true);
     expect(queue.remove((item) => item === 'a2')).toBe(false);
-    expect([[...queue.line('a')], queue.waiting('a'), queue.size]).toEqual([['a1', 'a3'], 2, 2]);
+    expect([[...queue.itemsOf('a')], queue.waiting('a'), queue.size]).toEqual([['a1', 'a3'], 2, 2]);
     next(queue, 'a');
     next(queue, 'a');
     expect(queue.keys()).toEqual([]);

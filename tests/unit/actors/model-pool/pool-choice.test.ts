@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { ModelPoolRef, PoolReport, PoolRoom, ReplicaReport } from '#actors/model-pool/model-pool.protocol.ts';
-import { mergedReport, mostAble, type ReportedPool } from '#actors/model-pool/pool-choice.ts';
+import { mergedReport, byAvailability, type ReportedPool } from '#actors/model-pool/pool-choice.ts';
 
 const MODEL = { name: 'm', sha256: 'a'.repeat(64), size: 1, contextSize: 512 };
 // Only compared by identity, never called.
@@ -23,7 +23,7 @@ describe('the pools of one model', () => {
       { pool: pool('loads'), report: report([{ state: 'downloading' }]), sent: 0 },
       { pool: pool('less busy'), report: report([{ active: 3 }, { state: 'failed', active: 9 }]), sent: 0 },
     ];
-    expect(namesOf(mostAble(pools, []))).toEqual(['less busy', 'busy', 'loads', 'could load', 'nothing']);
+    expect(namesOf(byAvailability(pools, []))).toEqual(['less busy', 'busy', 'loads', 'could load', 'nothing']);
   });
 
   it('are ordered by free slots, then by queue length per slot', () => {
@@ -39,16 +39,16 @@ describe('the pools of one model', () => {
       of('free', 15, 16, 0),
       of('idle', 0, 1, 0),
     ];
-    expect(namesOf(mostAble(pools, []))).toEqual(['idle', 'free', 'taken since', 'queue', 'long queue']);
+    expect(namesOf(byAvailability(pools, []))).toEqual(['idle', 'free', 'taken since', 'queue', 'long queue']);
     // A request that excludes this machine finds no replica there.
     const [excluded, other] = [of('excluded', 0, 4, 0), { pool: pool('other'), report: report([{ device: 'd1', active: 9 }]), sent: 0 }];
-    expect(namesOf(mostAble([excluded, other], ['d0']))).toEqual(['other', 'excluded']);
+    expect(namesOf(byAvailability([excluded, other], ['d0']))).toEqual(['other', 'excluded']);
   });
 
   it('keep their order when they are alike, so that a coordinator prefers its own devices', () => {
     const [mine, theirs] = [pool('mine'), pool('theirs')];
     const same = [mine, theirs].map((one) => ({ pool: one, report: report([{}]), sent: 0 }));
-    expect(mostAble(same, []).map((one) => one.pool)).toEqual([mine, theirs]);
+    expect(byAvailability(same, []).map((one) => one.pool)).toEqual([mine, theirs]);
   });
 
   it('report as one', () => {

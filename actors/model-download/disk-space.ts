@@ -6,14 +6,14 @@ export const RESERVE_BYTES = 2 * 1024 ** 3;
 const COPIES = 2;
 
 /** The progress of a download. */
-export interface Growing {
+export interface DownloadProgress {
   readonly received: number;
   /** Null until the server has reported it. */
   readonly size: number | null;
 }
 
 /** The disk space that is lacking for what these downloads will still write, in bytes; 0 when everything fits. */
-export function missingRoom(freeBytes: number, downloads: readonly Growing[]): number {
+export function missingSpace(freeBytes: number, downloads: readonly DownloadProgress[]): number {
   const needed = downloads.reduce((sum, { received, size }) => sum + (size === null ? 0 : COPIES * size - received), 0);
   return Math.max(0, needed + RESERVE_BYTES - freeBytes);
 }

@@ -13,7 +13,7 @@ import type { SplitNeed } from './split-model.ts';
 import type { StageFailures } from './stage-failures.ts';
 
 /** What a pipeline needs from the pool in which it runs. */
-export interface SplitSite {
+export interface PoolAccess {
   readonly context: Context<typeof ModelPoolProtocol>;
   readonly log: Log;
   readonly model: ModelRow;
