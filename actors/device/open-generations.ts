@@ -157,10 +157,7 @@ export class OpenGenerations {
     for (const [generation, { owner }] of this.#open) refuse(generation, owner, 'DEVICE_LOST', 'the device was lost');
   }
 
-  #enter(
-    generation: string,
-    open: Omit<Open, 'unwatch' | 'began' | 'readMs' | 'reports' | 'routes' | 'brokenRoutes'>,
-  ): void {
+  #enter(generation: string, open: Omit<Open, 'unwatch' | 'began' | 'readMs' | 'reports' | 'routes' | 'brokenRoutes'>): void {
     const route = this.#events.routeOf(open.model, open.isRevived);
     const unwatch = this.#events.watch(open.owner, generation);
     this.#open.set(generation, {

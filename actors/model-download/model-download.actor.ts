@@ -324,4 +324,3 @@ function cancelled(outcome?: string): GridError {
 function noPart({ sha256 }: ObjectRef): GridError {
   return new GridError('OBJECT_MISSING', `part ${sha256} of the file is not in the store`, { path: 'parts', fix: 'upload it again' });
 }
-

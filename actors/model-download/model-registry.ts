@@ -166,7 +166,9 @@ export class ModelRegistry {
 
   /** Deletes immediately to free the space; objects that are in use, or have been used since, are left to the sweep. */
   async deleteUnused(among: readonly string[], at: number): Promise<void> {
-    await refuseWhileUnavailable(() => this.#services.store.sweepObjects({ before: at + 1, among }, (gone) => deleteAll(this.#services.objects, gone)));
+    await refuseWhileUnavailable(() =>
+      this.#services.store.sweepObjects({ before: at + 1, among }, (gone) => deleteAll(this.#services.objects, gone)),
+    );
   }
 
   /** The default context of a new model. It is no shorter than the one with which agents already serve the same file. */

@@ -44,9 +44,7 @@ export async function configureModel(
   models.configured({ name, settings });
   if (stored === undefined || change.contextSize === undefined) return { name, settings };
   const contextSize =
-    change.contextSize === 'auto'
-      ? chooseContext(stored, settings, await models.machines(undefined, ASK))
-      : change.contextSize;
+    change.contextSize === 'auto' ? chooseContext(stored, settings, await models.machines(undefined, ASK)) : change.contextSize;
   const row = await refuseWhileUnavailable(() => store.updateStoredModel(stored, { contextSize }));
   if (row !== null) models.stored(row);
   return { name, settings };

@@ -11,7 +11,16 @@ import { FairQueue } from './fair-queue.ts';
 import { ModelHosts } from './model-hosts.ts';
 import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type ModelsRef, type ServingDevice } from './model-pool.protocol.ts';
 import { bestFor, runningByKey, victimOf, type Active } from './model-pool.state.ts';
-import { acquireAny, avoidedOf, canServe, excludedAmong, hasFreeSlot, byAvailability, reportsOf, type ReportedPool } from './pool-choice.ts';
+import {
+  acquireAny,
+  avoidedOf,
+  canServe,
+  excludedAmong,
+  hasFreeSlot,
+  byAvailability,
+  reportsOf,
+  type ReportedPool,
+} from './pool-choice.ts';
 import { RecentSpeeds } from './recent-speeds.ts';
 import { type Entry, isComing } from './replica-entry.ts';
 import { AVOIDED_IDLE_MS, Replicas } from './replicas.ts';

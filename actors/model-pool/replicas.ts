@@ -222,7 +222,9 @@ export class Replicas {
 
   /** Whether this is the last replica of a model that is to be kept loaded. The machine's user still has priority. */
   isKept(entry: Entry): boolean {
-    return this.#hosts.settings.keepLoaded && !entry.avoided && !entry.draining && this.open.every((other) => other === entry || other.avoided);
+    return (
+      this.#hosts.settings.keepLoaded && !entry.avoided && !entry.draining && this.open.every((other) => other === entry || other.avoided)
+    );
   }
 
   shrink(): void {

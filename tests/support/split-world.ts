@@ -304,7 +304,17 @@ export class SplitWorld {
       refused: ({ reason }) => void this.crashes.push(reason),
     };
     const usage = { tenant: 'default', apiKey: 'key' };
-    this.#generate(at, { generation: stream.id, model: MODEL, modelFile: model.sha256, pool, work: { request }, usage, sink, quorum, notOn });
+    this.#generate(at, {
+      generation: stream.id,
+      model: MODEL,
+      modelFile: model.sha256,
+      pool,
+      work: { request },
+      usage,
+      sink,
+      quorum,
+      notOn,
+    });
     return stream;
   }
 

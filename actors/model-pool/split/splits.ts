@@ -253,7 +253,8 @@ export class Splits {
       if (failure !== undefined) this.#failed = { at: this.#now, report: failure };
       if (successor !== undefined) this.#handedOver = { at: this.#now, pool: successor };
       // A pipeline that keeps failing must not be started again at once for the same requests.
-      else if (failure !== undefined) for (const key of ['', exclude.join()]) this.#outcomes.set(key, { at: this.#now, outcome: 'nowhere' });
+      else if (failure !== undefined)
+        for (const key of ['', exclude.join()]) this.#outcomes.set(key, { at: this.#now, outcome: 'nowhere' });
       pool.changed();
     });
     this.#failed = null;

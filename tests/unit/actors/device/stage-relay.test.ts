@@ -46,7 +46,8 @@ function relay(isHead = false) {
     forwarded,
     fromAgent,
     unsentFrames: () => unsent.filter(({ type }) => type === 'frame').length,
-    route: (route: number) => handlers.routeStage({ ...CLAIM, route, next: anybody({ stageFrame: () => forwarded.push(route) }), stages: [] }),
+    route: (route: number) =>
+      handlers.routeStage({ ...CLAIM, route, next: anybody({ stageFrame: () => forwarded.push(route) }), stages: [] }),
     receive: (route: number, width = 1, pipeline = CLAIM.pipeline) =>
       handlers.stageFrame({ ...CLAIM, pipeline, route, frame: frameOf(route, width) }),
     send: (route: number) => fromAgent({ type: 'frame', stage: 0, frame: frameOf(route) }),

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { ModelStages, type ModelStagesArgs, type StartStage } from '#agent/models/model-stages.ts';
-import { StageStock } from '#agent/models/stage-stock.ts';
+import { StageStore } from '#agent/models/stage-store.ts';
 import type { StageCommand } from '#contract/agent/stage-link.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { SimulatedStage } from '#tests/support/simulated-stage.ts';
@@ -14,7 +14,7 @@ it('a head that another pipeline has claimed accepts no completion under the rou
     context: { onStop() {}, pipe() {} },
     gpus: { deviceFor() {} },
     files: { used: async () => {}, fetchSlice: async () => ({ path: '', layers, modelLayers: 2 }) },
-    stock: new StageStock([]),
+    stock: new StageStore([]),
     start: async (options: Parameters<StartStage>[0]) => new SimulatedStage(options, {}),
     transfer() {},
     send() {},
