@@ -9,13 +9,16 @@ import { DELIVERY_TTL_SECONDS } from '../model-delivery.ts';
 /** Gives agents access to the ranges of one stored model. The first split reads the whole file, to make its range table. */
 export class SliceSource {
   readonly #services: Services<'updateStoredModel'>;
+  readonly #onRecorded: (row: StoredModelRow) => void;
   readonly #stop = new AbortController();
   #making: Promise<ObjectRef> | undefined;
   /** The hash of the table, if this pool has made it. */
   made: string | undefined;
 
-  constructor(services: Services<'updateStoredModel'>) {
+  /** @param onRecorded passes the row with the table to all coordinators, whose later pools would otherwise read the file again */
+  constructor(services: Services<'updateStoredModel'>, onRecorded: (row: StoredModelRow) => void) {
     this.#services = services;
+    this.#onRecorded = onRecorded;
   }
 
   async deliveryOf(row: StoredModelRow): Promise<Omit<SliceDelivery, 'layers'>> {
@@ -41,6 +44,7 @@ export class SliceSource {
     // Without the record, the table is only made once more.
     await store
       .updateStoredModel({ name, sha256 }, { rangeTable: table.sha256 })
+      .then((row) => row !== null && this.#onRecorded(row))
       .catch((error: unknown) => log.warn({ model: name, error }, 'range table not recorded'));
     return table;
   }

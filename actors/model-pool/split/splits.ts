@@ -61,7 +61,7 @@ export class Splits {
 
   constructor(args: SplitsArgs) {
     this.#args = args;
-    this.#source = new SliceSource(args.services);
+    this.#source = new SliceSource(args.services, (row) => args.allModels().stored(row));
     args.context.onStop(() => {
       this.#isClosed = true;
       this.#source.close();
