@@ -12,6 +12,8 @@ import type { LoadOptions } from '../host-protocol.ts';
 import { ENGINE_ENVIRONMENT, engineFlags } from '../llama-cpp/installed-engine.ts';
 
 const PROGRAM = fileURLToPath(new URL('./child/stage.main.ts', import.meta.url));
+/** Otherwise the young generation grows by about 30 MB while a head starts, and a stage allocates too little afterwards to need it. */
+const SMALL_YOUNG_GENERATION = '--max-semi-space-size=4';
 /** The modules that the program imports. The rest of an installation's folder may hold the agent's state. */
 const SOURCES = ['../..', '../../../contract', '../../../runtime', '../../../package.json'].map((relative) =>
   path.resolve(import.meta.dirname, relative),
@@ -43,7 +45,7 @@ export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, i
   const own = gpu === false ? undefined : gpus;
   return {
     file: process.execPath,
-    args: ['--no-warnings', ...engineFlags(), PROGRAM],
+    args: ['--no-warnings', SMALL_YOUNG_GENERATION, ...engineFlags(), PROGRAM],
     cwd: path.parse(PROGRAM).root,
     reads: [...new Set([...SOURCES, lockfile, ...packages])].filter((file) => existsSync(file)).concat(slicePath),
     writes: [],
