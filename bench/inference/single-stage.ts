@@ -1,6 +1,7 @@
 import { readSliceFacts } from '#agent/inference/gguf-header.ts';
 import { createStage } from '#agent/inference/stages/stage.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { median } from '#bench/benchmark.ts';
 import { realHost } from '#runtime/host.ts';
 
 import { MODEL } from './completions-client.ts';
@@ -37,15 +38,11 @@ export async function compareSingleStage(modelPath: string, program: string, { r
       const pairs: { ours: number; theirs: number }[] = [];
       for (let round = 0; round <= rounds; round++) pairs.push({ ours: await speedOf(stage), theirs: await speedOf(server) });
       // The first round warms both up.
-      const median = (of: (pair: (typeof pairs)[number]) => number): number =>
-        pairs
-          .slice(1)
-          .map(of)
-          .sort((a, b) => a - b)[rounds >> 1] ?? 0;
+      const timed = pairs.slice(1);
       return {
-        stage: median(({ ours }) => ours),
-        llamaServer: median(({ theirs }) => theirs),
-        ratio: median(({ ours, theirs }) => ours / theirs),
+        stage: median(timed.map(({ ours }) => ours)),
+        llamaServer: median(timed.map(({ theirs }) => theirs)),
+        ratio: median(timed.map(({ ours, theirs }) => ours / theirs)),
       };
     } finally {
       await server.end();

@@ -50,23 +50,39 @@ export function enginePidOf({ pid }: AgentProcess): number {
 export interface Streamed {
   readonly text: string;
   readonly tokens: number;
-  /** After the first token. */
+  /** Empty unless `logprobs` was set. */
+  readonly logprobs: readonly OpenAI.CompletionChoice.Logprobs[];
+  /** From the first text to the last. */
   readonly tokensPerSecond: number;
+  /** The longest time between two chunks with text. */
+  readonly pauseMs: number;
 }
 
-/** Streams a greedy completion. `onChunk` gets the number of chunks so far. */
-export async function streamFrom(grid: Grid, model: string, tokens: number, onChunk?: (chunks: number) => unknown): Promise<Streamed> {
+export interface StreamOptions {
+  /** Further fields of the request. By default it is greedy. */
+  readonly fields?: Pick<OpenAI.CompletionCreateParams, 'logprobs' | 'seed' | 'temperature'> & {
+    readonly prompt?: number[];
+    readonly deterministic?: boolean;
+  };
+  /** Called for each chunk with text, with their number and the text so far. */
+  readonly onChunk?: (chunks: number, text: string) => unknown;
+}
+
+export async function streamFrom(grid: Grid, model: string, tokens: number, { fields, onChunk }: StreamOptions = {}): Promise<Streamed> {
   const client = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: grid.adminKey, maxRetries: 0 });
-  const request = { model, prompt: 'Count:\n', max_tokens: tokens, temperature: 0, stream_options: { include_usage: true } };
-  const result = { text: '', tokens: 0 };
-  let chunks = 0;
-  let firstAt = 0;
-  const data = await client.completions.create({ ...request, stream: true });
-  for await (const { choices, usage } of data) {
-    firstAt ||= performance.now();
-    result.text += choices[0]?.text ?? '';
+  const request = { model, prompt: 'Count:\n', max_tokens: tokens, temperature: 0, stream_options: { include_usage: true }, ...fields };
+  const result = { text: '', tokens: 0, logprobs: [] as OpenAI.CompletionChoice.Logprobs[], pauseMs: 0 };
+  const times: number[] = [];
+  for await (const { choices, usage } of await client.completions.create({ ...request, stream: true })) {
+    const { text = '', logprobs } = choices[0] ?? {};
     result.tokens = usage?.completion_tokens ?? result.tokens;
-    await onChunk?.(++chunks);
+    if (logprobs != null) result.logprobs.push(logprobs);
+    if (text === '') continue;
+    const now = performance.now();
+    result.text += text;
+    result.pauseMs = Math.max(result.pauseMs, now - (times.at(-1) ?? now));
+    times.push(now);
+    await onChunk?.(times.length, result.text);
   }
-  return { ...result, tokensPerSecond: (1_000 * (result.tokens - 1)) / (performance.now() - firstAt) };
+  return { ...result, tokensPerSecond: (1_000 * (result.tokens - 1)) / ((times.at(-1) ?? 0) - (times[0] ?? 0)) };
 }

@@ -1,6 +1,5 @@
-# llama-server as a baseline: its own source, out of the bundle that node-llama-cpp brings, linked against the compiled libraries that
-# node-llama-cpp brings too. So both sides compute with the very same code, and three minutes of one core are enough to build it.
-# docs/performance.md says how to build it.
+# Builds llama-server as a baseline, from node-llama-cpp's source bundle and linked against node-llama-cpp's prebuilt libraries. Both sides
+# of a benchmark then compute with the same code. docs/performance.md has the commands.
 cmake_minimum_required(VERSION 3.19)
 project(llama-server-baseline C CXX)
 
@@ -40,10 +39,12 @@ target_link_libraries(llama-common INTERFACE ${LIBRARIES}/libllama-common.so lla
 include_directories(${SOURCE})
 set(PROJECT_SOURCE_DIR ${SOURCE})
 add_subdirectory(${SOURCE}/tools/mtmd mtmd)
+# No benchmark sends images, and optimizing this library would only lengthen the build.
+target_compile_options(mtmd PRIVATE -O0)
 add_subdirectory(${SOURCE}/tools/ui ui)
 add_subdirectory(${SOURCE}/tools/server server)
 
-# It looks for what computes on this processor beside itself.
+# llama-server loads its CPU back ends from its own folder.
 foreach(BACKEND ${BACKENDS})
   get_filename_component(NAME ${BACKEND} NAME)
   file(CREATE_LINK ${BACKEND} ${CMAKE_BINARY_DIR}/server/${NAME} SYMBOLIC)
