@@ -1,11 +1,12 @@
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 
+import type { ModelReport } from '#contract/inference/models.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
-import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
 import { isAlive } from '#tests/support/process-list.ts';
 import { type DatabaseProcess, spawnDatabase } from '#tests/support/spawn-database.ts';
 import { agentOf, enginePidOf, mustRun, stagesOf, streamFrom, untilServing } from '#tests/support/split-grid.ts';
@@ -18,6 +19,7 @@ let database: DatabaseProcess;
 let grid: Grid;
 /** The completion of the unsplit model. */
 let expected = '';
+let survivors: AgentProcess[] = [];
 
 beforeAll(async () => {
   folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-split-'));
@@ -57,22 +59,47 @@ it.each([0, 2])(
   async (at) => {
     const agents = (await stagesOf(grid, 'tiny')).map((stage) => agentOf(grid, stage));
     const engines = agents.map(enginePidOf);
-    const streamed = await streamFrom(grid, 'tiny', TOKENS, (chunks) => chunks === 3 && process.kill(engines[at] as number, 'SIGKILL'));
+    const onChunk = (chunks: number): unknown => chunks === 3 && process.kill(engines[at] as number, 'SIGKILL');
+    const streamed = await streamFrom(grid, 'tiny', TOKENS, { onChunk });
     expect(streamed).toMatchObject({ text: expected, tokens: TOKENS });
     expect(agents.map((agent, index) => enginePidOf(agent) === engines[index])).toEqual([true, true, true].with(at, false));
   },
   120_000,
 );
 
-it('moves the layers of a dead machine to a spare, and names the cause when none is left', async () => {
-  const [first, second] = await stagesOf(grid, 'tiny');
+it('moves the layers of a dead machine to a spare', async () => {
+  const [first] = await stagesOf(grid, 'tiny');
   const spare = await grid.startAgent('spare', AGENT);
-  const streamed = await streamFrom(grid, 'tiny', TOKENS, (chunks) => chunks === 3 && agentOf(grid, first).kill());
+  const streamed = await streamFrom(grid, 'tiny', TOKENS, { onChunk: (chunks) => chunks === 3 && agentOf(grid, first).kill() });
   expect(streamed).toMatchObject({ text: expected, tokens: TOKENS });
   expect((await stagesOf(grid, 'tiny'))[0]).toMatchObject({ device: spare.device, from: first?.from, to: first?.to });
-  await agentOf(grid, second).kill();
-  // Only the head's coordinator knows which machine was lost, and the other one may be asked last.
-  await expect(streamFrom(grid, 'tiny', 5)).rejects.toThrow(
-    /cannot be served now: .*it needs 3 machines for its stages, and 2 are available/,
-  );
+}, 120_000);
+
+it('names the cause if no machine can replace a dead one: in the running stream, and in a 503 for the next request', async () => {
+  const stages = await stagesOf(grid, 'tiny');
+  // The first coordinator keeps an agent, so that both have a pool to ask.
+  const lost = stages.slice(0, 2).find(({ name }) => name !== 'b');
+  survivors = stages.filter((stage) => stage !== lost).map((stage) => agentOf(grid, stage));
+  const running = streamFrom(grid, 'tiny', TOKENS, { onChunk: (chunks) => chunks === 3 && agentOf(grid, lost).kill() });
+  // The pool that is asked last gives the reason, and only the head's pool knows which machine was lost.
+  const cause = `it needs 3 machines for its stages, and 2 are available|${lost?.name} \\(layers? .* no other machine can take its layers`;
+  const message = expect.stringMatching(new RegExp(`model tiny cannot be served now: .*(${cause}).*\`corpgrid devices\``)) as string;
+  await expect(running).rejects.toMatchObject({ message });
+  await expect(streamFrom(grid, 'tiny', 5)).rejects.toMatchObject({ status: 503, message });
+}, 120_000);
+
+it('fails a load whose range is damaged in the store, and its agents load it once it is repaired', async () => {
+  const { sha256 } = (await grid.client.get('/api/models/tiny/settings')) as ModelReport;
+  const stored = path.join(grid.folder, 'data', 'objects', 'sha256', sha256.slice(0, 2), sha256.slice(2));
+  const sound = await readFile(stored);
+  // The range table was made before the damage, and a new pool must not make it again.
+  // The end of the file belongs to the last layer. No agent has the slices of a split over two machines yet.
+  await writeFile(stored, Buffer.from(sound).fill(7, sound.length - 1_000));
+  await expect(mustRun(grid, 'models', 'load', 'tiny', '--split', '2')).rejects.toThrow(/range at byte \d+ does not match its hash/);
+  expect(survivors.map(({ pid }) => isAlive(pid))).toEqual([true, true]);
+
+  await writeFile(stored, sound);
+  await mustRun(grid, 'models', 'unload', 'tiny');
+  await mustRun(grid, 'models', 'load', 'tiny', '--split', '2');
+  expect(await streamFrom(grid, 'tiny', TOKENS)).toMatchObject({ text: expected, tokens: TOKENS });
 }, 120_000);

@@ -6,6 +6,8 @@ import { GridError } from '#runtime/errors.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
+import { childrenOf } from '#tests/support/process-list.ts';
+import { mustRun, stagesOf } from '#tests/support/split-grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { type Part, read } from './numbered-events.ts';
@@ -46,7 +48,8 @@ describe('a stream whose coordinator is killed', () => {
     grid = await startGrid({ logLevel: 'info' });
     const file = path.join(grid.folder, `${MODEL}.gguf`);
     writeTinyLlama(file, { contextLength: CONTEXT });
-    for (const name of ['a', 'b']) await grid.startAgent(name, { slots: 0, models: [file], contextSize: CONTEXT, sequences: 2 });
+    for (const name of ['a', 'b'])
+      await grid.startAgent(name, { slots: 0, dedicated: true, threads: 1, models: [file], contextSize: CONTEXT, sequences: 2 });
     ({ key } = await newKey(grid, 'writers'));
   });
   // After a restart one agent may still be looking for the coordinator when the other has finished the completion.
@@ -90,11 +93,11 @@ describe('a stream whose coordinator is killed', () => {
     return [...cut.events, ...rest.events];
   }
 
-  function expectWhole(events: Part['events'], undisturbed: Part): void {
+  function expectWhole(events: Part['events'], undisturbed: Part, tokens = REQUEST.max_tokens): void {
     expect(events.map(({ place }) => Number(place))).toEqual(events.map((_, index) => index + 1));
     expect(textOf(events)).toBe(textOf(undisturbed.events));
     expect(events.at(-1)?.data).toBe('[DONE]');
-    expect(JSON.parse(events.at(-2)?.data ?? '')).toMatchObject({ usage: { completion_tokens: REQUEST.max_tokens } });
+    expect(JSON.parse(events.at(-2)?.data ?? '')).toMatchObject({ usage: { completion_tokens: tokens } });
   }
 
   it('resumes after the last event that its client saw, and equals an undisturbed run', async () => {
@@ -154,5 +157,19 @@ describe('a stream whose coordinator is killed', () => {
     });
     for (const device of drained) await undrain(device);
     expectWhole(events, undisturbed);
+  });
+
+  it('also resumes on a split model, whose stages stay loaded', async () => {
+    const file = path.join(grid.folder, 'split.gguf');
+    writeTinyLlama(file, { contextLength: CONTEXT, layers: 4 });
+    await mustRun(grid, 'models', 'pull', file, '--context', String(CONTEXT));
+    await mustRun(grid, 'models', 'load', 'split', '--split', '2');
+    const [stages, engines] = [await stagesOf(grid, 'split'), grid.agents.map(({ pid }) => childrenOf(pid))];
+    // The stages read the context again after the restart, and must do so in the same batches.
+    const request = { ...REQUEST, model: 'split', max_tokens: 600, deterministic: true };
+    const undisturbed = await read(await ask(request));
+    expectWhole(await cutAndResumed(request, async () => undefined), undisturbed, request.max_tokens);
+    expect(await stagesOf(grid, 'split')).toEqual(stages);
+    expect(grid.agents.map(({ pid }) => childrenOf(pid))).toEqual(engines);
   });
 });
