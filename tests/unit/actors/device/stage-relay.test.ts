@@ -47,9 +47,9 @@ function relay(isHead = false) {
     fromAgent,
     unsentFrames: () => unsent.filter(({ type }) => type === 'frame').length,
     route: (route: number) =>
-      handlers.routeStage({ ...CLAIM, route, next: anybody({ stageFrame: () => forwarded.push(route) }), stages: [] }),
+      void handlers.routeStage({ ...CLAIM, route, next: anybody({ stageFrame: () => forwarded.push(route) }), stages: [] }),
     receive: (route: number, width = 1, pipeline = CLAIM.pipeline) =>
-      handlers.stageFrame({ ...CLAIM, pipeline, route, frame: frameOf(route, width) }),
+      void handlers.stageFrame({ ...CLAIM, pipeline, route, frame: frameOf(route, width) }),
     send: (route: number) => fromAgent({ type: 'frame', stage: 0, frame: frameOf(route) }),
   };
 }
