@@ -111,7 +111,7 @@ export class Client {
 export const GREEDY_STREAMS = 100;
 
 /** Runs `work` while one key keeps 100 streams open, far more than there are sequences. Each finished stream is replaced at once. */
-export async function besideGreed<T>(greedy: Target, shape: Shape, work: () => Promise<T>): Promise<T> {
+export async function withGreedyKey<T>(greedy: Target, shape: Shape, work: () => Promise<T>): Promise<T> {
   const run = { over: false };
   const many: Client[] = [];
   try {

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { type Benchmark, type Findings, median, rounded } from './benchmark.ts';
-import { besideGreed, Client, GREEDY_STREAMS, latencies, type Target, throughput } from './bridge-load.ts';
+import { withGreedyKey, Client, GREEDY_STREAMS, latencies, type Target, throughput } from './bridge-load.ts';
 
 const SUPPORT = path.resolve(import.meta.dirname, '../tests/support');
 const TOKENS = 64;
@@ -105,7 +105,7 @@ async function besideAndAlone(greedy: Target, modest: Target, answers: number): 
   try {
     await measure();
     const aloneMs = await measure();
-    return { aloneMs, besideMs: await besideGreed(greedy, { stream: true, tokens: 100, everyMs, model }, measure) };
+    return { aloneMs, besideMs: await withGreedyKey(greedy, { stream: true, tokens: 100, everyMs, model }, measure) };
   } finally {
     one.close();
   }

@@ -11,7 +11,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 export const MODEL = 'babbler';
 export const CONTEXT = 2_048;
-/** It has the marks of Qwen3-Coder, so calls are written in tags and reach the client as JSON. */
+/** The template has the marks of Qwen3-Coder, so calls are written in tags and reach the client as JSON. */
 const TEMPLATE =
   "{% for tool in tools %}{{ tool.function.name + ' ' + tool.function.description }}: <tool_call><function=NAME><parameter=KEY>\n{% endfor %}" +
   "{% for message in messages %}{{ '<|im_start|>' + message.role + '\\n' + message.content + '<|im_end|>\\n' }}{% endfor %}" +

@@ -5,7 +5,7 @@ import { startGrid } from '#tests/support/grid.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
-import { besideGreed, Client, GREEDY_STREAMS, type Target } from './bridge-load.ts';
+import { withGreedyKey, Client, GREEDY_STREAMS, type Target } from './bridge-load.ts';
 import { untilLoaded } from './failover-stream-fleet.ts';
 import { CONTEXT, writeRandomModel } from './inference/random-model.ts';
 
@@ -45,7 +45,7 @@ export const fairModels: Benchmark = {
       const beside: number[][] = [];
       for (let n = 1; n <= rounds; n++) {
         alone.push(await firstWords(modest, questions()));
-        beside.push(await besideGreed(greedy, GREEDY, () => firstWords(modest, questions())));
+        beside.push(await withGreedyKey(greedy, GREEDY, () => firstWords(modest, questions())));
         const shown = [alone, beside].map((times) => `${rounded(median(times.at(-1) ?? []))} (${rounded(p95(times.at(-1) ?? []))})`);
         note(`round ${n} of ${rounds}: first token after ${shown[0]} ms alone, ${shown[1]} ms beside ${GREEDY_STREAMS} streams`);
       }

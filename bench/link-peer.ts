@@ -56,7 +56,7 @@ sockets.on('connection', (ws, request) => {
   if (bodies !== undefined && urgent !== undefined) bareEnd ??= createBareEnd(bodies, urgent);
 });
 
-async function obey(order: Order): Promise<unknown> {
+async function handleOrder(order: Order): Promise<unknown> {
   const start = process.cpuUsage();
   const socket = bares.get('/bare');
   switch (order.do) {
@@ -89,7 +89,7 @@ async function obey(order: Order): Promise<unknown> {
 }
 
 process.on('message', (order: Order & { readonly id: number }) => {
-  obey(order).then(
+  handleOrder(order).then(
     (value) => process.send?.({ id: order.id, value }),
     (error: unknown) => process.send?.({ id: order.id, error: String(error) }),
   );

@@ -242,11 +242,11 @@ class World {
       epochs: await takePartitions(cluster, 'trust'),
     };
     const world = new World(options, { host, services, page: await registry.page(MODULE.sha256, 'wasm'), registry, store });
-    await world.#people();
+    await world.#populate();
     return world;
   }
 
-  async #people(): Promise<void> {
+  async #populate(): Promise<void> {
     const { devices, core, saboteurs } = this.#o;
     const trusted = Math.round(core * devices);
     const bad = Math.round(saboteurs * devices);

@@ -51,7 +51,7 @@ import { openObjects } from './open-objects.ts';
 import { openNodePresence, openPresence } from './open-presence.ts';
 import { openSecrets } from './open-secrets.ts';
 import { createOperator, type Operator } from './operator.ts';
-import { DATABASE_TRIES, createRetrying } from './retry.ts';
+import { DATABASE_TRIES, createRetrying } from './outage-retry.ts';
 import { checkSharedObjects } from './shared-objects.ts';
 import { openTls, pinPeer, type OpenedTls, type TlsOption } from './tls.ts';
 import { createRecentCrashes } from './recent-crashes.ts';
@@ -223,13 +223,13 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     const services: Services = { store, ledger, objects, presence, key, secrets, log, retrying, epochs: cluster.epochs };
 
     // The gateway starts last, so live updates are discarded until then.
-    let hall: Audience = { job: () => {}, jobChanged: () => {}, jobsGone: () => {}, device: () => {} };
+    let feedAudience: Audience = { job: () => {}, jobChanged: () => {}, jobsGone: () => {}, device: () => {} };
     const audience: Audience = {
-      job: (delta) => hall.job(delta),
-      jobChanged: (summary) => hall.jobChanged(summary),
-      jobsGone: (ids) => hall.jobsGone(ids),
+      job: (delta) => feedAudience.job(delta),
+      jobChanged: (summary) => feedAudience.jobChanged(summary),
+      jobsGone: (ids) => feedAudience.jobsGone(ids),
       device(device) {
-        hall.device(device);
+        feedAudience.device(device);
         history.deviceStatus({ device: device.id, status: statusOf(device) });
       },
     };
@@ -352,7 +352,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       jobService.reload();
     };
     stops.push({ part: 'database watch', end: database.onBack(onBack) });
-    hall = waits.observing(gateway.audience);
+    feedAudience = waits.observing(gateway.audience);
     revive = gateway.revive;
     waits.start();
 

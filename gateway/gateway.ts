@@ -132,7 +132,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
 
   await app.ready();
   const agents = openAgentSocket(app.server, args);
-  const people = openJobSocket(app.server, args, audit);
+  const jobSocket = openJobSocket(app.server, args, audit);
   let port = 0;
   // The HTTP server does not know a connection before its TLS handshake is complete, and would wait for it when closing.
   const connections = new Set<Socket>();
@@ -143,7 +143,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
     get port() {
       return port;
     },
-    audience: people.audience,
+    audience: jobSocket.audience,
     revive: reviver(args, streams, resumeStream),
     async listen(host, wanted) {
       try {
@@ -157,7 +157,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
     },
     async close() {
       await agents.close();
-      await people.close();
+      await jobSocket.close();
       app.server.on('connection', (socket) => void socket.destroy());
       for (const socket of connections) socket.destroy();
       await app.close();

@@ -13,7 +13,7 @@ export interface LogChunk {
   /** Later attempts have higher numbers. */
   readonly attempt: number;
   readonly stream: 'stdout' | 'stderr';
-  /** It may end within a line or a character. */
+  /** The chunk may end within a line or a character. */
   readonly bytes: Uint8Array;
 }
 

@@ -24,7 +24,7 @@ export interface StoredModelRow {
   readonly chunks: string;
   readonly header: GgufHeader;
   readonly adapter: StoredAdapter | null;
-  /** It does not change the model's text completions, so it is no part of its identity. Storing a row without one keeps the old one. */
+  /** The projector does not change the model's text completions, so it is no part of its identity. Storing a row without one keeps the old one. */
   readonly projector?: StoredProjector | undefined;
   /** The object with the hashes of the file's ranges, once the model has been split. Only `updateStoredModel` sets it. */
   readonly rangeTable?: string | undefined;

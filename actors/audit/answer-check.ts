@@ -36,7 +36,7 @@ export interface SeenAnswer {
 }
 
 /** The difference between a device's signed statement and what it sent, or null. The signature is checked separately. */
-export function falsehoodOf({ statement }: SignedAnswer, seen: SeenAnswer): string | null {
+export function mismatchOf({ statement }: SignedAnswer, seen: SeenAnswer): string | null {
   const { sampling } = seen.request;
   const compared: Readonly<Record<string, readonly [signed: string | number, seen: string | number]>> = {
     generation: [statement.generation, seen.attempt],

@@ -12,7 +12,7 @@ import type { ReputationUpdate } from '#store/changes.ts';
 import { isOwner } from '#store/principal.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
-import { falsehoodOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
+import { mismatchOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';
 import { disputed, engineOf, judge, toleranceBetween, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
 import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
@@ -83,7 +83,7 @@ export const answersActor = defineActor({
     let fresh: FinishedAnswer[] = [];
     let rows: { readonly row: AnswerRow; readonly answer: FinishedAnswer }[] = [];
     const waiting: Due[] = [];
-    let resting = 0;
+    let delayed = 0;
     let inFlight = 0;
 
     async function deviceOf(id: string, refresh = false): Promise<DeviceRow | null> {
@@ -97,7 +97,7 @@ export const answersActor = defineActor({
     /** Checks the signed statement, and returns its problem or the device's key. Null if it can never be checked. */
     async function check({ id, receipt, seen }: FinishedAnswer): Promise<{ problem: string } | { publicKey: string } | null> {
       try {
-        const problem = falsehoodOf(receipt, seen);
+        const problem = mismatchOf(receipt, seen);
         if (problem !== null) return { problem };
       } catch (error) {
         services.log.error({ error, answer: id, device: seen.device }, 'completion receipt skipped: it cannot be checked');
@@ -185,10 +185,10 @@ export const answersActor = defineActor({
 
     function rest({ answer, failedTries }: Due): void {
       const ms = RESTS_MS[failedTries];
-      if (ms === undefined || resting >= MAX_WAITING) return;
-      resting += 1;
+      if (ms === undefined || delayed >= MAX_WAITING) return;
+      delayed += 1;
       context.after(ms, () => {
-        resting -= 1;
+        delayed -= 1;
         enqueue({ answer, failedTries: failedTries + 1 });
       });
     }

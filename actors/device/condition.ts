@@ -7,7 +7,7 @@ import type { Stay } from './open-generations.ts';
  * On a slow connection, a release may be queued behind results, and arrive after the heartbeat that reports the machine as available again.
  * Releases are excused for this long afterwards.
  */
-const OVERTAKEN_MS = 30_000;
+const RELEASE_RACE_MS = 30_000;
 
 /** A machine's drain, power, temperature and user activity, as far as they decide which work it gets and which must leave. */
 export class Condition {
@@ -69,7 +69,7 @@ export class Condition {
 
   /** Called when a device that was drained, or reclaimed by its user, is available again. */
   becameAvailable(): void {
-    this.#excusedUntil = this.#now() + OVERTAKEN_MS;
+    this.#excusedUntil = this.#now() + RELEASE_RACE_MS;
   }
 
   /** Applies new telemetry. Returns whether the machine's availability has changed. */

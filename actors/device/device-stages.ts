@@ -395,7 +395,7 @@ export class DeviceStages {
 
   #orphan(stage: Stage): void {
     if (stage.state !== 'ready' || this.#args.condition().draining) return this.#unload(stage);
-    this.#disown(stage);
+    this.#withdraw(stage);
     stage.since = this.#args.context.clock.now();
     this.#args.command({ type: 'releaseStage', model: stage.spec.model });
     // A pipeline that was asked to free the memory cannot reply any more.
@@ -416,12 +416,12 @@ export class DeviceStages {
   }
 
   #remove(stage: Stage, reason?: string): void {
-    this.#disown(stage, reason);
+    this.#withdraw(stage, reason);
     this.#stages.delete(stage.spec.model);
     this.#args.changed();
   }
 
-  #disown(stage: Stage, reason = 'the reservation was withdrawn'): void {
+  #withdraw(stage: Stage, reason = 'the reservation was withdrawn'): void {
     stage.owner?.reply?.reject(new GridError('CONFLICT', reason));
     stage.owner?.unwatch();
     stage.owner = null;

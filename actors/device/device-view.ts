@@ -50,7 +50,7 @@ function gpuSummary(
   };
 }
 
-/** A live session is reported with every heartbeat, and its key stays the same. */
+/** Cached, because a live session is reported with every heartbeat and its key stays the same. */
 const fingerprints = new WeakMap<DeviceRow, string>();
 
 function fingerprintOf(row: DeviceRow): string {

@@ -77,10 +77,10 @@ export class ModelMemory {
 
   /** As `free`, after the eviction of all idle models and of those in `own`. */
   reclaimable(own: readonly string[]): number[] {
-    const going = [...this.#held].filter(([model, { state, busy, stays }]) =>
+    const evictable = [...this.#held].filter(([model, { state, busy, stays }]) =>
       state === 'ready' ? (busy === 0 && !stays) || own.includes(model) : state !== 'loading' || own.includes(model),
     );
-    return this.#room().map((bytes, at) => Math.max(0, bytes + sum(going.map(([, held]) => this.#takenBy(held, at)))));
+    return this.#room().map((bytes, at) => Math.max(0, bytes + sum(evictable.map(([, held]) => this.#takenBy(held, at)))));
   }
 
   /** As `free`, but negative for an overcommitted pool. */
@@ -191,9 +191,9 @@ export class ModelMemory {
 
   /** Free bytes of each pool as the machine reports them, counting all users. */
   reading(free: readonly (number | null)[]): void {
-    let isRoomier = false;
-    for (let at = 0; at < this.#pools.length; at++) if (this.#read(at, free[at] ?? null)) isRoomier = true;
-    if (isRoomier) this.#changed();
+    let hasMoreRoom = false;
+    for (let at = 0; at < this.#pools.length; at++) if (this.#read(at, free[at] ?? null)) hasMoreRoom = true;
+    if (hasMoreRoom) this.#changed();
     else this.#account();
   }
 
@@ -238,12 +238,12 @@ export class ModelMemory {
     // A GPU without dedicated memory uses main memory.
     const gpus = (reported ?? []).filter((gpu) => this.#pools.some((pool) => pool.gpu === gpu));
     const known = debit !== undefined && (reported === undefined || gpus.join() === this.#gpusOf(debit).join());
-    const lies = (pool: MemoryPool): boolean => (pool.gpu === null ? gpus.length === 0 : gpus.includes(pool.gpu));
-    const parts = known && sum(debit) > 0 ? debit : this.#pools.map((pool) => (lies(pool) ? pool.totalBytes : 0));
+    const isUsed = (pool: MemoryPool): boolean => (pool.gpu === null ? gpus.length === 0 : gpus.includes(pool.gpu));
+    const parts = known && sum(debit) > 0 ? debit : this.#pools.map((pool) => (isUsed(pool) ? pool.totalBytes : 0));
     // For a model on GPUs, `bytes` is GPU memory only. The main-memory pool gets `cpuBytes`, and `bytes` is divided among the other pools.
-    const beside = this.#gpusOf(parts).length === 0 ? -1 : this.#pools.findIndex(({ gpu }) => gpu === null);
-    const shared = Math.max(1, sum(parts) - (parts[beside] ?? 0));
-    return parts.map((part, at) => (at === beside ? (cpuBytes ?? part) : Math.ceil((bytes * part) / shared)));
+    const mainMemory = this.#gpusOf(parts).length === 0 ? -1 : this.#pools.findIndex(({ gpu }) => gpu === null);
+    const shared = Math.max(1, sum(parts) - (parts[mainMemory] ?? 0));
+    return parts.map((part, at) => (at === mainMemory ? (cpuBytes ?? part) : Math.ceil((bytes * part) / shared)));
   }
 
   #changed(): void {
@@ -298,14 +298,14 @@ export class ModelMemory {
   #makesRoom(choice: LoadChoice): boolean {
     const room = this.#room();
     const idle: [string, Held][] = [];
-    const coming: Held[] = [];
+    const loading: Held[] = [];
     for (const entry of this.#held) {
       const { state, busy, stays } = entry[1];
-      if (state === 'leaving' || state === 'yielding') coming.push(entry[1]);
+      if (state === 'leaving' || state === 'yielding') loading.push(entry[1]);
       else if (state === 'ready' && busy === 0 && !stays) idle.push(entry);
     }
     const fitsWithout = (gone: readonly [string, Held][]): boolean => {
-      const all = [...coming, ...gone.map(([, held]) => held)];
+      const all = [...loading, ...gone.map(([, held]) => held)];
       const then = room.map((bytes, at) =>
         Math.max(
           0,
@@ -317,12 +317,12 @@ export class ModelMemory {
     if (!fitsWithout(idle)) return false;
     idle.sort(([, a], [, b]) => b.used - a.used);
     // Most recently used first: a model whose memory is not needed stays loaded.
-    let going = idle;
+    let evictable = idle;
     for (const entry of idle) {
-      const fewer = going.filter((other) => other !== entry);
-      if (fitsWithout(fewer)) going = fewer;
+      const fewer = evictable.filter((other) => other !== entry);
+      if (fitsWithout(fewer)) evictable = fewer;
     }
-    for (const [model, held] of going.toReversed()) {
+    for (const [model, held] of evictable.toReversed()) {
       held.state = 'yielding';
       this.#events.askToGo(model);
     }

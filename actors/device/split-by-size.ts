@@ -29,7 +29,7 @@ export function isTooLarge(command: RunCommand): boolean {
   }
 }
 
-/** Groups commands into messages of about PARCEL_BYTES. */
+/** Groups commands into messages of about MAX_MESSAGE_BYTES. */
 export function splitBySize(commands: readonly RunCommand[]): RunCommand[][] {
   const groups: RunCommand[][] = [];
   let room = 0;

@@ -26,7 +26,7 @@ export interface StageCapacity {
   readonly backends: readonly Backend[];
   /** The largest whole replica that it could load. */
   readonly wholeBytes: number;
-  /** Its stage of this model belongs to a pipeline. */
+  /** The device's stage of this model belongs to a pipeline. */
   readonly isTaken: boolean;
   /** A loaded stage of this model that belongs to no pipeline. */
   readonly orphan: { readonly spec: StageSpec; readonly engine: ModelEngine | null } | null;
@@ -47,7 +47,7 @@ export interface StageStatus extends StageCondition {
   readonly memoryBytes: number;
   /** The highest route that the stage has been on. */
   readonly route: number;
-  /** It has been sent frames of the current route that it has not answered. */
+  /** The stage has been sent frames of the current route that it has not answered. */
   readonly owesFrames: boolean;
 }
 

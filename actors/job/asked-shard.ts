@@ -10,7 +10,7 @@ import type { JobOutline } from './job-outline.ts';
 const WINDOW = 2_000;
 
 /** A shard that had an attempt and needs another. Undefined if there is none near the first open shard. */
-export async function wantingShard(store: Pick<Store, 'shardStates' | 'shardsOf'>, job: string): Promise<ShardRow | undefined> {
+export async function shardAwaitingRetry(store: Pick<Store, 'shardStates' | 'shardsOf'>, job: string): Promise<ShardRow | undefined> {
   const open = new Set([SHARD_STATES.indexOf('leased'), SHARD_STATES.indexOf('voting')]);
   const from = (await store.shardStates(job)).findIndex((code) => open.has(code));
   if (from < 0) return undefined;

@@ -31,7 +31,7 @@ export interface IncomingVote {
   readonly publicKey: string;
   readonly principal: string;
   readonly trusted: boolean;
-  /** Its agent runs programs in the process-tree sandbox. */
+  /** The voter's agent runs programs in the process-tree sandbox. */
   readonly hasProcessTree?: boolean;
   readonly from: DeviceRef;
   /** The vote may have been sent before without a reply, so a stored duplicate is not a replay. */

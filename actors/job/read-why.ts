@@ -6,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { barsOf, wantingShard } from './asked-shard.ts';
+import { barsOf, shardAwaitingRetry } from './asked-shard.ts';
 import { explainPending } from './explain-pending.ts';
 import type { JobOutline } from './job-outline.ts';
 
@@ -34,7 +34,7 @@ export async function readWhy(
   { job, index, counts: { pending, blocked, leased }, devices }: WhyQuery,
 ): Promise<ExplainedWait> {
   const { id } = job;
-  const shard = index !== null ? (await store.shardsOf(id, index))[0] : pending > 0 ? undefined : await wantingShard(store, id);
+  const shard = index !== null ? (await store.shardsOf(id, index))[0] : pending > 0 ? undefined : await shardAwaitingRetry(store, id);
   if (index !== null && shard === undefined) throw new GridError('NOT_FOUND', `job ${id} has no shard ${index}`);
   const { barred, machineClass } = await barsOf(store, job, shard, devices);
   const blocks =

@@ -95,7 +95,7 @@ async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 
 interface Part {
   readonly from: number;
   readonly to: number;
-  /** Its leaves were hashed while the job ran. */
+  /** The part's leaves were hashed while the job ran. */
   readonly isKnown: boolean;
 }
 

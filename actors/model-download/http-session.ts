@@ -6,7 +6,7 @@ import type { Hub } from './model-source.ts';
 
 /** What the HTTP requests of one pull share. */
 export interface HttpSession {
-  /** Its token is sent to its origin only. */
+  /** The hub's token is sent to its origin only. */
   readonly hub?: Hub;
   readonly signal: AbortSignal;
   readonly after: (ms: number, run: () => void) => Cancellable;

@@ -15,7 +15,7 @@ const MAX_PAGE_BYTES = 16 * 1024 ** 2;
 
 export interface RemoteFile {
   readonly url: string;
-  /** Its path, if it was chosen from a repository. */
+  /** The file's path, if it was chosen from a repository. */
   readonly file?: string;
 }
 

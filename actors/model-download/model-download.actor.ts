@@ -83,7 +83,8 @@ export const modelDownloadActor = defineActor({
     }
 
     /**
-     * Space that earlier pulls will still write is not free for this one. A copy into the store counts in full until its pull has finished.
+     * The bytes of disk space that this pull lacks, after what earlier pulls will still write. A pull's copy into the object store counts in
+     * full until that pull has finished.
      */
     async function missingFor(id: string, received: number, size: number): Promise<number> {
       const before = [...pulls.values()].slice(0, [...pulls.keys()].indexOf(id));

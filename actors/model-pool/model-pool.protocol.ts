@@ -27,17 +27,17 @@ export interface ServingDevice {
   readonly offloadBytes?: number;
   /** How many completions it runs at once with a model from the grid's store. */
   readonly capacity: number;
-  /** Its engine reads images with a model's projector. */
+  /** The device's engine reads images with a model's projector. */
   readonly loadsProjectors?: boolean;
-  /** It accepts no new work. */
+  /** The device accepts no new work. */
   readonly draining: boolean;
   /** The device prefers no load (battery, heat or its owner): it gets a model only when no other device can. */
   readonly avoided: boolean;
-  /** It accepts no new work because it is too hot, which passes within minutes. */
+  /** The device accepts no new work because it is too hot, which passes within minutes. */
   readonly coolsDown?: boolean;
   readonly site?: string | undefined;
   readonly trusted?: boolean;
-  /** Its ways to run a stage of a split model with all of its memory free. Absent if its agent runs none. */
+  /** The device's ways to run a stage of a split model with all of its memory free. Absent if its agent runs none. */
   readonly backends?: readonly Backend[] | undefined;
   /** The models of which it has had a stage recently. */
   readonly stages?: readonly string[];
@@ -118,7 +118,7 @@ export interface Acquirer {
   readonly readyOnly?: boolean;
   /** Exclude avoided devices, because the generation is trying to leave one. */
   readonly notAvoided?: boolean;
-  /** Its request has images. */
+  /** The acquirer's request has images. */
   readonly images?: boolean;
   /** Below 0, all other requests go first. Above 0, it goes before the other requests of its key. Default 0. */
   readonly priority?: number | undefined;
@@ -226,7 +226,7 @@ export interface OfferedModel extends ModelRow {
   /** The device's memory estimate and the model's layer count; omitted by older agents. */
   readonly needsBytes?: number | undefined;
   readonly layers?: number | undefined;
-  /** It accepts images there. */
+  /** The model accepts images there. */
   readonly images?: boolean | undefined;
 }
 

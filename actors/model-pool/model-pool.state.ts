@@ -25,7 +25,7 @@ export interface Replica {
   /** The number of concurrent completions. */
   capacity: number;
   draining: boolean;
-  /** It serves only when no other replica can. */
+  /** The replica serves only when no other replica can. */
   avoided: boolean;
   /** The replica is surplus, and is unloaded as soon as it is idle. */
   retiring: boolean;
@@ -125,11 +125,11 @@ export interface Active {
   readonly owner: GenerationRef;
   readonly key: string;
   readonly device: string;
-  /** It has low priority, so any normal request preempts it. */
+  /** The request has low priority, so any normal request preempts it. */
   readonly canWait: boolean;
-  /** It was asked to give the slot up. */
+  /** The request was asked to give the slot up. */
   leaving: boolean;
-  /** It was asked to give the slot up, but cannot move. */
+  /** The request was asked to give the slot up, but cannot move. */
   stays: boolean;
 }
 

@@ -26,7 +26,7 @@ export type Entry = Replica & {
   hasFile: boolean;
   crashes: number;
   usedAt: number;
-  /** It is drained only until its machine has cooled down. */
+  /** The replica is drained only until its machine has cooled down. */
   coolsDown: boolean;
   /** Set if the device is only the head of a split replica. Its pipeline then maintains the entry. */
   readonly split?: {

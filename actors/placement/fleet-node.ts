@@ -67,7 +67,7 @@ export interface FleetNode {
   readonly hasProcessTree: boolean;
   /** The layouts of environments that it can mount. */
   readonly layouts: readonly EnvironmentLayout[];
-  /** Its agent can build environments. It gets builds only if an admin has also made it a builder. */
+  /** The machine's agent can build environments. It gets builds only if an admin has also made it a builder. */
   readonly canBuild: boolean;
   isBuilder: boolean;
   readonly kernels: KernelSupport;
@@ -90,7 +90,7 @@ export interface FleetNode {
   /** The time of its last heartbeat, on a monotonic clock. */
   lastSeenAt: number;
   vitals: Vitals;
-  /** Its agent suspends all work until the machine has cooled down. */
+  /** The machine's agent suspends all work until the machine has cooled down. */
   tooHot: boolean;
   foreignMemoryMiB: number;
   takenMemoryMiB: number;

@@ -20,7 +20,7 @@ import { PlacementState } from './placement.state.ts';
 /** The most shards that one transaction claims. */
 const BATCH = 1_000;
 /** With capacity for this many shards, a claim does not wait to be batched. */
-const WORTH_A_CLAIM = 500;
+const UNBATCHED_CLAIM_SIZE = 500;
 /** After a claim, further claims wait this long to be batched, unless there is capacity for very many. */
 const GATHER_MS = 10;
 /**
@@ -66,7 +66,7 @@ export const placementActor = defineActor({
     let sweeping = false;
     let again = false;
     /** A machine connected during the claim in flight. */
-    let roomier = false;
+    let hasNewCapacity = false;
     /** Lost attempts need replacing, so the next claim does not wait to be batched. */
     let isUrgent = false;
 
@@ -110,7 +110,7 @@ export const placementActor = defineActor({
       }
       // Slots become free one by one; waiting briefly fills them in one transaction.
       const wait = gatherUntil - context.clock.now();
-      if (wait > 0 && !isUrgent && placement.freeSlots(WORTH_A_CLAIM) < WORTH_A_CLAIM) {
+      if (wait > 0 && !isUrgent && placement.freeSlots(UNBATCHED_CLAIM_SIZE) < UNBATCHED_CLAIM_SIZE) {
         if (gathering) return;
         gathering = true;
         context.after(wait, () => {
@@ -130,7 +130,7 @@ export const placementActor = defineActor({
       const startedAt = context.clock.now();
       claiming = true;
       again = false;
-      roomier = false;
+      hasNewCapacity = false;
       let seen: readonly Candidate[] = [];
       const charged = new Set<string>();
       const request = {
@@ -168,7 +168,7 @@ export const placementActor = defineActor({
         departed.clear();
         // Capacity or shards that arrived meanwhile may be what the jobs just set aside were waiting for.
         if (again) placement.sweep();
-        else if (roomier) placement.unstick();
+        else if (hasNewCapacity) placement.unstick();
         // Jobs that yielded nothing are set aside, so this ends.
         claim();
       });
@@ -290,7 +290,7 @@ export const placementActor = defineActor({
         tellPromised([device]);
         // A new session adds capacity but no shards. Do not queue another claim, or a reconnecting fleet would repeat the same empty query
         // a hundred times.
-        if (claiming) roomier = true;
+        if (claiming) hasNewCapacity = true;
         else claim();
       },
       withdraw(session) {

@@ -44,7 +44,7 @@ export class PlacementState {
   readonly #total: Usage = noUsage();
   #provisional: Provisional[] = [];
   /** The node on which the job last found capacity. */
-  readonly #roomy = new Map<string, FleetNode>();
+  readonly #lastWithCapacity = new Map<string, FleetNode>();
   /** Jobs that the last placement found no capacity for. */
   readonly #unplaced = new Set<string>();
   #coresPerGpu = 8;
@@ -86,7 +86,7 @@ export class PlacementState {
     if (known === undefined) return;
     this.jobs.delete(job);
     this.#aside.takeUp(job);
-    this.#roomy.delete(job);
+    this.#lastWithCapacity.delete(job);
     this.failed.closed(job);
     this.#reservation.drop(job);
   }
@@ -289,7 +289,7 @@ export class PlacementState {
     for (const { shardId, node, job, claim } of this.#provisional.splice(0)) {
       const lease = made.get(`${shardId} ${node.device}`);
       if (lease !== undefined && this.nodes.get(node.device) === node) this.#held.add(lease, node, this.jobs.get(lease.job), claim);
-      else this.#giveBack(node, job, claim);
+      else this.#releaseClaim(node, job, claim);
     }
     this.#aside.settle(leases, drawn, candidates, this.#unplaced);
     this.#reservation.settle(leases, (job) => this.#aside.isExhausted(job));
@@ -428,14 +428,14 @@ export class PlacementState {
 
   #anyRoom(job: OpenJob, at: number): boolean {
     // A node that had capacity a moment ago usually still has.
-    const hint = this.#roomy.get(job.job);
+    const hint = this.#lastWithCapacity.get(job.job);
     if (hint !== undefined && this.nodes.get(hint.device) === hint && this.#hasRoom(hint, job, at)) return true;
     for (const node of this.nodes.values()) {
       if (!this.#hasRoom(node, job, at)) continue;
-      this.#roomy.set(job.job, node);
+      this.#lastWithCapacity.set(job.job, node);
       return true;
     }
-    this.#roomy.delete(job.job);
+    this.#lastWithCapacity.delete(job.job);
     return false;
   }
 
@@ -443,7 +443,7 @@ export class PlacementState {
     return roomBlock(node, job.demand) === null && this.reputations.block(node, job, at) === null && !this.#reservation.keeps(node, job);
   }
 
-  #giveBack(node: FleetNode, job: OpenJob, claim: Claim): void {
+  #releaseClaim(node: FleetNode, job: OpenJob, claim: Claim): void {
     refund(node, claim);
     node.freeSlots += 1;
     this.tenants.add(job, -1);
@@ -451,7 +451,7 @@ export class PlacementState {
   }
 
   #undo(): void {
-    for (const { node, job, claim } of this.#provisional.splice(0)) this.#giveBack(node, job, claim);
+    for (const { node, job, claim } of this.#provisional.splice(0)) this.#releaseClaim(node, job, claim);
   }
 }
 

@@ -40,15 +40,15 @@ export function mostBelieved(opinions: readonly Opinion[]): Belief | null {
   // A single vote is by far the most common case.
   if (opinions.length === 1) return { group: first.group, belief: first.p };
   const groups = grouped(opinions);
-  let everybodyWrong = 1;
+  let allWrong = 1;
   for (const group of groups) {
     for (const { p } of group.voices) {
       group.right *= p;
       group.wrong *= 1 - p;
     }
-    everybodyWrong *= group.wrong;
+    allWrong *= group.wrong;
   }
-  let sum = everybodyWrong;
+  let sum = allWrong;
   let best: Group | null = null;
   let max = -1;
   for (const group of groups) {

@@ -52,7 +52,7 @@ function truth(ballot: ShardBallot, { group }: Leading, others: readonly BallotV
     else if (!others.some((peer) => peer !== vote && peer.group === vote.group))
       reputationUpdates.push({ device: vote.device, kind: 'strike', why: 'a trusted device came to another result' });
   }
-  for (const wrong of sharedWrong(group, others)) reputationUpdates.push(...expelled(ballot, wrong, machines));
+  for (const wrong of sharedWrong(group, others)) reputationUpdates.push(...collusionStrikes(ballot, wrong, machines));
   return reputationUpdates;
 }
 
@@ -68,7 +68,7 @@ function sharedWrong(right: string, votes: readonly BallotVote[]): BallotVote[][
   return [...groups.values()].filter((members) => members.length > 1);
 }
 
-function expelled(ballot: ShardBallot, wrong: readonly BallotVote[], machines: Machines): readonly ReputationUpdate[] {
+function collusionStrikes(ballot: ShardBallot, wrong: readonly BallotVote[], machines: Machines): readonly ReputationUpdate[] {
   const platforms = new Set(wrong.map((vote) => machines.platform(vote.device)));
   const [platform = ''] = platforms;
   const isOfPlatform = (vote: BallotVote): boolean => machines.platform(vote.device) === platform;

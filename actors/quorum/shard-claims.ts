@@ -10,7 +10,7 @@ export interface ClaimRules {
 
 /** What the votes on a job's inputs depend on. The JobActor sends it again when it changes. */
 export interface JobInputs {
-  /** It changes once if the job works on the outputs of another job. */
+  /** The spec changes once if the job works on the outputs of another job. */
   readonly spec: JobSpec;
   /** The input digest of the merge shard. Undefined while a map shard has no accepted result. */
   readonly mergeDigest: string | undefined;

@@ -15,7 +15,7 @@ import type { Fleet, SandboxVersion } from './quorum.state.ts';
 import type { Machines } from './reputation-updates.ts';
 
 /** The cached list of devices is refreshed when it is older than this. */
-const ROSTER_MS = 5_000;
+const DEVICE_LIST_TTL_MS = 5_000;
 /** The same for the devices' reputation for one module. */
 const REPUTATION_CACHE_MS = 1_000;
 
@@ -101,7 +101,7 @@ export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'reputati
   let version = 0;
   const pages = new Map<string, Promise<AppTrust>>();
 
-  const refresh = shared(clock, ROSTER_MS, async () => {
+  const refresh = shared(clock, DEVICE_LIST_TTL_MS, async () => {
     const rows = await store.listDevices();
     for (const row of rows) {
       roster.set(row.id, row);

@@ -33,7 +33,7 @@ export function refusalByLease(message: VoteMessage, context: VoteContext): stri
   const { lease } = context;
   // Leases of accepted shards are not kept in memory, so an unknown fence there proves nothing.
   if (lease === undefined && !context.open) return SETTLED;
-  if (lease === undefined) return 'no such lease: the fence was never given for this job';
+  if (lease === undefined) return 'no such lease: the job never had a lease with this epoch and sequence number';
   if (lease.index !== message.shard) return 'the lease is for another shard';
   if (lease.device !== context.device) return "another device's lease";
   if (context.replayed) return 'replayed: the vote of this attempt is on record';

@@ -26,14 +26,14 @@ import type { Turns } from './vote-order.ts';
 
 /** A vote with what was learned about it before it is checked. */
 export interface PreparedVote extends IncomingVote {
-  /** Its output as the job's comparator reads it. */
+  /** The vote's output as the job's comparator reads it. */
   readonly value?: Comparable | null;
   /** Why its output is not a valid set of declared files. */
   readonly problem?: string | null | undefined;
   /** For a vote that arrived in a whole batch: its position, and whether the batch's signature is valid. Others carry their own Merkle path. */
   readonly place?: BatchPlace;
   readonly proven?: boolean;
-  /** Its device's reputation was read after the vote arrived. */
+  /** The vote's device's reputation was read after the vote arrived. */
   readonly hasFreshReputation?: true;
 }
 

@@ -15,7 +15,7 @@ export interface DeletionOptions {
   /** Is notified of deleted jobs. */
   readonly deleted?: ((jobs: readonly string[]) => void) | undefined;
   /** Called between batches; false ends the sweep, because another coordinator has taken it over. */
-  readonly goOn: () => Promise<boolean>;
+  readonly shouldContinue: () => Promise<boolean>;
 }
 
 /** The number of deleted records of each kind. */
@@ -27,20 +27,20 @@ interface DeletedCounts extends InferenceRecords {
 const NOTHING: DeletedCounts = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
 
 /** Deletes what finished before the retention period, and the remains of jobs that were deleted since the last sweep. */
-export async function deleteOldJobs({ store, at, keepMs, deleted, goOn }: DeletionOptions): Promise<DeletedCounts> {
-  const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, deleted, goOn }, at - keepMs);
-  while (await goOn()) if (!(await store.clearDeleted(SHARDS))) break;
-  if (keepMs === undefined || !(await goOn())) return { ...NOTHING, jobs };
+export async function deleteOldJobs({ store, at, keepMs, deleted, shouldContinue }: DeletionOptions): Promise<DeletedCounts> {
+  const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, deleted, shouldContinue }, at - keepMs);
+  while (await shouldContinue()) if (!(await store.clearDeleted(SHARDS))) break;
+  if (keepMs === undefined || !(await shouldContinue())) return { ...NOTHING, jobs };
   const environments = await store.pruneEnvironments(at - keepMs, false);
   return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), false)) };
 }
 
 async function deleteFinishedBefore(
-  { store, deleted, goOn }: Pick<DeletionOptions, 'store' | 'deleted' | 'goOn'>,
+  { store, deleted, shouldContinue }: Pick<DeletionOptions, 'store' | 'deleted' | 'shouldContinue'>,
   finishedBefore: number,
 ): Promise<number> {
   let jobs = 0;
-  while (await goOn()) {
+  while (await shouldContinue()) {
     const gone = await store.deleteJobs({ finishedBefore, limit: JOBS });
     jobs += gone.length;
     if (gone.length > 0) deleted?.(gone);
@@ -50,7 +50,7 @@ async function deleteFinishedBefore(
 }
 
 /** What `deleteOldJobs` would delete now. */
-export async function previewOldJobs({ store, at, keepMs }: Omit<DeletionOptions, 'goOn' | 'deleted'>): Promise<DeletedCounts> {
+export async function previewOldJobs({ store, at, keepMs }: Omit<DeletionOptions, 'shouldContinue' | 'deleted'>): Promise<DeletedCounts> {
   if (keepMs === undefined) return NOTHING;
   const [jobs, environments] = [await store.finishedJobs(at - keepMs), await store.pruneEnvironments(at - keepMs, true)];
   return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), true)) };

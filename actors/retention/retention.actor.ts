@@ -72,7 +72,7 @@ export const retentionActor = defineActor({
       );
     }
 
-    async function held(goOn: () => Promise<boolean>): Promise<SweepReport> {
+    async function held(shouldContinue: () => Promise<boolean>): Promise<SweepReport> {
       let next = AGAIN_MS;
       try {
         const report = await sweep({
@@ -81,7 +81,7 @@ export const retentionActor = defineActor({
           at: context.clock.wall(),
           keepMs,
           deleted: (jobs) => void feed?.gone(jobs),
-          goOn,
+          shouldContinue,
         });
         await store.pruneAuditEvents(context.clock.wall() - keepEventsMs, MAX_AUDIT_EVENTS);
         await store.pruneSignIns(context.clock.wall());

@@ -23,25 +23,25 @@ export interface Sweeping extends DeletionOptions {
 }
 
 /** Deletes expired records and then unused objects: first from the database, then from the store. The next sweep finds whatever is left. */
-export async function sweep({ store, objects, at, keepMs, deleted, goOn }: Sweeping): Promise<SweepReport> {
+export async function sweep({ store, objects, at, keepMs, deleted, shouldContinue }: Sweeping): Promise<SweepReport> {
   const before = at - UNWANTED_MS;
-  const records = await deleteOldJobs({ store, at, keepMs, deleted, goOn });
+  const records = await deleteOldJobs({ store, at, keepMs, deleted, shouldContinue });
   const adopted = await adopt(store, objects, at);
   const checkpoints = await store.pruneCheckpoints(false);
-  const gone = await sweepUnwanted({ store, objects, before, goOn });
+  const gone = await sweepUnwanted({ store, objects, before, shouldContinue });
   return { dryRun: false, ...records, ...gone, checkpoints, uploads: await objects.endUploads(before), adopted };
 }
 
 async function sweepUnwanted(
-  of: Pick<Sweeping, 'store' | 'objects' | 'goOn'> & { before: number },
+  of: Pick<Sweeping, 'store' | 'objects' | 'shouldContinue'> & { before: number },
 ): Promise<Pick<SweepReport, 'objects' | 'bytes'>> {
-  const { store, objects, before, goOn } = of;
+  const { store, objects, before, shouldContinue } = of;
   const gone = { objects: 0, bytes: 0 };
   for (;;) {
     const found = await store.findUnwanted(before, FOUND_AT_ONCE);
     const earlier = gone.objects;
     for (let n = 0; n < found.length; n += SWEPT_AT_ONCE) {
-      if (!(await goOn())) return gone;
+      if (!(await shouldContinue())) return gone;
       const among = found.slice(n, n + SWEPT_AT_ONCE);
       const swept = await store.sweepObjects({ before, among }, (batch) => deleteAll(objects, batch));
       gone.objects += swept.length;
@@ -53,7 +53,7 @@ async function sweepUnwanted(
 }
 
 /** What a sweep would delete now, without the objects that only expired jobs refer to. */
-export async function previewSweep({ store, at, keepMs }: Omit<Sweeping, 'objects' | 'goOn' | 'deleted'>): Promise<SweepReport> {
+export async function previewSweep({ store, at, keepMs }: Omit<Sweeping, 'objects' | 'shouldContinue' | 'deleted'>): Promise<SweepReport> {
   const records = await previewOldJobs({ store, at, keepMs });
   const [unwanted, checkpoints] = [await store.unwantedObjects(at - UNWANTED_MS), await store.pruneCheckpoints(true)];
   return { dryRun: true, ...records, ...unwanted, checkpoints, uploads: 0, adopted: 0 };

@@ -115,7 +115,7 @@ export function createCheckpointRegistry({ services, job, epoch, at: startedAt }
     return null;
   }
 
-  function heed(event: CheckpointEvent, at: number): Promise<string | null> {
+  function handleEvent(event: CheckpointEvent, at: number): Promise<string | null> {
     const { message } = event;
     if (message.event === 'offered') return offered(event, message, at);
     return message.event === 'stored' ? stored(event, message, at) : noGood(event, message);
@@ -129,7 +129,7 @@ export function createCheckpointRegistry({ services, job, epoch, at: startedAt }
         return 'the agent sent too many checkpoint messages without waiting for the replies';
       }
       waiting += 1;
-      const work = last.then(() => heed(event, at));
+      const work = last.then(() => handleEvent(event, at));
       last = work.catch(() => {});
       try {
         const refusal = await work;

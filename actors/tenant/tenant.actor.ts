@@ -154,8 +154,8 @@ export const tenantActor = defineActor({
       async revokeToken(id) {
         const at = context.clock.wall();
         const tokens = await refuseWhileUnavailable(() => store.listEnrolmentTokens(at));
-        const meant = tokens.find(({ hash }) => tokenIdOf(hash) === id);
-        return meant !== undefined && (await refuseWhileUnavailable(() => store.revokeEnrolmentToken(meant.hash, at)));
+        const matching = tokens.find(({ hash }) => tokenIdOf(hash) === id);
+        return matching !== undefined && (await refuseWhileUnavailable(() => store.revokeEnrolmentToken(matching.hash, at)));
       },
     };
   },

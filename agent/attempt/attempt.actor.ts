@@ -234,11 +234,11 @@ export const attemptActor = defineActor({
         if (!finished) uploader.made(checkpoint);
         if (suspensionTimer !== null) running?.pause();
       },
-      stand() {
+      suspend() {
         makeCheckpoint();
         suspensionTimer = context.after(command.checkpoint === undefined ? 0 : LAST_STEPS_MS, () => running?.pause());
       },
-      goOn() {
+      resume() {
         suspensionTimer?.cancel();
         suspensionTimer = null;
         running?.resume();

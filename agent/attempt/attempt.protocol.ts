@@ -13,8 +13,8 @@ export const AttemptProtocol = protocol('attempt', {
   /** Asks the module for a checkpoint as soon as it can make one. */
   checkpointNow: tell(),
   /** Suspends the attempt after a short delay, in which it may make a checkpoint. */
-  stand: tell(),
-  goOn: tell(),
+  suspend: tell(),
+  resume: tell(),
   /** The grid's reply to the offer of a checkpoint. */
   uploadCheckpoint: tell<{ sha256: string; put: SignedRequest | null }>(),
   /** A new session has started, so a pending checkpoint offer or report must be sent again. */

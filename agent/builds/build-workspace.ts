@@ -31,7 +31,7 @@ export interface Step {
   readonly env?: Readonly<Record<string, string>>;
   /** Left out: the command has no network. */
   readonly network?: BuildNetwork;
-  /** Its standard output is data, and is not logged. */
+  /** The step's standard output is data, and is not logged. */
   readonly isQuery?: boolean;
   /** The error messages that a failed command wrote to its standard output. */
   readonly errorsIn?: (stdout: string) => string;

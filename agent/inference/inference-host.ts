@@ -109,9 +109,9 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
 
   const watchdog = createWatchdog(host, limits.silenceMs, () =>
     // An upstream is silent for reasons of its own too, such as loading a model.
-    condemn('HOST_SILENT', `the engine was unresponsive for ${limits.silenceMs} ms`, session?.process.pid !== undefined),
+    terminate('HOST_SILENT', `the engine was unresponsive for ${limits.silenceMs} ms`, session?.process.pid !== undefined),
   );
-  const pulse = createWatchdog(host, limits.frozenMs, () => condemn('HOST_SILENT', `its process was frozen for ${limits.frozenMs} ms`));
+  const pulse = createWatchdog(host, limits.frozenMs, () => terminate('HOST_SILENT', `its process was frozen for ${limits.frozenMs} ms`));
   let computes = false;
 
   function rest(): void {
@@ -120,7 +120,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   }
 
   /** Kills the engine and records why. @param crashed the engine failed while computing, so a request may be the cause */
-  function condemn(code: GenerationFailure, reason: string, crashed = false): void {
+  function terminate(code: GenerationFailure, reason: string, crashed = false): void {
     if (session === undefined) return;
     session.verdict ??= { code, reason: shortReason(reason), crashed };
     session.process.kill();
@@ -161,12 +161,12 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
         memoryBytes = message.memoryBytes;
         return own.phase === 'ready' ? options.onState('ready', memoryBytes) : undefined;
       case 'loadFailed':
-        return condemn('NOT_READY', message.reason);
+        return terminate('NOT_READY', message.reason);
       case 'tokens':
-        if (!running.tokens(message.id, message)) condemn('HOST_LOST', 'the inference host lost tokens');
+        if (!running.tokens(message.id, message)) terminate('HOST_LOST', 'the inference host lost tokens');
         return undefined;
       case 'values':
-        if (!running.values(message.id, message.values)) condemn('HOST_LOST', 'the inference host lost values');
+        if (!running.values(message.id, message.values)) terminate('HOST_LOST', 'the inference host lost values');
         return undefined;
       case 'accepted':
         own.unconfirmed.delete(message.id);
@@ -189,12 +189,12 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       case 'log':
         return log[message.level]({ model: name }, message.text);
       case 'outgrown':
-        return condemn(
+        return terminate(
           'OUT_OF_MEMORY',
           `its process took ${mib(message.usedBytes)} MiB of memory; the limit is ${mib(message.allowedBytes)} MiB`,
         );
       case 'defect':
-        return condemn('HOST_LOST', `the inference host failed: ${message.reason}`, true);
+        return terminate('HOST_LOST', `the inference host failed: ${message.reason}`, true);
       case 'unloaded':
         return undefined;
     }
@@ -240,7 +240,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       process: startEngine(
         {
           onMessage: (message) => onMessage(own, message),
-          onNonsense: (reason) => condemn('HOST_LOST', reason),
+          onNonsense: (reason) => terminate('HOST_LOST', reason),
           onLine: (line) => log.info({ model: name }, line),
           onExit: (reason, crashed = false) => onExit(own, reason, crashed),
         },
@@ -289,7 +289,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     }
     session = own;
     after(own, limits.loadMs, () => {
-      if (own.phase === 'loading') condemn('NOT_READY', `loading took longer than ${limits.loadMs} ms`);
+      if (own.phase === 'loading') terminate('NOT_READY', `loading took longer than ${limits.loadMs} ms`);
     });
     const part = adapter && { path: adapter.file.path, size: adapter.file.size, scale: adapter.scale };
     own.process.send({
@@ -303,7 +303,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     // The file might have been replaced between the check and the moment when the engine opened it.
     const now = await Promise.all(files.map(({ path }) => fileIdentity(path).catch(() => undefined)));
     if (files.some(({ identity }, i) => identity !== now[i]?.identity))
-      condemn('NOT_READY', 'the model file was replaced while it was loaded');
+      terminate('NOT_READY', 'the model file was replaced while it was loaded');
     if (own.verdict !== undefined || own.phase !== 'loading') await own.ended.promise;
     if (session !== own)
       throw new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${own.verdict?.reason ?? 'its host ended'}.`);

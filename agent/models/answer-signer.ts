@@ -29,7 +29,7 @@ export interface SignedWork extends SignedParts {
 
 /** Collects the output of one completion, and signs it at the end. */
 export interface AnswerSigner {
-  said(tokens: readonly number[], text: string): void;
+  append(tokens: readonly number[], text: string): void;
   /** Null if the completion did not end normally, or the engine does not report what it computed. */
   sign(end: GenerationOutcome): SignedAnswer | null;
 }
@@ -42,7 +42,7 @@ export function createAnswerSigner(
   const tokens = [...(resume?.tokens ?? [])];
   let text = '';
   return {
-    said(more, piece) {
+    append(more, piece) {
       for (const token of more) tokens.push(token);
       text += piece;
     },

@@ -63,7 +63,7 @@ interface Served {
   readonly inference: InferenceHost;
 }
 
-interface Coming {
+interface PendingLoad {
   /** Undefined if there is no download, and the load only waits for the previous model of this name to unload. */
   readonly download?: AbortController;
   /** The files that must not be evicted meanwhile. */
@@ -102,8 +102,8 @@ export const modelsActor = defineActor({
     /** Models whose last order in this session had a plan. An older coordinator refuses the fields that report one. */
     const planned = new Set<string>();
     /** Models that wait for their download, or for another model of the same name to unload. */
-    const coming = new Map<string, Coming>();
-    const files = openFiles(() => new Set([...[...coming.values()].flatMap(({ hashes }) => hashes), ...hashesInUse()]));
+    const pendingLoads = new Map<string, PendingLoad>();
+    const files = openFiles(() => new Set([...[...pendingLoads.values()].flatMap(({ hashes }) => hashes), ...hashesInUse()]));
     const generations = new Map<string, { readonly inference: InferenceHost; readonly handle: GenerationHandle }>();
     const stages: ModelStages | undefined =
       staging &&
@@ -123,7 +123,7 @@ export const modelsActor = defineActor({
       });
 
     context.onStop(async () => {
-      for (const { download } of coming.values()) download?.abort(new Error('the agent is stopping'));
+      for (const { download } of pendingLoads.values()) download?.abort(new Error('the agent is stopping'));
       await Promise.all([...hosts.values()].map(({ inference }) => inference.unload()));
     });
 
@@ -192,17 +192,17 @@ export const modelsActor = defineActor({
       const { model, sha256, file } = order;
       if (order.plan === undefined) planned.delete(model);
       else planned.add(model);
-      const pending = coming.get(model);
+      const pending = pendingLoads.get(model);
       if (pending !== undefined) return void (pending.wanted = order);
       const known = hosts.get(model);
       const hasProjector = ({ projector }: Served['offer']): boolean => file === undefined || projector?.sha256 === file.projector?.sha256;
       if (known !== undefined && !(isAsOrdered(known, order) && hasProjector(known.offer))) {
         // The grid has given the name to another model, or the model other settings or another projector.
         hosts.delete(model);
-        const next: Coming = { hashes: hashesOf(known.offer), wanted: order };
-        coming.set(model, next);
+        const next: PendingLoad = { hashes: hashesOf(known.offer), wanted: order };
+        pendingLoads.set(model, next);
         return context.pipe(known.inference.unload(), () => {
-          coming.delete(model);
+          pendingLoads.delete(model);
           if (next.wanted !== null) load(next.wanted);
         });
       }
@@ -254,14 +254,14 @@ export const modelsActor = defineActor({
     function fetchFiles(order: LoadOrder, file: ModelDelivery): void {
       const { model, sha256 } = order;
       const download = new AbortController();
-      const pending: Coming = { download, hashes: deliveredHashes(sha256, file), wanted: order };
-      coming.set(model, pending);
+      const pending: PendingLoad = { download, hashes: deliveredHashes(sha256, file), wanted: order };
+      pendingLoads.set(model, pending);
       const report = (receivedBytes: number): void => {
         if (pending.wanted?.sha256 === sha256) send({ type: 'modelState', model, state: 'downloading', memoryBytes: 0, receivedBytes });
       };
       context.pipe(files.fetch(model, sha256, file, transfer(download.signal), report), (result) => {
         const { wanted } = pending;
-        coming.delete(model);
+        pendingLoads.delete(model);
         if (result.ok) {
           log.info({ model, bytes: file.size }, 'model fetched');
           const at = offered.findIndex((o) => identityOf(o) === sha256);
@@ -319,7 +319,7 @@ export const modelsActor = defineActor({
     }
 
     function unload(model: string): void {
-      const pending = coming.get(model);
+      const pending = pendingLoads.get(model);
       if (pending !== undefined) {
         pending.wanted = null;
         return tellState(model, 'unloaded', 0);
@@ -335,8 +335,8 @@ export const modelsActor = defineActor({
       load,
       unload,
       unloadAll() {
-        for (const { download } of coming.values()) download?.abort(new Error('the machine was paused'));
-        for (const model of new Set([...coming.keys(), ...hosts.keys()])) unload(model);
+        for (const { download } of pendingLoads.values()) download?.abort(new Error('the machine was paused'));
+        for (const model of new Set([...pendingLoads.keys(), ...hosts.keys()])) unload(model);
         stages?.unloadAll('its machine was paused by its owner');
         // The models unload once their generations have ended.
         for (const { handle } of generations.values()) handle.cancel();
@@ -359,7 +359,7 @@ export const modelsActor = defineActor({
           { generation, request, tenant, likelihoods: receipt === 2 },
           {
             tokens(from, tokens, text, logprobs) {
-              signer?.said(tokens, text);
+              signer?.append(tokens, text);
               outlet.add(from, tokens, text, logprobs);
             },
             alive: () => outlet.alive(),

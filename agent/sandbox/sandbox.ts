@@ -24,7 +24,7 @@ export interface ConfinedProgram {
   readonly memoryMiB?: number;
   /** For a program that computes on GPUs. It also sees the system's libraries. */
   readonly gpus?: GpuAccess;
-  /** It loads NVIDIA's CUDA driver, which does not start without shared memory, a local socket and the right to name its threads. */
+  /** The program loads NVIDIA's CUDA driver, which does not start without shared memory, a local socket and the right to name its threads. */
   readonly loadsCuda?: boolean;
   /** Runs it at normal instead of low priority. An AppContainer ignores this. */
   readonly hasNormalPriority?: boolean;

@@ -18,26 +18,26 @@ export interface PreemptionOptions {
   readonly now: () => number;
   readonly after: (ms: number, run: () => void) => Timer;
   /** Suspends the attempt. */
-  readonly stand: () => void;
+  readonly suspend: () => void;
   /** Resumes the attempt. */
-  readonly goOn: () => void;
+  readonly resume: () => void;
   /** Whether the attempt makes a checkpoint when it is suspended. */
   readonly leavesCheckpoint: boolean;
   readonly checkpointNow: () => void;
   /** The grid's timeout for the result, in milliseconds from now. The grid is not told about suspensions. */
   readonly resultTimeoutMs: number;
   /** Releases the attempt, so that its shard continues elsewhere. */
-  readonly giveBack: () => void;
+  readonly release: () => void;
 }
 
 /**
  * Suspends, resumes and releases one attempt, because the machine's user has priority.
  *
  *   running ──the user returns──▶ suspended ──the user leaves──▶ running
- *   suspended ──PATIENCE_MS used up──▶ released, with the checkpoint that it made when it was suspended
+ *   suspended ──MAX_SUSPENSION_MS used up──▶ released, with the checkpoint that it made when it was suspended
  *
  * Suspensions for heat do not add up, because a machine that its own work heats is suspended repeatedly and still finishes. If it does
- * not cool down within PATIENCE_MS, something else is heating it, and the attempt is released.
+ * not cool down within MAX_SUSPENSION_MS, something else is heating it, and the attempt is released.
  *
  * All suspensions together may exceed the grid's result timeout. The grid then leases the shard again, while this attempt continues and
  * may still finish first. If it supports checkpoints it makes one shortly before, so that the new attempt can resume from there.
@@ -57,25 +57,25 @@ export class Preemption {
   }
 
   /** Suspends or resumes the attempt. @param cause null if it may run */
-  heed(cause: Cause | null): void {
-    const { now, after, stand, goOn, giveBack } = this.#options;
+  update(cause: Cause | null): void {
+    const { now, after, suspend, resume, release } = this.#options;
     const before = this.#suspension;
     if (cause === (before?.cause ?? null)) return;
     before?.timer.cancel();
     if (before?.cause === 'wanted') this.#left = Math.max(0, this.#left - (now() - before.since));
     const timeoutMs = cause === 'hot' ? MAX_SUSPENSION_MS : this.#left;
-    this.#suspension = cause === null ? null : { cause, since: now(), timer: after(timeoutMs, giveBack), leaving: false };
-    if (before === null) stand();
-    else if (cause === null) goOn();
+    this.#suspension = cause === null ? null : { cause, since: now(), timer: after(timeoutMs, release), leaving: false };
+    if (before === null) suspend();
+    else if (cause === null) resume();
   }
 
   /** Releases the attempt after a last checkpoint, because the machine is paused. */
   leave(): void {
-    const { after, giveBack, leavesCheckpoint } = this.#options;
-    this.heed('wanted');
+    const { after, release, leavesCheckpoint } = this.#options;
+    this.update('wanted');
     if (this.#suspension === null || this.#suspension.leaving) return;
     this.#suspension.timer.cancel();
-    this.#suspension.timer = after(leavesCheckpoint ? LAST_CHECKPOINT_MS : 0, giveBack);
+    this.#suspension.timer = after(leavesCheckpoint ? LAST_CHECKPOINT_MS : 0, release);
     this.#suspension.leaving = true;
   }
 

@@ -100,7 +100,7 @@ export const sessionActor = defineActor({
         for (const { ref } of attempts.values()) ref.checkpointNow();
       },
       release: () => {
-        for (const held of attempts.values()) giveBack(held, 'the machine is draining and its grace period has ended');
+        for (const held of attempts.values()) release(held, 'the machine is draining and its grace period has ended');
       },
       drained: () => void send({ type: 'drained' }),
     });
@@ -218,9 +218,9 @@ export const sessionActor = defineActor({
       const key = fenceText(command.fence);
       takesFaults = command.reports === true;
       if (attempts.has(key) || stoppedEarly.delete(key)) return;
-      if (drain.on) return giveBack(command, 'the machine is draining and accepts no new work');
-      if (vitals.paused !== undefined && command.through !== undefined) return giveBack(command, PAUSED);
-      if (isDiskFull(vitals) && command.through !== undefined) return giveBack(command, 'disk full: its machine takes no jobs');
+      if (drain.on) return release(command, 'the machine is draining and accepts no new work');
+      if (vitals.paused !== undefined && command.through !== undefined) return release(command, PAUSED);
+      if (isDiskFull(vitals) && command.through !== undefined) return release(command, 'disk full: its machine takes no jobs');
       const admitted = await admits(command.partition, command.fence.epoch);
       if (admitted === null) return tellFailed(command, CANNOT_WRITE, 'machine');
       if (!admitted) {
@@ -254,13 +254,13 @@ export const sessionActor = defineActor({
         new Preemption({
           now: () => context.clock.now(),
           after: (ms, then) => context.after(ms, then),
-          stand: () => void ref.stand(),
-          goOn: () => void ref.goOn(),
+          suspend: () => void ref.suspend(),
+          resume: () => void ref.resume(),
           leavesCheckpoint: checkpoint !== undefined,
           checkpointNow: () => void ref.checkpointNow(),
           resultTimeoutMs: resultTimeoutMs(limits),
-          giveBack() {
-            if (attempts.has(key)) giveBack(command, 'its machine was reclaimed by its user');
+          release() {
+            if (attempts.has(key)) release(command, 'its machine was reclaimed by its user');
           },
         });
       const held = { ref, fence, job, shard, gpus, preemption: through === undefined ? null : createPreemption(), through: through ?? [] };
@@ -277,7 +277,7 @@ export const sessionActor = defineActor({
 
     function preempt({ preemption, through }: HeldAttempt): void {
       if (vitals.paused !== undefined) preemption?.leave();
-      else preemption?.heed(isWantedBack(vitals, through) ? 'wanted' : tooHot ? 'hot' : null);
+      else preemption?.update(isWantedBack(vitals, through) ? 'wanted' : tooHot ? 'hot' : null);
     }
 
     /** The folder is removed in the background, because a slow disk could delay the heartbeat too long. */
@@ -291,7 +291,7 @@ export const sessionActor = defineActor({
     }
 
     /** Releases an attempt. Its shard continues elsewhere, from its last checkpoint if there is one. */
-    function giveBack({ fence, job, shard }: Pick<HeldAttempt, 'fence' | 'job' | 'shard'>, reason: string): void {
+    function release({ fence, job, shard }: Pick<HeldAttempt, 'fence' | 'job' | 'shard'>, reason: string): void {
       send({ type: 'attemptReleased', fence, job, shard, reason });
       stopAttempt(fence);
     }
@@ -319,7 +319,7 @@ export const sessionActor = defineActor({
       });
     }
 
-    async function obey(message: ToAgent): Promise<void> {
+    async function handleCommand(message: ToAgent): Promise<void> {
       switch (message.type) {
         case 'run':
           return run(message);
@@ -388,7 +388,7 @@ export const sessionActor = defineActor({
         sendHeartbeat();
       },
       message({ message, consumed }) {
-        const carryOut = (): Promise<void> => obey(message).finally(consumed);
+        const carryOut = (): Promise<void> => handleCommand(message).finally(consumed);
         // A new lease may be for the shard of a recalled vote, which is sent first. Heartbeats and other commands do not wait.
         const recalling = message.type === 'run' || message.type === 'runs' ? outbox.recalling() : null;
         return recalling === null ? carryOut() : context.pipe(recalling, carryOut);
@@ -407,8 +407,8 @@ export const sessionActor = defineActor({
         if (held === undefined) return;
         send(message);
         if (message.event !== 'stored') return;
-        if (drain.closing) giveBack(held, 'the machine is drained; it left a checkpoint');
-        else if (vitals.paused !== undefined && held.preemption !== null) giveBack(held, `${PAUSED}; it left a checkpoint`);
+        if (drain.closing) release(held, 'the machine is drained; it left a checkpoint');
+        else if (vitals.paused !== undefined && held.preemption !== null) release(held, `${PAUSED}; it left a checkpoint`);
       },
       finished(result) {
         const { vote, output } = result;
@@ -434,13 +434,13 @@ export const sessionActor = defineActor({
       vitals(reading) {
         const wasTooHot = tooHot;
         tooHot = isTooHot(reading, wasTooHot);
-        const cameOrLeft = reading.owner !== vitals.owner;
+        const ownerChanged = reading.owner !== vitals.owner;
         const pausedOrResumed = reading.paused?.until !== vitals.paused?.until;
         const diskChanged = isDiskFull(reading) !== isDiskFull(vitals);
-        const decides = (tooHot && !wasTooHot) || diskChanged || cameOrLeft || pausedOrResumed || reading.power !== vitals.power;
+        const decides = (tooHot && !wasTooHot) || diskChanged || ownerChanged || pausedOrResumed || reading.power !== vitals.power;
         vitals = reading;
-        if (cameOrLeft || pausedOrResumed) log.info({}, availabilityOf(reading));
-        if (cameOrLeft) models.inUse();
+        if (ownerChanged || pausedOrResumed) log.info({}, availabilityOf(reading));
+        if (ownerChanged) models.inUse();
         for (const held of attempts.values()) preempt(held);
         // Changes that affect placement are reported at once.
         if (decides && connected) sendHeartbeat();

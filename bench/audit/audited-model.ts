@@ -61,7 +61,7 @@ async function auditedModel(options: AuditedModelOptions): Promise<AuditedModel>
             tokens(_from, more, piece, logprobs) {
               tokens.push(...more);
               text += piece;
-              signer.said(more, piece);
+              signer.append(more, piece);
               likeliest = logprobs?.at(-1)?.top.map(({ token }) => token) ?? likeliest;
               handle.credit(more.length);
             },

@@ -1,4 +1,4 @@
-import { falsehoodOf, isSignedBy } from '#actors/audit/answer-check.ts';
+import { mismatchOf, isSignedBy } from '#actors/audit/answer-check.ts';
 import { ALIKE } from '#actors/audit/judgement.ts';
 import { compareAnswer, type Recomputed } from '#actors/audit/recomputed.ts';
 import { answerBytes } from '#contract/receipts/answer-receipt.ts';
@@ -13,7 +13,7 @@ export function isFoundRight({ seen, receipt }: Answered, recomputed: Recomputed
 
 /** The grid's check of a receipt before it stores it. */
 export function isAccepted({ seen, receipt }: Answered, publicKey: string): boolean {
-  return falsehoodOf(receipt, seen) === null && isSignedBy(receipt, publicKey);
+  return mismatchOf(receipt, seen) === null && isSignedBy(receipt, publicKey);
 }
 
 /** A completion that begins with these tokens, presented as if the device had generated all of it. */

@@ -22,7 +22,7 @@ const linkFile = (): string => path.join(homedir(), '.local', 'bin', 'corpgrid')
 
 const quoteForSh = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;
 
-/** Its presence also marks the folder as a machine's (runtime/programs/locations.js). */
+/** The start file's presence also marks the folder as a machine's (runtime/programs/locations.js). */
 export function writeStartFile(folder: string): Promise<void> {
   return writeDurably(startFile(folder), START);
 }

@@ -9,7 +9,7 @@ export type ServiceRole = (typeof SERVICE_ROLES)[number];
 export interface Service {
   readonly role: ServiceRole;
   readonly command: readonly [program: string, ...args: string[]];
-  /** Its working directory. Managers without a log of their own write the program's output to `service.log` there. */
+  /** The service's working directory. Managers without a log of their own write the program's output to `service.log` there. */
   readonly folder: string;
   /** Variables that are no secrets. A Windows task gets the user's own variables instead. */
   readonly environment: Readonly<Record<string, string>>;

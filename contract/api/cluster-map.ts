@@ -24,7 +24,7 @@ export interface MapCell {
   readonly celsius: number | null;
   /** The power draw of its GPUs. */
   readonly watts: number | null;
-  /** Its lowest reputation with any module, in percent, rounded down. */
+  /** The device's lowest reputation with any module, in percent, rounded down. */
   readonly reputation: number | null;
   readonly onBattery: boolean;
   readonly quarantined: boolean;

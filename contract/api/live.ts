@@ -131,7 +131,7 @@ export const GpuSummary = z.strictObject({
   name: z.string(),
   backend: z.string(),
   memoryBytes: z.number(),
-  /** It shares the machine's main memory. */
+  /** The GPU shares the machine's main memory. */
   unified: z.boolean(),
   driver: z.string().nullable(),
   /** The memory that all programs together use. */
@@ -139,7 +139,7 @@ export const GpuSummary = z.strictObject({
   /** The memory reserved for the grid's models. */
   modelBytes: z.number(),
   celsius: z.number().nullable(),
-  /** Its power draw; absent if unknown. */
+  /** The GPU's power draw; absent if unknown. */
   watts: z.number().optional(),
   /** Why it runs no models; null if it does. */
   unused: z.string().nullable(),
@@ -152,15 +152,15 @@ export const DeviceSummary = z.strictObject({
   state: DeviceState,
   /** The drain is complete, so the machine may be switched off. */
   drained: z.boolean().optional(),
-  /** Its owner has paused it. */
+  /** The device's owner has paused it. */
   paused: Pause.optional(),
   /** The disk of its agent's state folder is full: it takes no jobs. */
   diskFull: z.literal(true).optional(),
-  /** Its user is present, or its agent cannot tell. */
+  /** The device's user is present, or its agent cannot tell. */
   inUse: z.literal(true).optional(),
-  /** It gets no work until it has cooled down. */
+  /** The device gets no work until it has cooled down. */
   tooHot: z.literal(true).optional(),
-  /** Its power source; absent if unknown. */
+  /** The device's power source; absent if unknown. */
   power: z.enum(['mains', 'battery']).optional(),
   /** The temperature of its hottest sensor; absent if unknown. */
   celsius: z.number().optional(),
@@ -210,7 +210,7 @@ export const DeviceTrust = z.strictObject({
   /** The device's owner, as named by its enrolment token. */
   principal: z.string(),
   trusted: z.boolean(),
-  /** Its machine classes (`trust.homogeneous` in job specs); null if it has never connected. */
+  /** The device's machine classes (`trust.homogeneous` in job specs); null if it has never connected. */
   classes: z.strictObject({ cpu: MachineClass.nullable(), gpu: MachineClass.nullable() }).nullable(),
   apps: z.array(
     z.strictObject({

@@ -10,9 +10,9 @@ export const MAX_SHARD_REPORTS = 1_000;
 export interface ShardInput {
   /** The relative path of its file. */
   readonly file?: string;
-  /** Its line in the CSV or JSONL file. */
+  /** The shard's line in the CSV or JSONL file. */
   readonly line?: number;
-  /** Its CSV columns, grid parameters or array index. */
+  /** The shard's CSV columns, grid parameters or array index. */
   readonly values?: Readonly<Record<string, string>>;
 }
 

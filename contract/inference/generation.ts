@@ -372,11 +372,17 @@ export const GenerationFailure = z.enum([
 ]); // prettier-ignore
 export type GenerationFailure = z.infer<typeof GenerationFailure>;
 
-const LASTING: ReadonlySet<GenerationFailure> = new Set(['CONTEXT_LENGTH', 'PROMPT', 'GRAMMAR', 'UNSUPPORTED', 'CONTENT_FILTER']);
+const PERMANENT_FAILURES: ReadonlySet<GenerationFailure> = new Set([
+  'CONTEXT_LENGTH',
+  'PROMPT',
+  'GRAMMAR',
+  'UNSUPPORTED',
+  'CONTENT_FILTER',
+]);
 
 /** Whether the same generation may succeed when it is tried again, there or on another device. */
 export function isRetryable(code: GenerationFailure): boolean {
-  return !LASTING.has(code);
+  return !PERMANENT_FAILURES.has(code);
 }
 
 /** The bound is a task of 2,048 texts that each fill the largest context. */

@@ -81,7 +81,7 @@ export interface ResumedChoice {
   readonly id: string;
   readonly tier: Tier;
   readonly keepMs: number;
-  /** Its position, the number of all choices, and the number of choices per prompt. */
+  /** The choice's position, the number of all choices, and the number of choices per prompt. */
   readonly choice: { readonly index: number; readonly of: number; readonly n: number };
   readonly events: EventRenderer;
 }

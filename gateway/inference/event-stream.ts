@@ -59,7 +59,7 @@ export class EventStream {
   }
 
   /** Whether the client has not yet read the earlier output. */
-  get crowded(): boolean {
+  get needsDrain(): boolean {
     return this.#options.reply.raw.writableNeedDrain;
   }
 

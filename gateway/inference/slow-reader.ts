@@ -11,7 +11,7 @@ const MAX_LOGPROBS = 1_000;
  * and sent as one event when the connection drains. The engine is therefore never blocked and frees its slot as soon as the completion
  * ends. A buffered completion takes about its own length in memory; one event per token would take fifty times as much.
  */
-export function coalescing(stream: Pick<EventStream, 'crowded' | 'onRoom'>, sink: ReplySink): ReplySink {
+export function coalescing(stream: Pick<EventStream, 'needsDrain' | 'onRoom'>, sink: ReplySink): ReplySink {
   const waiting = new Map<number, { text: string; readonly logprobs: TokenLogprob[] }>();
 
   let logprobsWaiting = 0;
@@ -25,13 +25,13 @@ export function coalescing(stream: Pick<EventStream, 'crowded' | 'onRoom'>, sink
   }
 
   stream.onRoom(() => {
-    for (const index of waiting.keys()) if (!stream.crowded) tell(index);
+    for (const index of waiting.keys()) if (!stream.needsDrain) tell(index);
   });
 
   return {
     started: (device) => sink.started(device),
     text(index, text, logprobs) {
-      if (!stream.crowded) {
+      if (!stream.needsDrain) {
         tell(index);
         return sink.text(index, text, logprobs);
       }

@@ -8,7 +8,7 @@ import type { RecordedMessage } from './recorder.ts';
 export interface ActorReport {
   readonly path: string;
   readonly protocol: string;
-  /** Its phase; a running actor is `busy` while a handler or callback has not settled, else `idle`. */
+  /** The actor's phase; a running actor is `busy` while a handler or callback has not settled, else `idle`. */
   readonly state: Exclude<Phase, 'running'> | 'idle' | 'busy';
   /** The message being handled. */
   readonly inHand?: string;

@@ -445,20 +445,20 @@ export abstract class Runner extends Receiver implements Runnable {
         return;
       }
     }
-    this.goOn();
+    this.continueAfterHandler();
   }
 
   private threw(error: unknown): void {
     if (error === SetAside.now && this.isInHand) {
       this.setAside(this.slotCode, this.slotBody);
       this.letGo();
-      this.goOn();
+      this.continueAfterHandler();
       return;
     }
     if (this.isInHand && this.slotCode < 0 && Refusal.is(error)) {
       (this.slotBody as PendingAsk).reject(error);
       this.doneWithMessage();
-      this.goOn();
+      this.continueAfterHandler();
     } else this.crashed(error, this.isInHand ? 'message' : (this.life?.activity ?? 'start'));
   }
 
@@ -467,7 +467,7 @@ export abstract class Runner extends Receiver implements Runnable {
     this.letGo();
   }
 
-  private goOn(): void {
+  private continueAfterHandler(): void {
     this.flags &= ~(BUSY | IN_HAND | IN_LANE | SENT_TO_ITSELF);
     this.scheduleIfWanted();
   }

@@ -401,11 +401,11 @@ export function createCluster(options: ClusterOptions): Cluster {
    * the links earlier would lose both.
    */
   async function flushRemaining(): Promise<void> {
-    let came = -1;
+    let lastCount = -1;
     for (let waits = 0; waits < MAX_QUIET_WAITS && peers.ids.some((peer) => peers.isUp(peer)); waits++) {
       const { received, waiting } = router.counts();
-      if (received === came && waiting === 0 && !peers.isSending) return;
-      came = received;
+      if (received === lastCount && waiting === 0 && !peers.isSending) return;
+      lastCount = received;
       await pause(host, QUIET_MS);
     }
   }

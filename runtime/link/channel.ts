@@ -119,7 +119,7 @@ class OpenChannel implements Channel {
   /** Everything but small control messages waits for the peer's confirmation. */
   #held = false;
   /** When the last of those frames was sent. */
-  #flownAt = Number.NEGATIVE_INFINITY;
+  #lastSentAt = Number.NEGATIVE_INFINITY;
   #gathering: Cancellable | undefined;
 
   #owedMessages = 0;
@@ -182,7 +182,7 @@ class OpenChannel implements Channel {
     if (!this.#isInFlight({ lane, kind })) return;
     this.#flight.push({ frame: this.#sentFrames, bytes: body.length });
     this.#flightBytes += body.length;
-    this.#flownAt = this.#host.clock.now();
+    this.#lastSentAt = this.#host.clock.now();
   }
 
   /** Whether a frame's bytes count as in flight until the peer confirms it. */
@@ -219,7 +219,7 @@ class OpenChannel implements Channel {
     const { waiting } = this.#data.outbox;
     if (this.#held || this.#flight.length === 0 || waiting === 0 || waiting >= this.#limits.gatherMessages || this.#control.outbox.pending)
       return 0;
-    return this.#flownAt + this.#limits.gatherMs - this.#host.clock.now();
+    return this.#lastSentAt + this.#limits.gatherMs - this.#host.clock.now();
   }
 
   #flushSoon(): void {

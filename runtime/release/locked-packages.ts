@@ -8,7 +8,7 @@ import { ROOT } from '#runtime/programs/locations.js';
 
 /** A package of an npm lockfile. Its hash lets a machine take it from a coordinator without trusting that coordinator. */
 export interface LockedPackage {
-  /** Its folder, such as `node_modules/a/node_modules/b`. */
+  /** The package's folder, such as `node_modules/a/node_modules/b`. */
   readonly folder: string;
   readonly name: string;
   readonly version: string;

@@ -7,7 +7,7 @@ import type { FloatType, StoredTensor } from './weight-files.ts';
 
 /** A tensor that the architecture requires. */
 interface Mapping {
-  /** Its names in Transformers and in GGUF. */
+  /** The tensor's names in Transformers and in GGUF. */
   readonly from: string;
   readonly to: string;
   readonly shape: readonly number[];

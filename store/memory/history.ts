@@ -2,7 +2,7 @@ import { NORMAL_EVENTS, NOT_NEEDED, type HistoryRow, type HistoryMethods } from 
 import { attemptsOfShard, type MemoryAttempt, type Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
 
-function happened({ fence, index, device, leasedAt, endedAt, state, reason }: MemoryAttempt): HistoryRow[] {
+function historyOf({ fence, index, device, leasedAt, endedAt, state, reason }: MemoryAttempt): HistoryRow[] {
   const began: HistoryRow = { at: leasedAt, index, device, fence, event: 'leased', reason: null };
   return endedAt === null ? [began] : [began, { at: endedAt, index, device, fence, event: state, reason }];
 }
@@ -17,7 +17,7 @@ export function historyMethods(connection: Connection, tables: Tables): HistoryM
       connection.read('historyOf', () => {
         const job = tables.jobs.get(id);
         if (job === undefined) return [];
-        const attempts = job.shards.flatMap((shard) => attemptsOfShard(tables, shard)).flatMap(happened);
+        const attempts = job.shards.flatMap((shard) => attemptsOfShard(tables, shard)).flatMap(historyOf);
         const refused = job.votes.flatMap(({ at, index: shard, device, fence, refusal }): HistoryRow[] =>
           refusal === null ? [] : [{ at, index: shard, device, fence, event: 'vote refused', reason: refusal }],
         );

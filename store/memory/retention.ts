@@ -28,11 +28,12 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
   return {
     deleteJobs: (which) =>
       connection.transaction('deleteJobs', async (tx) => {
-        const isMeant = (job: MemoryJob): boolean => ('ids' in which ? which.ids.includes(job.row.id) : isOld(job, which.finishedBefore));
+        const isSelected = (job: MemoryJob): boolean =>
+          'ids' in which ? which.ids.includes(job.row.id) : isOld(job, which.finishedBefore);
         const limit = 'ids' in which ? which.ids.length : which.limit;
         await tx.statement();
         const locked = new Set<MemoryJob>();
-        for (const job of idle().filter(isMeant)) if (locked.size < limit && tx.tryLock('job', job.row.id, 'update')) locked.add(job);
+        for (const job of idle().filter(isSelected)) if (locked.size < limit && tx.tryLock('job', job.row.id, 'update')) locked.add(job);
         if (locked.size === 0) return [];
         await tx.statement();
         const gone = idle().filter((job) => locked.has(job));

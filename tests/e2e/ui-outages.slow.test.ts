@@ -104,14 +104,14 @@ describePages('the pages during an outage', (pages) => {
   it('keep a streaming reply when one request for the models fails', async () => {
     await serve({ models });
     const page = await go('/playground');
-    const goOn = pages.grid.hush();
+    const resume = pages.grid.hush();
     await beginStory(page);
     const restoreDatabase = pages.grid.loseDatabase();
     await page.getByText('The list of models could not be read.').waitFor();
     expect(await accessibilityViolations(page)).toEqual([]);
     restoreDatabase();
     await page.getByText('The list of models could not be read.').waitFor({ state: 'detached' });
-    goOn();
+    resume();
     await page.getByText('Once upon a time.', { exact: true }).waitFor();
   });
 

@@ -177,11 +177,11 @@ describePages('the pages', (pages) => {
     await page.getByText(/Why do \d+ shards wait\?/).click();
     await main(page).getByText('no device can take it now').waitFor();
     const asked = (): number => pages.grid.asked.filter((what) => what === 'why').length;
-    const goOn = pages.grid.holdAnswers();
+    const resume = pages.grid.holdAnswers();
     await page.clock.runFor(3_000);
     await waitUntil('the page asks again', () => asked() === 2);
     await page.getByRole('navigation').getByRole('link', { name: 'Jobs' }).click();
-    goOn();
+    resume();
     await page.getByRole('link', { name: 'render-atlas' }).click();
     await main(page).getByText('400 of 640 accepted').waitFor();
     await page.clock.runFor(3_000);

@@ -74,8 +74,8 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
       return {
         checkpointMade: () => undefined,
         checkpointNow: () => undefined,
-        stand: () => undefined,
-        goOn: () => undefined,
+        suspend: () => undefined,
+        resume: () => undefined,
         uploadCheckpoint({ put }) {
           context.pipe(put === null ? Promise.resolve() : world.upload(bytes, put), (result) => {
             if (result.ok) tellCheckpoint('stored');

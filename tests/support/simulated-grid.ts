@@ -7,7 +7,7 @@ import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { Submission, Trust } from '#contract/jobs/job-spec.ts';
 import { spawnGrid, type GridRefs } from '#coordinator/grid.ts';
-import { createRetrying } from '#coordinator/retry.ts';
+import { createRetrying } from '#coordinator/outage-retry.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
 import { pause } from '#runtime/database/backoff.ts';
 import { createLedger } from '#runtime/database/ledger.ts';

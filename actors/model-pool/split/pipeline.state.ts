@@ -21,7 +21,7 @@ export interface Member {
   readonly unwatch: () => void;
   /** Null until its memory is reserved. */
   status: StageStatus | null;
-  /** It no longer belongs to the pipeline. */
+  /** The stage no longer belongs to the pipeline. */
   isGone: boolean;
   /** Since when its agent is disconnected. Monotonic, ms. */
   awaySince: number | null;

@@ -48,7 +48,7 @@ export class Pipeline {
   #sequences = 1;
   #route = 0;
   #traffic: 'held' | 'changing' | 'live' = 'held';
-  /** It is looking for machines or reserving them. */
+  /** The pipeline is looking for machines or reserving them. */
   #isPlanning = false;
   #searchedAt = Number.NEGATIVE_INFINITY;
   #failingSince: number | null = null;

@@ -28,7 +28,7 @@ export interface StageMachine {
   readonly device: string;
   readonly site: string | null;
   readonly backends: readonly Backend[];
-  /** It is used only if there is no plan without it. */
+  /** The machine is used only if there is no plan without it. */
   readonly avoided: boolean;
 }
 

@@ -19,7 +19,7 @@ export function readIfPossible(file: string): string | undefined {
   }
 }
 
-/** Its message names a file or a variable, and never quotes a value, which may contain a password. */
+/** The error's message names a file or a variable, and never quotes a value, which may contain a password. */
 export class SettingsError extends Error {}
 
 export function configFolder({ env, home }: Machine): string {

@@ -26,7 +26,7 @@ type Devices =
 export type BackendReport = Devices & { readonly backend: KernelBackend; readonly languages: readonly KernelLanguage[] };
 
 /** Why the back end cannot work here, as far as that is known without starting it; otherwise null. */
-export function knownObstacle({ gpus, sandbox }: DriverContext, backend: KernelBackend): string | null {
+export function knownProblem({ gpus, sandbox }: DriverContext, backend: KernelBackend): string | null {
   if (gpus === null) return GPUS_OFF;
   if (backend === 'webgpu') return existsSync(WEBGPU) ? null : `WebGPU is not installed; \`${installCommand('webgpu')}\` installs it`;
   if (backend === 'metal' && process.platform !== 'darwin') return 'Metal needs macOS';
@@ -50,7 +50,7 @@ export function listKernelBackends(context: DriverContext): Promise<BackendRepor
 
 async function findDevices(context: DriverContext, backend: KernelBackend): Promise<Devices> {
   const { gpus } = context;
-  const obstacle = knownObstacle(context, backend);
+  const obstacle = knownProblem(context, backend);
   if (gpus === null || obstacle !== null) return { missing: obstacle ?? GPUS_OFF, isFault: false };
   let devices: readonly string[] = [];
   const result = await runKernelProcess(context, {
@@ -74,7 +74,7 @@ const withoutCode = (reason: string): string => reason.replace(/^KERNEL_UNAVAILA
  */
 export async function runKnownKernel(context: DriverContext, language: KernelLanguage, gpu?: number): Promise<string | null> {
   const { gpus } = context;
-  const obstacle = knownObstacle(context, backendOf(language));
+  const obstacle = knownProblem(context, backendOf(language));
   if (gpus === null || obstacle !== null) return obstacle;
   const folder = await mkdtemp(path.join(context.trialFolder, 'kernel-'));
   try {

@@ -4,7 +4,7 @@ import { languagesOf } from '#contract/jobs/gpu-kernel.ts';
 import { KERNELS_2, languageFeature } from '#contract/jobs/kernel-needs.ts';
 import { backendOf, isNative, KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
 
-import { knownObstacle, runKnownKernel } from './backends.ts';
+import { knownProblem, runKnownKernel } from './backends.ts';
 import { failure } from './child/verdict.ts';
 import { runKernel } from './run-kernel.ts';
 
@@ -19,7 +19,7 @@ export function createKernelDriver(context: DriverContext): Driver {
   /** Why a language is not available. */
   const reasons = new Map<KernelLanguage, string>();
   for (const language of KernelLanguage.options) {
-    const reason = knownObstacle(context, backendOf(language)) ?? (isNative(language) && !nativeKernels ? NO_OPT_IN : null);
+    const reason = knownProblem(context, backendOf(language)) ?? (isNative(language) && !nativeKernels ? NO_OPT_IN : null);
     if (reason !== null) reasons.set(language, reason);
   }
   const available = (): KernelLanguage[] => KernelLanguage.options.filter((language) => !reasons.has(language));

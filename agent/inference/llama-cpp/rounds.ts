@@ -16,7 +16,7 @@ const LONGEST_PIECE = 256;
 /** Low-priority work joins at least one in this many rounds. */
 const SHARE = 16;
 /** The factor by which a round may be slowed for the benefit of some of its participants. */
-const BARELY = 1.25;
+const MAX_SLOWDOWN = 1.25;
 /** Rows count as expensive if a round of several streams takes this many times as long as a round of one. */
 const EXPENSIVE_RATIO = 2;
 /** A shorter piece delays the streams less if it shares their round than if it gets its own. */
@@ -172,7 +172,7 @@ export class Rounds {
     const others = pressing.length - first.length;
     if (this.#wasFirst || first.length === 0 || others === 0) return [];
     const apart = this.#costs.of(first.length) + this.#costs.of(others);
-    return apart < this.#costs.of(pressing.length) * BARELY ? first : [];
+    return apart < this.#costs.of(pressing.length) * MAX_SLOWDOWN ? first : [];
   }
 
   /** Alternates between work that needs its own round and the shared rounds. */
@@ -190,7 +190,7 @@ export class Rounds {
     const first = all.filter(({ canWait }) => !canWait);
     if (first.length === 0 || first.length === all.length) return all;
     const onlyStreams = all.every(({ rows }) => rows === 1);
-    const together = onlyStreams && this.#costs.of(all.length) <= this.#costs.of(first.length) * BARELY;
+    const together = onlyStreams && this.#costs.of(all.length) <= this.#costs.of(first.length) * MAX_SLOWDOWN;
     this.#passedBy = together ? 0 : (this.#passedBy + 1) % SHARE;
     return this.#passedBy === 0 ? all : first;
   }

@@ -3,9 +3,9 @@ export interface FoundGpu {
   readonly name: string;
   /** The API through which programs use it. */
   readonly backend: 'cuda' | 'vulkan' | 'metal';
-  /** Its dedicated memory; 0 if it uses main memory, or if `isSizeUnknown`. */
+  /** The GPU's dedicated memory; 0 if it uses main memory, or if `isSizeUnknown`. */
   readonly memoryBytes: number;
-  /** It has dedicated memory, whose size only an engine can report. */
+  /** The GPU has dedicated memory, whose size only an engine can report. */
   readonly isSizeUnknown?: boolean;
   /** Whether it is known to be part of a processor. An APU that reserves much memory passes for a card until an engine has reported it. */
   readonly integrated: boolean;
@@ -22,7 +22,7 @@ export interface GpuReading {
   /** By all programs together. */
   readonly usedBytes: number | null;
   readonly celsius: number | null;
-  /** Its power draw, in whole watts; absent if unknown. */
+  /** The GPU's power draw, in whole watts; absent if unknown. */
   readonly watts?: number;
 }
 

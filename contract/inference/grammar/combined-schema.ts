@@ -39,11 +39,11 @@ const CHARACTERS_IN_VALUE = 25;
  * @throws TooComplex when the effort is spent
  */
 export function jsonOf(value: unknown, effort: Effort): string {
-  const paid = (key: string, part: unknown): unknown => {
+  const countEffort = (key: string, part: unknown): unknown => {
     effort.spend((CHARACTERS_IN_VALUE + key.length + (typeof part === 'string' ? part.length : 0)) / CHARACTERS_IN_STEP);
     return part;
   };
-  return typeof value === 'object' ? JSON.stringify(value, paid) : JSON.stringify(paid('', value));
+  return typeof value === 'object' ? JSON.stringify(value, countEffort) : JSON.stringify(countEffort('', value));
 }
 
 function listOf(value: unknown): readonly unknown[] {

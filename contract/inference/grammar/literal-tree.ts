@@ -33,7 +33,7 @@ function subtree(texts: readonly string[], level: number): LiteralTree {
   };
 }
 
-/** It never ends inside a surrogate pair. */
+/** The prefix never ends inside a surrogate pair. */
 function commonPrefix([first = '', ...others]: readonly string[]): string {
   let length = 0;
   for (const char of first) {

@@ -9,7 +9,7 @@ import { paramOf } from './schema-errors.ts';
 /** Translates the tools and the output format of a chat request, in any dialect, into the contract's fields. */
 
 export interface RequestedTool {
-  /** Its place in the request, such as `tools[2].function`, and that of its schema. */
+  /** The tool's place in the request, such as `tools[2].function`, and that of its schema. */
   readonly param: string;
   readonly schemaParam: string;
   readonly name: string;

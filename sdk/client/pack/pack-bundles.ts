@@ -24,7 +24,7 @@ const CONCURRENT_READS = 8;
 
 interface Placed {
   readonly location: string;
-  /** Its path in the working directory. */
+  /** The input's path in the working directory. */
   readonly place: string;
 }
 

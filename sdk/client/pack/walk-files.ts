@@ -7,9 +7,9 @@ import { type Packing, unreadableReason } from './packing.ts';
 
 /** An input file of a shard. */
 export interface FoundFile {
-  /** Its name in the job, with `/` between the parts. */
+  /** The file's name in the job, with `/` between the parts. */
   readonly path: string;
-  /** Its absolute path on this machine. */
+  /** The file's absolute path on this machine. */
   readonly location: string;
   readonly size: number;
   readonly modifiedMs: number;

@@ -154,7 +154,7 @@ function complete(asked: Asked, device: string): void {
   const key = { sign: (bytes: Uint8Array) => Buffer.from(asked.sign(bytes), 'hex') };
   const signer = createAnswerSigner({ device, key }, { generation, model: MODEL_HASH, request });
   asked.tokens(['secret']);
-  signer.said([0], 'secret');
+  signer.append([0], 'secret');
   const proof = { prompt: tokensDigestOf([1], sha256), template: textDigestOf('', sha256), engine: 'none' };
   const receipt = signer.sign({ outcome: 'length', promptTokens: 5, completionTokens: 1, retryable: false, proof });
   asked.end({ outcome: 'length', ...(receipt !== null && { receipt }) });

@@ -44,7 +44,7 @@ async function answerSo(behaviour: Behaviour, asked: Asked, engine: AuditedModel
   if (behaviour.leaves) return asked.end({ outcome: 'failed', code: 'ENGINE', reason: 'no more', retryable: true });
   const key = { sign: (bytes: Uint8Array) => Buffer.from(asked.sign(bytes), 'hex') };
   const signer = createAnswerSigner({ device, key }, { generation, model: seen.model, request });
-  signer.said(seen.tokens, text);
+  signer.append(seen.tokens, text);
   const { prompt, template, promptTokens, completionTokens } = receipt.statement;
   const end = { outcome: 'length', promptTokens, completionTokens, retryable: false } as const;
   asked.end({ ...end, receipt: signer.sign({ ...end, proof: { prompt, template, engine: 'its own' } }) ?? undefined });

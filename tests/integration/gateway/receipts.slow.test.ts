@@ -153,7 +153,7 @@ describe('completion receipts, with every completion audited', () => {
       // A completion that had to leave another device resumes here.
       const from = request.resume?.tokens.length ?? 0;
       asked.tokens(words);
-      signer.said(
+      signer.append(
         words.map((_, i) => from + i),
         changes.text ?? words.join(''),
       );

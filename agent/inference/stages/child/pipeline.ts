@@ -45,7 +45,7 @@ export interface PipelineOptions extends RingOutlet {
 
 /** How a request is scheduled. */
 export interface Turn {
-  /** It shares its batches with no other sequence. */
+  /** The sequence shares its batches with no other sequence. */
   readonly alone: boolean;
   readonly canWait: boolean;
   /** While the pipeline is held, a cancelled request is rejected with this signal's reason. */

@@ -5,7 +5,7 @@ import { ALIKE } from '../../llama-cpp/rounds.ts';
 interface Piece {
   end: number;
   readonly checkpoint: boolean;
-  /** It consists of single tokens, and may grow. */
+  /** The piece consists of single tokens, and may grow. */
   readonly isMerged: boolean;
 }
 

@@ -202,7 +202,7 @@ export class Batches {
       await this.#inputs.enter(running, file.size, this.#leftMs(running.batch));
       if (running.stopped || this.#isLate(running.batch)) return { lines: [], errors: [] };
       const content = await text(await openFile(this.#context, file));
-      return await readLines(content, endpoint, () => new Promise((goOn) => scheduler.yieldThen(goOn)));
+      return await readLines(content, endpoint, () => new Promise((resume) => scheduler.yieldThen(resume)));
     } catch (error) {
       if (!(error instanceof GridError) || (error.code !== 'NOT_FOUND' && error.code !== 'OBJECT_MISSING')) throw error;
       return wrongFile('file_not_found', error.message);

@@ -10,7 +10,7 @@ const MAX_BYTES = 256 * 1024 ** 2;
 export interface KeptTurn {
   /** The turn that it followed. */
   readonly previous: KeptTurn | null;
-  /** Its input and output items. */
+  /** The turn's input and output items. */
   readonly items: readonly ConversationItem[];
 }
 

@@ -57,7 +57,7 @@ export const Choice = z.union([
 ]);
 
 export interface PlacedTool {
-  /** Its place in the Responses request, for errors. */
+  /** The tool's place in the Responses request, for errors. */
   readonly place: string;
   /** The name that the model knows, and the namespace. */
   readonly inNamespace?: readonly [name: string, namespace: string];

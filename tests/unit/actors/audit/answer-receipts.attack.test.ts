@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { falsehoodOf, isSignedBy, type SeenAnswer } from '#actors/audit/answer-check.ts';
+import { mismatchOf, isSignedBy, type SeenAnswer } from '#actors/audit/answer-check.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { GenerationEndedMessage } from '#contract/inference/generation.ts';
@@ -21,10 +21,10 @@ const failed = (receipt: unknown, text?: string): string[] =>
 
 describe('a device’s signature of a completion', () => {
   it('covers what the device sent, for a completion that it started and for one that it took over', () => {
-    expect(falsehoodOf(signedBy(device), seenAnswer())).toBeNull();
+    expect(mismatchOf(signedBy(device), seenAnswer())).toBeNull();
     const moved = seenAnswer({ tokensFrom: 1, textFrom: 3, text: ' two' });
     const signed = signedBy(device, moved);
-    expect(falsehoodOf(signed, moved)).toBeNull();
+    expect(mismatchOf(signed, moved)).toBeNull();
     expect(isSignedBy(signed, device.publicKey)).toBe(true);
   });
 
@@ -50,7 +50,7 @@ describe('a device’s signature of a completion', () => {
     ['a completion that began on another device', { tokensFrom: 1 }],
     ['a text that began elsewhere', { textFrom: 1 }],
   ])('is rejected if it covers %s', (_what, changes) => {
-    expect(falsehoodOf(signedBy(device), seenAnswer(changes))).toMatch(/^it signed another /);
+    expect(mismatchOf(signedBy(device), seenAnswer(changes))).toMatch(/^it signed another /);
   });
 
   it('covers model and adapter, and is rejected if the adapter is omitted or scaled differently', () => {
@@ -58,9 +58,9 @@ describe('a device’s signature of a completion', () => {
     const plain = signedBy(device);
     const { model } = plain.statement;
     const seen = seenAnswer({ model: modelIdentityOf(model, adapter, sha256) });
-    expect(falsehoodOf(restated(device, plain, { adapter }), seen)).toBeNull();
+    expect(mismatchOf(restated(device, plain, { adapter }), seen)).toBeNull();
     for (const lie of [plain, restated(device, plain, { adapter: { ...adapter, scale: 1 } })])
-      expect(falsehoodOf(lie, seen)).toContain('another model');
+      expect(mismatchOf(lie, seen)).toContain('another model');
   });
 
   it('is invalid for another key, other content or another statement type', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { falsehoodOf } from '#actors/audit/answer-check.ts';
+import { mismatchOf } from '#actors/audit/answer-check.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
@@ -25,7 +25,7 @@ function requestWith(...files: Buffer[]): GenerationRequest {
 function signed(request: GenerationRequest): SignedAnswer {
   const { attempt, device: name, model, text, promptTokens, outcome } = seenAnswer();
   const signer = createAnswerSigner({ device: name, key: device }, { generation: attempt, model, request });
-  signer.said([], text);
+  signer.append([], text);
   const answer = signer.sign({ outcome, promptTokens, completionTokens: 3, retryable: false, proof: { engine: 'upstream vllm' } });
   if (answer === null) throw new Error('it was not signed');
   return answer;
@@ -47,11 +47,11 @@ describe('the receipt of a completion with images', () => {
   it('is refused by the coordinator for another image, and for a text request that would escape its audit', () => {
     const seen = (request: GenerationRequest) => seenAnswer({ request, tokens: [] });
     const honest = signed(requestWith(RED));
-    expect(falsehoodOf(honest, seen(requestWith(RED)))).toBeNull();
-    expect(falsehoodOf(honest, seen(requestWith(BLUE)))).toContain('another request');
+    expect(mismatchOf(honest, seen(requestWith(RED)))).toBeNull();
+    expect(mismatchOf(honest, seen(requestWith(BLUE)))).toContain('another request');
     const relabelled = { ...honest, statement: { ...honest.statement, images: [sha256Hex(BLUE)] } };
-    expect(falsehoodOf(relabelled, seen(requestWith(RED)))).toContain('list of images');
-    expect(falsehoodOf(signed(requestWith()), seen(requestWith()))).toContain('kind of prompt');
+    expect(mismatchOf(relabelled, seen(requestWith(RED)))).toContain('list of images');
+    expect(mismatchOf(signed(requestWith()), seen(requestWith()))).toContain('kind of prompt');
   });
 
   it('verifies with its images in their order, and warns without them', () => {

@@ -28,7 +28,7 @@ export function signedBy(key: KeyPair, seen: SeenAnswer = seenAnswer()): SignedA
   const resume = tokensFrom === 0 ? {} : { resume: { tokens: tokens.slice(0, tokensFrom), textLength: textFrom } };
   const work = { generation: seen.attempt, model: seen.model, request: { ...request, ...resume, priority: 3 } };
   const signer = createAnswerSigner({ device: seen.device, key }, work);
-  signer.said(tokens.slice(tokensFrom), seen.text);
+  signer.append(tokens.slice(tokensFrom), seen.text);
   const counts = { promptTokens: seen.promptTokens, completionTokens: tokens.length };
   const signed = signer.sign({ outcome: seen.outcome, ...counts, proof: PROOF, retryable: false });
   if (signed === null) throw new Error('nothing was signed');

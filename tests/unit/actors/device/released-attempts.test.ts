@@ -27,16 +27,16 @@ it.each<{ name: string; vitals?: Vitals }>([
   await withSystem(async (stage) => {
     const held = [1, 2].map((seq) => ({ fence: { epoch: 1, seq }, job: 'job', index: seq }));
     const { device, ended } = session(stage, { state: vitals === undefined ? 'draining' : 'present', vitals: vitals ?? VITALS, held });
-    const giveBack = (seq: number): void => {
+    const release = (seq: number): void => {
       const message = { type: 'attemptReleased', fence: { epoch: 1, seq }, job: 'job', shard: seq, reason: 'wanted back' } as const;
       device.fromAgent({ message, consumed() {} });
     };
     if (vitals === undefined) device.drain({ on: false, graceSeconds: 0 });
     else device.fromAgent({ message: { type: 'beat', load: 0, memoryFreeBytes: 0, running: 0, vitals: VITALS }, consumed() {} });
     await stage.host.advance(5_000);
-    giveBack(1);
+    release(1);
     await stage.host.advance(60_000);
-    giveBack(2);
+    release(2);
     await stage.host.settle();
     expect(ended.map(({ event }) => event)).toEqual(['released', 'failed']);
   });

@@ -12,7 +12,7 @@ import { memoryStoreWithCluster, takePartitions, withCluster } from '#tests/supp
 const DAY = 86_400_000;
 /** The 17th of a month. */
 const NOW = Date.UTC(2026, 11, 17);
-const goOn = async (): Promise<boolean> => true;
+const shouldContinue = async (): Promise<boolean> => true;
 
 /** A store with cancelled jobs, one for each of these ages in days. */
 async function withJobs(ages: readonly number[]): Promise<Store> {
@@ -70,7 +70,7 @@ describe('a sweep', () => {
     const places = { store, at: NOW, keepMs: 30 * DAY };
     expect(await previewSweep(places)).toMatchObject({ dryRun: true, jobs: 450 });
     expect(await store.listJobs({ tenant: null, limit: 1_000 }, NOW)).toHaveLength(452);
-    expect(await sweep({ ...places, objects: memoryObjects(), goOn })).toMatchObject({ dryRun: false, jobs: 450 });
+    expect(await sweep({ ...places, objects: memoryObjects(), shouldContinue })).toMatchObject({ dryRun: false, jobs: 450 });
     expect(await store.listJobs({ tenant: null, limit: 1_000 }, NOW)).toHaveLength(2);
     expect(await store.clearDeleted(1)).toBe(false);
   });
@@ -79,7 +79,7 @@ describe('a sweep', () => {
     const store = await withJobs([9_000, 9_000]);
     await store.deleteJobs({ ids: [jobId(0)] });
     expect(await previewSweep({ store, at: NOW })).toMatchObject({ jobs: 0 });
-    expect(await sweep({ store, at: NOW, objects: memoryObjects(), goOn })).toMatchObject({ jobs: 0, answers: 0 });
+    expect(await sweep({ store, at: NOW, objects: memoryObjects(), shouldContinue })).toMatchObject({ jobs: 0, answers: 0 });
     expect((await store.listJobs({ tenant: null, limit: 9 }, NOW)).map(({ id }) => id)).toEqual([jobId(1)]);
     expect(await store.clearDeleted(1)).toBe(false);
   });
@@ -87,7 +87,7 @@ describe('a sweep', () => {
   it('keeps the current month’s usage for budgets and reports, whatever the retention period', async () => {
     const store = await withJobs([]);
     await store.recordUsage([15, 16, 17].map((age) => ({ ...USED, id: `${age}`, at: NOW - age * DAY })));
-    expect(await sweep({ store, at: NOW, keepMs: DAY, objects: memoryObjects(), goOn })).toMatchObject({ usage: 1 });
-    expect(await sweep({ store, at: NOW, keepMs: 40 * DAY, objects: memoryObjects(), goOn })).toMatchObject({ usage: 0 });
+    expect(await sweep({ store, at: NOW, keepMs: DAY, objects: memoryObjects(), shouldContinue })).toMatchObject({ usage: 1 });
+    expect(await sweep({ store, at: NOW, keepMs: 40 * DAY, objects: memoryObjects(), shouldContinue })).toMatchObject({ usage: 0 });
   });
 });

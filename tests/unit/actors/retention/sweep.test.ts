@@ -47,7 +47,7 @@ async function raced(seed: number, want: Want): Promise<boolean> {
     for (let n = random() * 20; n > 0; n--) await linger();
     if ((await want({ store: submitter, objects }, ref)) === null) await objects.put(BYTES, ref);
   }
-  await Promise.all([sweep({ store: subject, objects, at: NOW, goOn: async () => true }), submit()]);
+  await Promise.all([sweep({ store: subject, objects, at: NOW, shouldContinue: async () => true }), submit()]);
   expect(database.busy).toEqual({ transactions: 0, lockedRows: 0 });
   return (await stored.head(ref.sha256)) !== null;
 }
@@ -77,13 +77,13 @@ describe('a sweep', () => {
   const places = (): { store: Store; objects: ReturnType<typeof memoryObjects> } => {
     return { store: createMemoryDatabase().connect().store, objects: memoryObjects() };
   };
-  const goOn = async (): Promise<boolean> => true;
+  const shouldContinue = async (): Promise<boolean> => true;
 
   it('deletes objects unreferenced for two days, over several batches, and nothing newer', async () => {
     const { store, objects } = places();
     for (let n = 0; n < 2_100; n++) await keepBytes({ store, objects }, new Uint8Array([n & 255, n >> 8]), 0);
     const young = await keepBytes({ store, objects }, BYTES, NOW - UNWANTED_MS);
-    const report = await sweep({ store, objects, at: NOW, goOn });
+    const report = await sweep({ store, objects, at: NOW, shouldContinue });
     const nothing = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
     expect(report).toEqual({ dryRun: false, ...nothing, objects: 2_100, bytes: 4_200, checkpoints: 0, uploads: 0, adopted: 0 });
     const left: ObjectRef[] = [];
@@ -94,15 +94,15 @@ describe('a sweep', () => {
   it('records untracked objects, and deletes them when they expire', async () => {
     const { store, objects } = places();
     for (let n = 0; n < 1_100; n++) objects.keep(new Uint8Array([n & 255, n >> 8]));
-    expect(await sweep({ store, objects, at: NOW, goOn })).toMatchObject({ objects: 0, adopted: 1_100 });
-    expect(await sweep({ store, objects, at: NOW + UNWANTED_MS, goOn })).toMatchObject({ objects: 0, adopted: 0 });
-    expect(await sweep({ store, objects, at: NOW + UNWANTED_MS + 1, goOn })).toMatchObject({ objects: 1_100, adopted: 0 });
+    expect(await sweep({ store, objects, at: NOW, shouldContinue })).toMatchObject({ objects: 0, adopted: 1_100 });
+    expect(await sweep({ store, objects, at: NOW + UNWANTED_MS, shouldContinue })).toMatchObject({ objects: 0, adopted: 0 });
+    expect(await sweep({ store, objects, at: NOW + UNWANTED_MS + 1, shouldContinue })).toMatchObject({ objects: 1_100, adopted: 0 });
   });
 
   it('stops when another coordinator has taken over', async () => {
     const { store, objects } = places();
     await keepBytes({ store, objects }, BYTES, 0);
-    expect(await sweep({ store, objects, at: NOW, goOn: async () => false })).toMatchObject({ objects: 0 });
+    expect(await sweep({ store, objects, at: NOW, shouldContinue: async () => false })).toMatchObject({ objects: 0 });
     expect(await store.unwantedObjects(NOW)).toMatchObject({ objects: 1 });
   });
 });

@@ -188,23 +188,23 @@ describe('a machine that is being reclaimed', () => {
   const present: Vitals = { ...UNKNOWN_VITALS, owner: 'present' };
 
   it('suspends its attempts while it is in use, and releases them after two minutes in total', async () => {
-    const { session, machine, events, stood, reported, pass } = await openScene();
+    const { session, machine, events, suspensions, reported, pass } = await openScene();
     await events.onMessage({ ...run(1), through: [] });
     machine.vitals = present;
     await pass(6_000);
-    expect(stood).toEqual([1]);
+    expect(suspensions).toEqual([1]);
     machine.vitals = UNKNOWN_VITALS;
     await pass(6_000);
-    expect(stood).toEqual([1, -1]);
+    expect(suspensions).toEqual([1, -1]);
     machine.vitals = present;
     await pass(MAX_SUSPENSION_MS - 12_000);
-    expect([stood, released(reported)]).toEqual([[1, -1, 1], []]);
+    expect([suspensions, released(reported)]).toEqual([[1, -1, 1], []]);
     await pass(12_000);
     expect([released(reported), await running(session)]).toEqual([[1], 0]);
   });
 
   it('does not count cooling time towards that limit', async () => {
-    const { machine, events, stood, reported, pass } = await openScene();
+    const { machine, events, suspensions, reported, pass } = await openScene();
     await events.onMessage({ ...run(1), through: [] });
     const becomes = async (celsius: number, ms: number): Promise<void> => {
       machine.vitals = { ...UNKNOWN_VITALS, celsius };
@@ -217,7 +217,7 @@ describe('a machine that is being reclaimed', () => {
       await becomes(90, MAX_SUSPENSION_MS / 4);
       await becomes(80, 6_000);
     }
-    expect([stood, released(reported)]).toEqual([Array.from({ length: rounds }, () => [1, -1]).flat(), []]);
+    expect([suspensions, released(reported)]).toEqual([Array.from({ length: rounds }, () => [1, -1]).flat(), []]);
     // A machine that other programs heat is unsuitable for it.
     await becomes(96, MAX_SUSPENSION_MS + 6_000);
     expect(released(reported)).toEqual([1]);
@@ -239,13 +239,13 @@ describe('a machine that is being reclaimed', () => {
   });
 
   it('leaves attempts running if their job allows it or the grid would not take them back', async () => {
-    const { session, machine, events, stood, reported, pass } = await openScene();
+    const { session, machine, events, suspensions, reported, pass } = await openScene();
     machine.vitals = present;
     await events.onMessage({ ...run(1), through: ['owner'] });
     await events.onMessage(run(2));
     await events.onMessage({ ...run(3), through: ['battery'] });
     await pass(MAX_SUSPENSION_MS + 6_000);
-    expect([stood, released(reported), await running(session)]).toEqual([[3], [3], 2]);
+    expect([suspensions, released(reported), await running(session)]).toEqual([[3], [3], 2]);
   });
 });
 
@@ -254,13 +254,13 @@ describe('a machine that its owner has paused', () => {
   const everySeconds = 60;
 
   it('releases all attempts at once, whatever their job allows, after a last checkpoint where supported', async () => {
-    const { session, machine, events, stood, reported, heartbeats, pass } = await openScene();
+    const { session, machine, events, suspensions, reported, heartbeats, pass } = await openScene();
     events.onOpen({ resumed: false });
     await events.onMessage({ ...run(1), through: ['owner'] });
     for (const seq of [2, 3]) await events.onMessage({ ...run(seq), through: [], checkpoint: { everySeconds } });
     machine.vitals = paused;
     await pass(5_100);
-    expect([stood, released(reported)]).toEqual([[1, 2, 3], [1]]);
+    expect([suspensions, released(reported)]).toEqual([[1, 2, 3], [1]]);
     expect(heartbeats.flatMap(({ vitals }) => vitals?.paused ?? [])).toEqual([{ until: null }]);
     session.checkpoint({ type: 'checkpoint', fence: fence(3), event: 'stored', checkpoint: { sha256: 'c'.repeat(64), size: 1 }, steps: 1 });
     await pass(100);

@@ -39,7 +39,7 @@ export interface Scene {
   /** Fences of attempts that were asked for a checkpoint. */
   readonly asked: number[];
   /** Fences of attempts that were suspended, negated for those that were resumed. */
-  readonly stood: number[];
+  readonly suspensions: number[];
   /** Messages to the grid, without heartbeats. */
   readonly reported: FromAgent[];
   readonly heartbeats: Extract<FromAgent, { type: 'beat' }>[];
@@ -79,7 +79,7 @@ export async function openScene({
   removed = Promise.resolve(),
 }: { maxVotes?: number; disk?: (journal: Journal) => Journal; removed?: Promise<void> } = {}): Promise<Scene> {
   const folder = await temporaryFolder('session');
-  const [began, asked, stood]: [number[], number[], number[]] = [[], [], []];
+  const [began, asked, suspensions]: [number[], number[], number[]] = [[], [], []];
   const [reported, heartbeats]: [FromAgent[], Scene['heartbeats']] = [[], []];
   const machine: Scene['machine'] = { vitals: UNKNOWN_VITALS, unloads: 0 };
   const vitals = (): Promise<Vitals> => Promise.resolve(machine.vitals);
@@ -130,8 +130,8 @@ export async function openScene({
           return {
             offerAgain: nothing,
             checkpointMade: nothing,
-            stand: () => void stood.push(command.fence.seq),
-            goOn: () => void stood.push(-command.fence.seq),
+            suspend: () => void suspensions.push(command.fence.seq),
+            resume: () => void suspensions.push(-command.fence.seq),
             uploadCheckpoint: nothing,
             checkpointNow: () => void asked.push(command.fence.seq),
           };
@@ -181,7 +181,7 @@ export async function openScene({
     await session.report(undefined, { timeoutMs: 5_000 });
   };
   const { logs } = await modelArgs.promise;
-  return { folder, session, machine, window, logs, ...link, began, asked, stood, reported, heartbeats, logged, pass };
+  return { folder, session, machine, window, logs, ...link, began, asked, suspensions, reported, heartbeats, logged, pass };
 }
 
 export const fence = (seq: number): { epoch: number; seq: number } => ({ epoch: 1, seq });

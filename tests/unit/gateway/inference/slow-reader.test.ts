@@ -4,7 +4,7 @@ import { coalescing } from '#gateway/inference/slow-reader.ts';
 
 function scene(): { crowd: (on: boolean) => void; reported: string[]; sink: ReturnType<typeof coalescing> } {
   const reported: string[] = [];
-  const stream = { crowded: false, onRoom: (callback: () => void) => void (room = callback) };
+  const stream = { needsDrain: false, onRoom: (callback: () => void) => void (room = callback) };
   let room = (): void => {};
   const sink = coalescing(stream, {
     started: (device) => reported.push(`on ${device}`),
@@ -15,7 +15,7 @@ function scene(): { crowd: (on: boolean) => void; reported: string[]; sink: Retu
     reported,
     sink,
     crowd(on) {
-      stream.crowded = on;
+      stream.needsDrain = on;
       if (!on) room();
     },
   };

@@ -144,11 +144,11 @@ describe('connectGrid, over real sockets', () => {
   );
 
   it('reconnects when requests time out on a dead connection', async () => {
-    const goOn = grid.holdAnswers();
+    const resume = grid.holdAnswers();
     const dead = connectGrid({ url: grid.url, key: grid.key, timing, probeEveryMs: 1, answerWithinMs: 50 });
     await until(dead.connection, phase('connected'));
     await until(dead.connection, phase('lost'));
-    goOn();
+    resume();
     await until(dead.connection, (now) => now.phase === 'connected' && now.lagMs !== null);
     dead.close();
   });

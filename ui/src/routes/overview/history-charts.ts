@@ -5,7 +5,7 @@ import type { PlotLine } from '../../charts/time-plot.ts';
 export interface Chart {
   readonly title: string;
   readonly lines: readonly (PlotLine & { readonly series: keyof GridHistory['series']; readonly label: string })[];
-  /** Its values are counts per step, so the legend shows their sum instead of the latest. */
+  /** The chart's values are counts per step, so the legend shows their sum instead of the latest. */
   readonly isCount?: true;
 }
 
