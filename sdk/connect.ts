@@ -8,7 +8,7 @@ import type { ConfigureModel, ModelReport } from '#contract/inference/models.ts'
 import { GridError } from '#runtime/errors.ts';
 
 import { connectionOf } from './client/credentials.ts';
-import { findEnvironment, findJob, newest } from './client/find-one.ts';
+import { findEnvironment, findJob, findLock, newest } from './client/find-one.ts';
 import { createGridClient } from './client/grid-client.ts';
 import type { PackedJob } from './client/pack-job.ts';
 import { submitOverSocket } from './client/submit-over-socket.ts';
@@ -133,7 +133,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     environments: {
       list: () => client.environments(),
       get: async (id) => client.environment(await findEnvironment(client, id)),
-      lock: async (id) => client.environmentLock(await findEnvironment(client, id)),
+      lock: (id) => findLock(client, id),
       delete: async (id) => void (await client.remove(`/api/environments/${await findEnvironment(client, id)}`)),
     },
     models: {

@@ -11,6 +11,8 @@ export interface EnvironmentRow {
   readonly build: string;
   /** Null until the result of the build has been recorded. */
   readonly built: BuiltEnvironment | null;
+  /** The device that built it; null while that is unknown. */
+  readonly builder: string | null;
   readonly createdAt: number;
   readonly usedAt: number;
 }
@@ -21,7 +23,7 @@ export interface EnvironmentMethods {
   /** Stores the row unless one has its id, marks the stored one as used, and returns it. Concurrent callers get the same build. */
   claimEnvironment(environment: NewEnvironment, at: number): Promise<EnvironmentRow>;
   /** Records the result, unless the row is gone or belongs to another build. The row then keeps the archive from the sweep. */
-  completeEnvironment(id: string, build: string, built: BuiltEnvironment): Promise<void>;
+  completeEnvironment(id: string, build: string, built: BuiltEnvironment, builder: string): Promise<void>;
   findEnvironment(id: string): Promise<EnvironmentRow | null>;
   /** Of one tenant, or with null of all. The most recently used come first. */
   listEnvironments(tenant: string | null): Promise<readonly EnvironmentRow[]>;

@@ -1,10 +1,11 @@
+import { accessBlock, accessNeedsOf } from '#contract/agent/access-order.ts';
 import { archOf, type EnvironmentPlatform } from '#contract/environments/built-environment.ts';
 import { type BuildOrder, environmentName, type EnvironmentRequest, imageOf } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import type { DeviceRow } from '#store/rows.ts';
+import type { DeviceRow, JobRow } from '#store/rows.ts';
 
 /** Which build a job's request needs. All functions are pure. */
 
@@ -60,13 +61,39 @@ export function demandedPlatform({ lock }: EnvironmentRequest, { constraints }: 
   return lock?.platform ?? (arch === undefined || others.length > 0 ? null : `linux-${arch}`);
 }
 
-/** The platform of most Linux devices, among those for which a builder exists. */
-export function commonestPlatform(request: EnvironmentRequest, devices: readonly DeviceRow[]): EnvironmentPlatform {
+/** Whether the job's demands, other than its environment, allow the device. */
+function suits({ spec, tenant }: Pick<JobRow, 'spec' | 'tenant'>, { id, capabilities, trusted }: DeviceRow): boolean {
+  if (capabilities === null) return false;
+  const { sites, excludeDevices = [] } = spec.constraints ?? {};
+  const { cores = 1, memoryMiB = 0, gpu } = spec.resources ?? {};
+  const gpus = capabilities.gpus.filter(
+    ({ backend, memoryBytes, withheld }) =>
+      withheld !== true && backend === (gpu?.backend ?? backend) && memoryBytes >= (gpu?.vramMiB ?? 0) * MIB,
+  );
+  const access = accessNeedsOf(spec, tenant);
+  return (
+    (sites === undefined || sites.includes(capabilities.site ?? '')) &&
+    !excludeDevices.includes(id) &&
+    Math.max(capabilities.cores, capabilities.slots) >= cores &&
+    capabilities.memoryBytes >= Math.max(memoryMiB, spec.limits.memoryMiB) * MIB &&
+    gpus.length >= (gpu?.count ?? 0) &&
+    (access === undefined || accessBlock(access, capabilities.access, trusted) === null)
+  );
+}
+
+/** The platform of most Linux devices that could run the job, preferably one for which a builder exists. If none could, all count. */
+export function commonestPlatform(
+  request: EnvironmentRequest,
+  job: Pick<JobRow, 'spec' | 'tenant'>,
+  devices: readonly DeviceRow[],
+): EnvironmentPlatform {
   const linux = devices.filter(({ state, capabilities }) => state !== 'revoked' && capabilities?.os === 'linux');
+  const suitable = linux.filter((device) => suits(job, device));
   const weightOf = (arch: string): number => {
-    const own = linux.filter(({ capabilities }) => capabilities?.arch === arch);
-    const isBuildable = imageOf(request) !== undefined || own.some(({ builder }) => builder);
-    return own.length + (isBuildable ? linux.length : 0);
+    const hasArch = ({ capabilities }: DeviceRow): boolean => capabilities?.arch === arch;
+    const count = (suitable.length > 0 ? suitable : linux).filter(hasArch).length;
+    const isBuildable = imageOf(request) !== undefined || linux.filter(hasArch).some(({ builder }) => builder);
+    return count + (count > 0 && isBuildable ? linux.length : 0);
   };
   return weightOf('arm64') > weightOf('x64') ? 'linux-arm64' : 'linux-x64';
 }

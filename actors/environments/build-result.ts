@@ -6,13 +6,13 @@ import { EnvironmentError } from '#runtime/environments/manifest.ts';
 import type { JobRow } from '#store/rows.ts';
 
 export type BuildServices = Pick<
-  Services<'shardsOf' | 'votesOf' | 'attemptsOf' | 'grantObjects' | 'completeEnvironment' | 'deleteEnvironment'>,
+  Services<'shardsOf' | 'votesOf' | 'attemptsOf' | 'findDevice' | 'grantObjects' | 'completeEnvironment' | 'deleteEnvironment'>,
   'store' | 'objects'
 >;
 
 export type BuildResult =
   | { readonly type: 'building' }
-  | { readonly type: 'ready'; readonly built: BuiltEnvironment }
+  | { readonly type: 'ready'; readonly built: BuiltEnvironment; readonly builder: string }
   | { readonly type: 'failed'; readonly reason: string };
 
 /**
@@ -21,9 +21,14 @@ export type BuildResult =
  */
 export async function settleBuild(services: BuildServices, id: string, build: JobRow, at: number): Promise<BuildResult> {
   const result = await resultOf(services, build, at);
-  if (result.type === 'ready') await services.store.completeEnvironment(id, build.id, result.built);
+  if (result.type === 'ready') await services.store.completeEnvironment(id, build.id, result.built, result.builder);
   if (result.type === 'failed') await services.store.deleteEnvironment(id, build.id);
   return result;
+}
+
+/** A revoked device may have been compromised, so no further job gets what it built. */
+export async function isRevoked({ store }: BuildServices, builder: string): Promise<boolean> {
+  return (await store.findDevice(builder))?.state === 'revoked';
 }
 
 async function resultOf(services: BuildServices, build: JobRow, at: number): Promise<BuildResult> {
@@ -34,20 +39,24 @@ async function resultOf(services: BuildServices, build: JobRow, at: number): Pro
   return { type: 'failed', reason: attempt?.reason ?? build.reason ?? 'the reason is unknown' };
 }
 
-async function readArchive({ store, objects }: BuildServices, build: JobRow, at: number): Promise<BuildResult> {
+async function readArchive(services: BuildServices, build: JobRow, at: number): Promise<BuildResult> {
+  const { store, objects } = services;
   const lost = { type: 'failed', reason: 'its archive is missing from the store; submit the job again to start a new build' } as const;
   const archive = (await store.shardsOf(build.id, 0))[0]?.output ?? null;
-  if (archive === null) return lost;
+  const vote = (await store.votesOf(build.id, 0)).find(({ refusal, output }) => refusal === null && output.sha256 === archive?.sha256);
+  if (archive === null || vote === undefined) return lost;
+  if (await isRevoked(services, vote.device)) {
+    return { type: 'failed', reason: `its builder ${vote.device} was revoked; submit the job again to start a new build` };
+  }
   await store.grantObjects(build.tenant, [archive], at);
   if ((await objects.head(archive.sha256)) === null) {
     // A small output exists only in its vote.
-    const bytes = (await store.votesOf(build.id, 0)).find((vote) => vote.refusal === null && vote.output.sha256 === archive.sha256)?.bytes;
-    if (!bytes) return lost;
-    await objects.put(bytes, archive);
+    if (vote.bytes === null) return lost;
+    await objects.put(vote.bytes, archive);
   }
   try {
     const { id, platform, layout } = await readManifest(storedArchive(objects, archive));
-    if (platform === build.spec.build?.platform) return { type: 'ready', built: { id, archive, platform, layout } };
+    if (platform === build.spec.build?.platform) return { type: 'ready', built: { id, archive, platform, layout }, builder: vote.device };
     return { type: 'failed', reason: `the builder delivered an environment for ${platform}; upgrade its agent` };
   } catch (error) {
     if (error instanceof EnvironmentError) return { type: 'failed', reason: `the builder delivered an invalid archive: ${error.message}` };

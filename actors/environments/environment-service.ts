@@ -2,6 +2,7 @@ import { storedArchive } from './check-environment.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { EnvironmentSummary } from '#contract/api/environments.ts';
+import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { readManifest } from '#runtime/environments/archive.ts';
@@ -20,6 +21,12 @@ export interface EnvironmentService {
   find(id: string, tenant: string | null): Promise<EnvironmentSummary>;
   /** @throws GridError CONFLICT while it is being built */
   lock(id: string, tenant: string | null): Promise<EnvironmentLock>;
+  /**
+   * The lock of the environment that a job got. The cache may have another one for the same request by now, or none.
+   *
+   * @throws GridError NOT_FOUND; CONFLICT if the job has no environment
+   */
+  lockOfJob(job: string, tenant: string | null): Promise<EnvironmentLock>;
   /** Cancels its build if that is still running. Jobs that already have the environment keep it. */
   remove(id: string, tenant: string | null): Promise<void>;
 }
@@ -33,7 +40,9 @@ export function createEnvironmentService(services: Services, jobs: Pick<JobServi
     const build = await store.findJob(row.build);
     const result = build && (await settleBuild(services, row.id, build, clock.wall()));
     if (result === null || result.type === 'failed') return null;
-    return result.type === 'ready' ? { ...row, built: result.built, state: 'ready' } : { ...row, state: 'building' };
+    return result.type === 'ready'
+      ? { ...row, built: result.built, builder: result.builder, state: 'ready' }
+      : { ...row, state: 'building' };
   }
 
   async function find(id: string, tenant: string | null): Promise<EnvironmentSummary> {
@@ -41,6 +50,18 @@ export function createEnvironmentService(services: Services, jobs: Pick<JobServi
     const summary = row === null || (tenant !== null && row.tenant !== tenant) ? null : await summaryOf(row);
     if (summary === null) throw new GridError('NOT_FOUND', `no environment ${id}`, { fix: '`corpgrid environments` lists them' });
     return summary;
+  }
+
+  /** A submitter may have made the archive, so its lock can be any text. */
+  async function lockOf({ id, archive }: BuiltEnvironment): Promise<EnvironmentLock> {
+    const { lock = '' } = await readManifest(storedArchive(objects, archive));
+    try {
+      return EnvironmentLock.parse(JSON.parse(lock));
+    } catch {
+      throw new GridError('CONFLICT', `the environment with the hash ${id} has no valid lock`, {
+        fix: 'name the packages or the image in `environment`, and let the grid build it',
+      });
+    }
   }
 
   return {
@@ -54,8 +75,20 @@ export function createEnvironmentService(services: Services, jobs: Pick<JobServi
       if (built === null) {
         throw new GridError('CONFLICT', `the environment ${id} is still being built`, { fix: `wait for its build, job ${build}` });
       }
-      const { lock = 'null' } = await readManifest(storedArchive(objects, built.archive));
-      return EnvironmentLock.parse(JSON.parse(lock));
+      return lockOf(built);
+    },
+    async lockOfJob(id, tenant) {
+      const job = await store.findJob(id);
+      if (job === null || (tenant !== null && job.tenant !== tenant)) {
+        throw new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' });
+      }
+      const { environment, builtEnvironment } = job.spec;
+      if (builtEnvironment !== undefined) return lockOf(builtEnvironment);
+      if (environment !== undefined && job.finishedAt === null) {
+        throw new GridError('CONFLICT', `job ${id} does not have its environment yet`, { fix: 'wait until the job is running' });
+      }
+      const problem = environment === undefined ? 'asked for no environment' : 'ended before its environment was built';
+      throw new GridError('CONFLICT', `job ${id} ${problem}`, { fix: 'name another job, or one of `corpgrid environments`' });
     },
     async remove(id, tenant) {
       const { state, build } = await find(id, tenant);

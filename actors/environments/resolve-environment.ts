@@ -8,7 +8,7 @@ import { partitionOf } from '#store/partition.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import { buildJobId, buildSpec, commonestPlatform, delays, demandedPlatform, environmentId } from './build-job.ts';
-import { type BuildServices, settleBuild } from './build-result.ts';
+import { type BuildServices, isRevoked, settleBuild } from './build-result.ts';
 
 /**
  * Turns the `environment` of a queued job into its `builtEnvironment`.
@@ -70,7 +70,7 @@ function waiting(spec: JobSpec, build: string): Resolution {
 async function claim(resolver: Resolver, job: JobRow, request: EnvironmentRequest, replaced: readonly JobSpec[] = []): Promise<Resolution> {
   const { services, at, random } = resolver;
   const { store } = services;
-  const platform: EnvironmentPlatform = demandedPlatform(request, job.spec) ?? commonestPlatform(request, await store.listDevices());
+  const platform: EnvironmentPlatform = demandedPlatform(request, job.spec) ?? commonestPlatform(request, job, await store.listDevices());
   const order = { request, platform };
   const newBuild = async (): Promise<JobSpec> => buildSpec(order, [job.spec, ...replaced], await store.listDevices());
   const wanted = { id: environmentId(job.tenant, order), tenant: job.tenant, name: environmentName(request), platform };
@@ -85,9 +85,9 @@ async function claim(resolver: Resolver, job: JobRow, request: EnvironmentReques
   throw new Error(`the environment ${wanted.id} was replaced ${MAX_CLAIMS} times in a row`);
 }
 
-/** Null if the archive is lost, as after the import of a database without its objects. */
-async function reuse({ services, at }: Resolver, { tenant, built }: EnvironmentRow): Promise<EnvironmentRow['built']> {
-  if (built === null) return null;
+/** Null if its builder was revoked, or if the archive is lost, as after the import of a database without its objects. */
+async function reuse({ services, at }: Resolver, { tenant, built, builder }: EnvironmentRow): Promise<EnvironmentRow['built']> {
+  if (built === null || (builder !== null && (await isRevoked(services, builder)))) return null;
   await services.store.grantObjects(tenant, [built.archive], at);
   return (await services.objects.head(built.archive.sha256)) === null ? null : built;
 }

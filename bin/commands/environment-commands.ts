@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 
 import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
-import { findDevice, findEnvironment } from '#sdk/client/find-one.ts';
+import { findDevice, findEnvironment, findLock } from '#sdk/client/find-one.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
 
 import { withGrid } from './job-commands.ts';
@@ -13,11 +13,12 @@ const ID = 'id or id prefix of an environment, or the id of a job that has one';
 
 const timeText = (at: number): string => `${new Date(at).toISOString().slice(0, 16)}Z`;
 
-function printEnvironment({ id, name, tenant, platform, state, build, built, createdAt, usedAt }: EnvironmentSummary): void {
+function printEnvironment({ id, name, tenant, platform, state, build, built, builder, createdAt, usedAt }: EnvironmentSummary): void {
   const short = id.slice(0, SHORT_ID);
   print(`${onOneLine(name)} (${id})`);
   print(`  ${state}, for ${platform}, of the tenant ${tenant}; requested ${timeText(createdAt)}, last used ${timeText(usedAt)}`);
-  if (built !== null) print(`  hash ${built.id}, ${sizeText(built.archive.size)} compressed`);
+  if (built !== null)
+    print(`  hash ${built.id}, ${sizeText(built.archive.size)} compressed${builder === null ? '' : `, built by ${builder}`}`);
   print(`  logs: corpgrid logs ${build} --stdout --stderr${built === null ? ' --follow' : ''}`);
   if (built !== null) print(`  lock: corpgrid environments lock ${short} > environment.lock`);
 }
@@ -63,8 +64,7 @@ export function environmentCommands(program: Command): void {
   withGrid(
     environments.command('lock').argument('<id>', ID).description('print the exact packages of an environment, for `corpgrid run --lock`'),
   ).action(async (given: string, options: GridOptions) => {
-    const client = clientOf(options);
-    const lock = await client.environmentLock(await findEnvironment(client, given));
+    const lock = await findLock(clientOf(options), given);
     // Indented, so that a change of the file can be reviewed.
     process.stdout.write(`${JSON.stringify(lock, null, 2)}\n`);
   });

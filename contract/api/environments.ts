@@ -16,6 +16,8 @@ export const EnvironmentSummary = z.strictObject({
   build: JobId,
   /** Null while it is being built. Its `id` is the hash that receipts name. */
   built: BuiltEnvironment.nullable(),
+  /** The device that built it. Once that is revoked, the next job that asks for the environment builds it again. */
+  builder: DeviceId.nullable(),
   createdAt: z.number(),
   usedAt: z.number(),
 });

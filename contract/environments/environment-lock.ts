@@ -2,7 +2,16 @@ import { z } from 'zod';
 
 import { Sha256 } from '../primitives.ts';
 import { EnvironmentPlatform } from './built-environment.ts';
-import { CondaChannel, ImageReference, MAX_LOCK_LENGTH, MAX_PACKAGES, NpmManifest, NpmPackages, PipRequirement } from './packages.ts';
+import {
+  checkNpmJson,
+  CondaChannel,
+  ImageReference,
+  MAX_LOCK_LENGTH,
+  MAX_PACKAGES,
+  NpmManifest,
+  NpmPackages,
+  PipRequirement,
+} from './packages.ts';
 
 const LockedCondaPackage = z.strictObject({
   channel: CondaChannel,
@@ -27,7 +36,7 @@ export const EnvironmentLock = z
     /** In the order of installation. */
     conda: z.array(LockedCondaPackage).min(1).max(MAX_PACKAGES).optional(),
     pip: z.array(PipRequirement).max(MAX_PACKAGES).optional(),
-    npm: z.strictObject({ manifest: NpmManifest, packages: NpmPackages }).optional(),
+    npm: z.strictObject({ manifest: NpmManifest, packages: NpmPackages }).superRefine(checkNpmJson).optional(),
     image: ImageReference.refine((image) => image.includes('@'), 'expected an image with its digest').optional(),
   })
   .refine(

@@ -2,7 +2,16 @@ import { z } from 'zod';
 
 import { EnvironmentPlatform } from './built-environment.ts';
 import { EnvironmentLock } from './environment-lock.ts';
-import { CondaChannel, CondaPackage, ImageReference, MAX_PACKAGES, NpmManifest, NpmPackages, PipRequirement } from './packages.ts';
+import {
+  checkNpmJson,
+  CondaChannel,
+  CondaPackage,
+  ImageReference,
+  MAX_PACKAGES,
+  NpmManifest,
+  NpmPackages,
+  PipRequirement,
+} from './packages.ts';
 
 /** The feature of an agent that can build environments. */
 export const ENVIRONMENT_BUILDS = 'environment-builds';
@@ -23,7 +32,7 @@ export const EnvironmentRequest = z
     pip: z.array(PipRequirement).min(1).max(MAX_PACKAGES).optional(),
     /** Limit the versions of Python packages without installing them. */
     pipConstraints: z.array(PipRequirement).min(1).max(MAX_PACKAGES).optional(),
-    npm: z.strictObject({ manifest: NpmManifest, packages: NpmPackages.optional() }).optional(),
+    npm: z.strictObject({ manifest: NpmManifest, packages: NpmPackages.optional() }).superRefine(checkNpmJson).optional(),
     image: ImageReference.optional(),
     lock: EnvironmentLock.optional(),
   })

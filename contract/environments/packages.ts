@@ -52,6 +52,37 @@ const NpmRange = z
   );
 
 const Dependencies = z.record(NpmName, NpmRange).optional();
+
+/** These limits keep a build's command within what the agent link carries (runtime/link/message-size.ts and audit.ts). */
+export const MAX_NPM_DEPTH = 16;
+export const MAX_NPM_MEMBERS = 50_000;
+export const MAX_NPM_VALUES = 400_000;
+const RESERVED_KEYS = ['__proto__', '__keys__'];
+
+function npmJsonProblem(json: unknown): string | null {
+  let level = [json];
+  for (let depth = 0, values = 0; level.length > 0; depth++) {
+    const next: unknown[] = [];
+    for (const value of level) {
+      if (typeof value !== 'object' || value === null) continue;
+      const members = Object.values(value);
+      const reserved = RESERVED_KEYS.find((key) => Object.hasOwn(value, key));
+      if (reserved !== undefined) return `it has the reserved key ${reserved}: remove it`;
+      if (depth >= MAX_NPM_DEPTH) return `it is nested deeper than ${MAX_NPM_DEPTH} levels: flatten it`;
+      if (members.length > MAX_NPM_MEMBERS) return `a list or object in it has more than ${MAX_NPM_MEMBERS} entries: name fewer packages`;
+      if ((values += members.length) > MAX_NPM_VALUES) return `it has more than ${MAX_NPM_VALUES} values: name fewer packages`;
+      for (const member of members) next.push(member);
+    }
+    level = next;
+  }
+  return null;
+}
+
+export function checkNpmJson(json: unknown, context: z.RefinementCtx): void {
+  const message = npmJsonProblem(json);
+  if (message !== null) context.addIssue({ code: 'custom', message });
+}
+
 const Json = z.json();
 /** zod cannot compile a recursive schema, and this one is part of the agent link. */
 const JsonObject = z.record(

@@ -33,7 +33,9 @@ export const VariableName = z
   .string()
   .max(200)
   .regex(/^[A-Za-z_]\w*$/, 'expected a variable name of letters, digits and _ that does not start with a digit')
-  .refine((name) => !name.startsWith('CORPGRID_'), 'names that start with CORPGRID_ are reserved');
+  .refine((name) => !name.startsWith('CORPGRID_'), 'names that start with CORPGRID_ are reserved')
+  // The agent link cannot carry this key.
+  .refine((name) => name !== '__keys__', 'the name __keys__ is reserved');
 
 export const Env = z
   .record(VariableName, z.string().max(MAX_RUN_ARGUMENT_LENGTH))

@@ -86,6 +86,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/environments': { id: 'listEnvironments', summary: 'List environments, the most recently used first', response: z.array(EnvironmentSummary) },
     'GET /api/environments/:id': { id: 'getEnvironment', summary: 'Get an environment', params: environments.ById, response: EnvironmentSummary },
     'GET /api/environments/:id/lock': { id: 'getEnvironmentLock', summary: 'Get the exact packages of an environment', params: environments.ById, response: EnvironmentLock },
+    'GET /api/jobs/:id/lock': { id: 'getJobLock', summary: 'Get the exact packages of the environment that a job got', ...job, response: EnvironmentLock },
     'DELETE /api/environments/:id': { id: 'deleteEnvironment', summary: 'Delete an environment, and cancel its build', params: environments.ById },
     'GET /api/builders': { id: 'listBuilders', summary: 'List the devices that build environments', response: z.array(Builder) },
     'PUT /api/builders/:id': { id: 'addBuilder', summary: 'Let a device build environments', admin, ...device, response: z.array(Builder) },

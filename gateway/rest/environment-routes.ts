@@ -9,6 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin, tenantScope } from '../http/requests.ts';
 import { ById as ByDevice } from './device-routes.ts';
+import { ById as ByJob } from './job-routes.ts';
 
 export const ById = z.object({ id: Sha256 });
 
@@ -43,6 +44,11 @@ export function environmentRoutes(app: FastifyInstance, { tenants, services, job
   app.get('/api/environments/:id/lock', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     return environments.lock(parse(ById, request.params).id, tenantScope(by));
+  });
+
+  app.get('/api/jobs/:id/lock', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    return environments.lockOfJob(parse(ByJob, request.params).id, tenantScope(by));
   });
 
   app.delete('/api/environments/:id', async (request) => {

@@ -1,6 +1,7 @@
 import type { KeySummary } from '#contract/api/access.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -77,6 +78,12 @@ export async function findEnvironment(client: GridClient, given: string): Promis
     name: given !== '' && built?.id.startsWith(given) === true ? given : name,
   }));
   return findOne(given, named, { what: 'environment', list: 'corpgrid environments' });
+}
+
+/** The lock of what `findEnvironment` finds. For a job it is that of the job's own environment, even if the request was built again since. */
+export async function findLock(client: GridClient, given: string): Promise<EnvironmentLock> {
+  if ((await idSchemas()).JobId.safeParse(given).success) return client.jobLock(given);
+  return client.environmentLock(await findEnvironment(client, given));
 }
 
 /** Resolves an id, id prefix or name to an API key's id. Names and prefixes match only valid keys. */

@@ -46,6 +46,8 @@ export interface GridApi {
   environments(): Promise<EnvironmentSummary[]>;
   environment(id: string): Promise<EnvironmentSummary>;
   environmentLock(id: string): Promise<EnvironmentLock>;
+  /** Of the environment that the job got, which may have left the cache. */
+  jobLock(id: string): Promise<EnvironmentLock>;
   devices(): Promise<DeviceSummary[]>;
   cluster(): Promise<ClusterReport>;
   device(id: string): Promise<DeviceSummary>;
@@ -87,6 +89,7 @@ export function createGridApi(transport: Transport): GridApi {
     environments: () => get('/api/environments'),
     environment: (id) => get(`/api/environments/${encodeURIComponent(id)}`),
     environmentLock: (id) => get(`/api/environments/${encodeURIComponent(id)}/lock`),
+    jobLock: (id) => get(`${job(id)}/lock`),
     devices: () => get('/api/devices'),
     cluster: () => get('/api/cluster'),
     device: (id) => get(device(id)),

@@ -14,6 +14,8 @@ export const EnvironmentEntity = defineEntity({
     /** The job that builds it. */
     build: p.uuid(),
     built: p.json<BuiltEnvironment>().nullable(),
+    /** The device that built it. */
+    builder: p.text().nullable(),
     createdAt: p.bigint('number'),
     usedAt: p.bigint('number'),
   },

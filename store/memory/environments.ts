@@ -15,14 +15,18 @@ export function environmentMethods(connection: Connection, tables: Tables): Envi
 
   return {
     claimEnvironment: (environment, at) =>
-      change('claimEnvironment', environment.id, (tx, known = { ...environment, built: null, createdAt: at, usedAt: at }) => {
-        const row = { ...known, usedAt: Math.max(known.usedAt, at) };
-        tx.put(environments, row.id, row);
-        return row;
-      }),
-    completeEnvironment: (id, build, built) =>
+      change(
+        'claimEnvironment',
+        environment.id,
+        (tx, known = { ...environment, built: null, builder: null, createdAt: at, usedAt: at }) => {
+          const row = { ...known, usedAt: Math.max(known.usedAt, at) };
+          tx.put(environments, row.id, row);
+          return row;
+        },
+      ),
+    completeEnvironment: (id, build, built, builder) =>
       change('completeEnvironment', id, (tx, row) => {
-        if (row?.build === build) tx.put(environments, id, { ...row, built: structuredClone(built) });
+        if (row?.build === build) tx.put(environments, id, { ...row, built: structuredClone(built), builder });
       }),
     findEnvironment: (id) => connection.read('findEnvironment', () => environments.get(id) ?? null),
     listEnvironments: (tenant) =>

@@ -3,7 +3,7 @@ import { sql } from 'kysely';
 import type { EnvironmentMethods, EnvironmentRow } from '../environments.ts';
 import type { Database } from './transaction.ts';
 
-const COLUMNS = sql`id, tenant, name, platform, build, built, created_at as "createdAt", used_at as "usedAt"`;
+const COLUMNS = sql`id, tenant, name, platform, build, built, builder, created_at as "createdAt", used_at as "usedAt"`;
 
 export function environmentMethods(db: Database): EnvironmentMethods {
   return {
@@ -17,8 +17,10 @@ export function environmentMethods(db: Database): EnvironmentMethods {
       if (!rows[0]) throw new Error('An insert returned no row.');
       return rows[0];
     },
-    async completeEnvironment(id, build, built) {
-      await sql`update environments set built = ${JSON.stringify(built)}::jsonb where id = ${id} and build = ${build}`.execute(db);
+    async completeEnvironment(id, build, built, builder) {
+      await sql`
+        update environments set built = ${JSON.stringify(built)}::jsonb, builder = ${builder} where id = ${id} and build = ${build}
+      `.execute(db);
     },
     async findEnvironment(id) {
       const { rows } = await sql<EnvironmentRow>`select ${COLUMNS} from environments where id = ${id}`.execute(db);

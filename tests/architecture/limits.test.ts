@@ -9,7 +9,7 @@ import { MAX_SHARED_FOLDERS } from '#contract/agent/access-order.ts';
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
 import { MAX_SECRET_BYTES } from '#contract/api/secrets.ts';
 import { MAX_CHANNELS } from '#contract/environments/environment-request.ts';
-import { MAX_LOCK_LENGTH, MAX_PACKAGES } from '#contract/environments/packages.ts';
+import { MAX_LOCK_LENGTH, MAX_NPM_DEPTH, MAX_NPM_MEMBERS, MAX_NPM_VALUES, MAX_PACKAGES } from '#contract/environments/packages.ts';
 import { GGUF_LIMITS } from '#contract/gguf/gguf-frame.ts';
 import { MAX_IMAGE_BYTES, MAX_IMAGE_PIXELS, MAX_IMAGES } from '#contract/inference/chat-image.ts';
 import { MAX_TEXT_LENGTH, MAX_SCHEMA, MAX_STOPS } from '#contract/inference/generation.ts';
@@ -68,6 +68,9 @@ const LIMITS = {
   'conda channels of an environment': MAX_CHANNELS,
   'file that lists packages': MAX_PACKAGE_FILE_BYTES,
   'lock of an environment, or the packages of an npm lockfile': MAX_LOCK_LENGTH,
+  'levels of JSON in the npm part of an environment': MAX_NPM_DEPTH,
+  'values in the npm part of an environment': MAX_NPM_VALUES,
+  'entries of one list or object in that part': MAX_NPM_MEMBERS,
   'files, folders and links of an environment': MAX_ENTRIES,
   'files of an environment, together': MAX_TREE_BYTES,
   'compressed archive of an environment': MAX_ARCHIVE_BYTES,

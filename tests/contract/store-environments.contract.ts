@@ -11,15 +11,15 @@ export function storeEnvironmentsContract(open: OpenStore): void {
       const { store } = await Scene.open(open);
       const claims = await Promise.all([1, 2, 3].map((n) => store.claimEnvironment({ ...WANTED, build: jobId(n) }, 10)));
       const build = claims[0]?.build ?? '';
-      const row = { ...WANTED, build, built: null, createdAt: 10, usedAt: 10 };
+      const row = { ...WANTED, build, built: null, builder: null, createdAt: 10, usedAt: 10 };
       expect(claims).toEqual([row, row, row]);
-      await store.completeEnvironment('e', jobId(4), BUILT);
+      await store.completeEnvironment('e', jobId(4), BUILT, 'd');
       await store.deleteEnvironment('e', jobId(4));
       expect(await store.findEnvironment('e')).toEqual(row);
-      await store.completeEnvironment('e', build, BUILT);
-      expect(await store.claimEnvironment(WANTED, 5)).toEqual({ ...row, built: BUILT });
+      await store.completeEnvironment('e', build, BUILT, 'd');
+      expect(await store.claimEnvironment(WANTED, 5)).toEqual({ ...row, built: BUILT, builder: 'd' });
       await store.deleteEnvironment('e', build);
-      await store.completeEnvironment('e', build, BUILT);
+      await store.completeEnvironment('e', build, BUILT, 'd');
       expect(await store.findEnvironment('e')).toBeNull();
     });
 
@@ -27,7 +27,7 @@ export function storeEnvironmentsContract(open: OpenStore): void {
       const { store } = await Scene.open(open);
       await store.recordObjects([BUILT.archive], 1);
       await store.claimEnvironment(WANTED, 10);
-      await store.completeEnvironment('e', WANTED.build, BUILT);
+      await store.completeEnvironment('e', WANTED.build, BUILT, 'd');
       await store.claimEnvironment({ ...WANTED, id: 'f', tenant: 'other' }, 5);
       await store.claimEnvironment({ ...WANTED, id: 'f', tenant: 'other' }, 20);
       const listed = async (tenant: string | null): Promise<string[]> => (await store.listEnvironments(tenant)).map(({ id }) => id);

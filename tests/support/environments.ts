@@ -79,11 +79,17 @@ export async function packFiles(
 }
 
 /** An archive that no rule was applied to. A text among the lines of the manifest is taken as it is. */
-export function forgedArchive(lines: readonly unknown[], packs: readonly Buffer[] = []): TestArchive {
+export function forgedArchive(lines: readonly unknown[], packs: readonly Buffer[] = [], lock = ''): TestArchive {
   const text = Buffer.from(lines.map((line) => `${typeof line === 'string' ? line : canonicalJson(line)}\n`).join(''));
   const [manifest = Buffer.alloc(0), ...frames] = [text, ...packs].map((bytes) => zstdCompressSync(bytes));
   const numbers = (values: number[]): Buffer => Buffer.from(Uint32Array.from(values).buffer);
-  const head = [Buffer.from(MAGIC), numbers([manifest.length, frames.length, 0]), manifest, numbers(frames.map(({ length }) => length))];
+  const head = [
+    Buffer.from(MAGIC),
+    numbers([manifest.length, frames.length, Buffer.byteLength(lock)]),
+    manifest,
+    numbers(frames.map(({ length }) => length)),
+    Buffer.from(lock),
+  ];
   return archiveOf(Buffer.concat([...head, ...frames]), sha256Hex(text));
 }
 

@@ -24,6 +24,7 @@ export type Answer = (
 export interface OwnCapabilities {
   readonly cpu?: string;
   readonly site?: string;
+  readonly memoryBytes?: number;
   readonly sandbox?: SandboxGrade;
   readonly features?: string[];
   readonly kinds?: ('wasm' | 'process' | 'inference')[];

@@ -33,6 +33,7 @@ export interface SimulatedGrid {
   readonly cluster: ClusterStore;
   readonly refs: GridRefs;
   readonly jobService: JobService;
+  readonly services: Services;
   readonly store: Store;
   /** The epoch of each partition. This coordinator owns all of them. */
   readonly epochs: ReadonlyMap<number, number>;
@@ -96,6 +97,7 @@ export async function simulatedGrid(
     cluster,
     refs,
     jobService,
+    services,
     store,
     epochs: services.epochs,
     devices,

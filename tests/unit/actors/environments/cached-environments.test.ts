@@ -1,0 +1,108 @@
+import { expect, it } from 'vitest';
+
+import { createEnvironmentService } from '#actors/environments/environment-service.ts';
+import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
+import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { type Stage, withSystem } from '#tests/support/actors.ts';
+import { forgedArchive } from '#tests/support/environments.ts';
+import { simulatedGrid } from '#tests/support/simulated-grid.ts';
+
+const CAPABLE = {
+  kinds: ['process' as const],
+  memoryBytes: 8e9,
+  features: ['batches', PROCESS_TREE, ENVIRONMENT_BUILDS, LAYOUT_FEATURES.prefix],
+};
+const lockOf = (version: number) => ({
+  version: 1,
+  platform: 'linux-x64',
+  conda: [{ channel: 'conda-forge', file: `noarch/six-${version}-0.conda` }],
+});
+
+/** Each build resolves to the next version of a package. */
+async function sceneOf(stage: Stage) {
+  const grid = await simulatedGrid(stage);
+  const builds: string[] = [];
+  let jobs = 0;
+  return {
+    ...grid,
+    builds,
+    environments: createEnvironmentService(grid.services, grid.jobService, stage.host.clock),
+    async addMachine(name: string, isBuilder: boolean) {
+      const device = await grid.addDevice(
+        name,
+        ({ process }) => {
+          if (process?.build === undefined) return { output: Buffer.from('result') };
+          const version = builds.push(name);
+          const description = { layout: 'prefix', platform: 'linux-x64', variables: { SIX: String(version) } };
+          return { output: forgedArchive([description], [], JSON.stringify(lockOf(version))).bytes };
+        },
+        CAPABLE,
+      );
+      await grid.store.setBuilder(device.id, isBuilder);
+      return device;
+    },
+    async revoke(id: string) {
+      await grid.store.setDeviceState(id, null, 'revoked', stage.host.clock.wall());
+      const [session] = await Promise.all([grid.refs.devices.find(id, { timeoutMs: 1_000 }), stage.host.settle()]);
+      session?.revoke();
+    },
+    async run(fields: object = {}) {
+      const id = `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e${10 + jobs++}`;
+      const asked = { version: 1, name: 'test', run: ['work'], shards: { count: 1 }, environment: { conda: ['six'] }, ...fields };
+      await grid.jobService.submit({ id, spec: JobSpec.parse(asked) }, { tenant: 'default', name: 'test', role: 'submitter' });
+      await stage.host.advance(15_000);
+      return grid.jobService.summary(id, null);
+    },
+  };
+}
+
+function scenario(title: string, play: (grid: Awaited<ReturnType<typeof sceneOf>>, stage: Stage) => Promise<void>): void {
+  it(title, () =>
+    withSystem(async (stage) => {
+      const grid = await sceneOf(stage);
+      await play(grid, stage);
+      await grid.close();
+    }),
+  );
+}
+
+scenario('later jobs do not get what a revoked builder built, also after its build job was deleted', async (grid) => {
+  const first = await grid.addMachine('first', true);
+  const second = await grid.addMachine('second', false);
+  const { environment } = await grid.run();
+  await grid.jobService.remove(environment?.build ?? '', null);
+  expect(await grid.run()).toMatchObject({ state: 'done', environment });
+  await grid.revoke(first.id);
+  await grid.store.setBuilder(second.id, true);
+  expect((await grid.run()).state).toBe('done');
+  expect(grid.builds).toEqual(['first', 'second']);
+  expect(await grid.environments.list(null)).toMatchObject([{ state: 'ready', builder: second.id }]);
+});
+
+scenario('the build of a revoked builder is not accepted later, when no job waited for it', async (grid, stage) => {
+  const { id } = await grid.run();
+  await Promise.all([grid.jobService.control(id, 'cancel', null), stage.host.advance(1_000)]);
+  const first = await grid.addMachine('first', true);
+  await stage.host.advance(15_000);
+  await grid.revoke(first.id);
+  await grid.addMachine('second', true);
+  expect((await grid.run()).state).toBe('done');
+  expect(grid.builds).toEqual(['first', 'second']);
+  await expect(grid.environments.lockOfJob(id, null)).rejects.toThrow('ended before its environment was built');
+});
+
+scenario('the lock of a job is that of the environment it ran in, not of a later build', async (grid) => {
+  const { environments } = grid;
+  await grid.addMachine('first', true);
+  const earlier = await grid.run();
+  const id = earlier.environment?.id ?? '';
+  await environments.remove(id, 'default');
+  await grid.run();
+  expect(await environments.lock(id, 'default')).toEqual(lockOf(2));
+  expect(await environments.lockOfJob(earlier.id, 'default')).toEqual(lockOf(1));
+  await expect(environments.lockOfJob(earlier.id, 'other')).rejects.toMatchObject({ code: 'NOT_FOUND' });
+  const plain = await grid.run({ environment: undefined });
+  await expect(environments.lockOfJob(plain.id, null)).rejects.toThrow('asked for no environment');
+});
