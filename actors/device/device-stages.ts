@@ -88,6 +88,8 @@ export interface DeviceStagesArgs {
   readonly condition: () => StageCondition;
   /** The head of this model has a new route. */
   readonly rerouted: (model: string, stages: readonly RouteStage[]) => void;
+  /** The head of this model has left its pipeline while its agent is disconnected, and so cannot end its generations itself. */
+  readonly headLost: (model: string) => void;
   /** A stage has come or gone, or has become busy or idle. */
   readonly changed: () => void;
   /** Notifies the planners that the device's speed or its loaded stages have changed. */
@@ -426,6 +428,7 @@ export class DeviceStages {
     stage.owner?.unwatch();
     stage.owner = null;
     this.#endRoute(stage);
+    if (stage.spec.isHead && this.#args.condition().isDisconnected) this.#args.headLost(stage.spec.model);
   }
 
   /** Each route has its own flow control, so the unsent frames of earlier routes would accumulate for a slow agent. */

@@ -108,6 +108,7 @@ export const deviceActor = defineActor({
       withdraw: (wanted) => downlink.remove(wanted),
       condition: () => ({ avoided: condition.wantedBack, draining: condition.takesNothing, isDisconnected: condition.isDisconnected }),
       rerouted: (model, route) => generations.rerouted(model, route, command),
+      headLost: (model) => generations.headLost(model, command),
       changed() {
         if (stages.isBusy) link.rest(false);
         changed();

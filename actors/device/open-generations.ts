@@ -145,6 +145,16 @@ export class OpenGenerations {
     }
   }
 
+  /** Ends the generations on the head of a split model, so that they resume on its replacement without waiting for their timeout. */
+  headLost(model: string, command: (message: ToAgent) => boolean): void {
+    for (const [generation, open] of this.#open) {
+      if (open.model !== model || open.routes === undefined) continue;
+      this.close(generation);
+      command({ type: 'cancelGeneration', generation });
+      refuse(generation, open.owner, 'DEVICE_LOST', 'the connection to the head of the model was lost');
+    }
+  }
+
   /** Sets what running and future generations are told. */
   turn(stay: Stay): void {
     if (stay === this.#stay) return;

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { LIMITS } from '#actors/generation/generation-work.ts';
 import type { StageHost } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AnswerStatement } from '#contract/receipts/answer-receipt.ts';
 import { type Machine, SplitWorld, type Stream } from '#tests/support/split-world.ts';
@@ -181,6 +182,18 @@ describe.each([
       expect(chain.map(({ downloads }) => downloads.length)).toEqual([1, 1, 1]);
     }),
   );
+
+  it('dies does not wait for the silence timeout once the spare is ready', () =>
+    SplitWorld.run(async (world) => {
+      await world.add(THREE);
+      const { stream, chain } = await streaming(world);
+      await world.add({ spare: {} });
+      chain[at]?.kill();
+      await world.host.advance(200);
+      const { length } = stream.text;
+      await world.until(() => stream.text.length > length, LIMITS.silenceMs / 2);
+      await world.expectComplete(stream, TOKENS);
+    }));
 
   it('is disconnected for some seconds continues without a load', () =>
     SplitWorld.run(async (world) => {
