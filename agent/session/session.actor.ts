@@ -355,6 +355,10 @@ export const sessionActor = defineActor({
           if (vitals.paused !== undefined)
             return void send({ type: 'stageState', stage: message.stage, state: 'failed', memoryBytes: 0, reason: PAUSED });
           return tellModels(message, models, logs);
+        case 'frame':
+          // An idle link acknowledges each message at once, and the stage's reply will carry the acknowledgement anyway.
+          link.rest(false);
+          return tellModels(message, models, logs);
         case 'drain':
           // Every session starts with the current drain state, so `on: false` is logged only after a drain.
           if (message.on) log.info({ graceSeconds: message.graceSeconds }, 'the grid is draining this machine: it accepts no new work');

@@ -2,11 +2,13 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 
+import { writeRandomModel } from '#bench/inference/random-model.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
+import { startHubDouble } from '#tests/support/hub-double.ts';
 import { isAlive } from '#tests/support/process-list.ts';
 import { type DatabaseProcess, spawnDatabase } from '#tests/support/spawn-database.ts';
 import { agentOf, enginePidOf, mustRun, stagesOf, streamFrom, untilServing } from '#tests/support/split-grid.ts';
@@ -54,6 +56,30 @@ it('gives the unsplit completion from three agents of two coordinators', async (
   expect(grid.coordinator.output()).not.toContain('receipt refused');
 }, 120_000);
 
+it('shows the stages and the expected speed in the list of models and in the API', async () => {
+  expect(await mustRun(grid, 'models', 'list')).toMatch(
+    /tiny is split over 3 machines, for an estimated [\d.]+ tokens\/s:\nDEVICE +LAYERS/,
+  );
+  const plan = { stages: [{ from: 0 }, {}, { to: 6 }], expectedTokensPerSecond: expect.any(Number) as number };
+  expect(await grid.client.get('/api/models')).toMatchObject([{ split: plan, replicas: [plan] }]);
+});
+
+it('shows the plan and the expected speed before the pull of a model that fits no machine', async () => {
+  const hub = await startHubDouble();
+  onTestFinished(() => hub.close());
+  const small = await startGrid({ environment: { HF_ENDPOINT: `${hub.url}/` } });
+  onTestFinished(() => small.end());
+  const file = path.join(small.folder, 'large.gguf');
+  writeRandomModel(file, { wordsOnly: true });
+  hub.repositories.set('acme/large', { files: { 'large-Q8_0.gguf': await readFile(file) } });
+  const names = ['a', 'b', 'c'];
+  await Promise.all(names.map((name) => small.startAgent(name, { ...AGENT, more: ['--memory', '250M'] })));
+  const preview = (): Promise<string> => mustRun(small, 'models', 'pull', 'hf:acme/large', '--context', '256', '--dry-run');
+  await expect
+    .poll(preview, { timeout: 60_000 })
+    .toMatch(/large would be split over \d machines, for an estimated [\d.]+ tokens\/s:\nDEVICE +LAYERS/);
+}, 120_000);
+
 it.each([0, 2])(
   'continues a stream when the engine of stage %i is killed, and the other engines stay',
   async (at) => {
@@ -81,9 +107,8 @@ it('names the cause if no machine can replace a dead one: in the running stream,
   const lost = stages.slice(0, 2).find(({ name }) => name !== 'b');
   survivors = stages.filter((stage) => stage !== lost).map((stage) => agentOf(grid, stage));
   const running = streamFrom(grid, 'tiny', TOKENS, { onChunk: (chunks) => chunks === 3 && agentOf(grid, lost).kill() });
-  // The pool that is asked last gives the reason, and only the head's pool knows which machine was lost.
-  const cause = `it needs 3 machines for its stages, and 2 are available|${lost?.name} \\(layers? .* no other machine can take its layers`;
-  const message = expect.stringMatching(new RegExp(`model tiny cannot be served now: .*(${cause}).*\`corpgrid devices\``)) as string;
+  const cause = `${lost?.name} \\(layers? .* no other machine can take its layers`;
+  const message = expect.stringMatching(new RegExp(`model tiny cannot be served now: .*${cause}.*\`corpgrid devices\``)) as string;
   await expect(running).rejects.toMatchObject({ message });
   await expect(streamFrom(grid, 'tiny', 5)).rejects.toMatchObject({ status: 503, message });
 }, 120_000);

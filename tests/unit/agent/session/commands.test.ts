@@ -40,6 +40,17 @@ describe('commands from the grid', () => {
     expect(await running(session)).toBe(0);
   });
 
+  it('do not leave the link idle while they are frames of a split model', async () => {
+    const { events, window, pass } = await openScene();
+    events.onOpen({ resumed: false });
+    await pass(1_100);
+    expect(window.isIdle).toBe(true);
+    await events.onMessage({ type: 'frame', stage: 0, frame: new Uint8Array() });
+    expect(window.isIdle).toBe(false);
+    await pass(15_100);
+    expect(window.isIdle).toBe(true);
+  });
+
   it('do not start if their stop has overtaken them', async () => {
     const { session, events, began } = await openScene();
     await events.onMessage(stop(7));

@@ -31,8 +31,8 @@ export interface Scene {
   readonly hello: () => AgentHello;
   /** Its sensor readings, and how often it was told to unload all models. */
   readonly machine: { vitals: Vitals; unloads: number };
-  /** While `isFull`, the link takes no message. */
-  readonly window: { isFull: boolean };
+  /** While `isFull`, the link takes no message. While `isIdle`, a real link would acknowledge each message at once. */
+  readonly window: { isFull: boolean; isIdle: boolean };
   /** The logs of completions, as the models actor gets them. */
   readonly logs: ModelsArgs['logs'];
   readonly began: number[];
@@ -87,7 +87,7 @@ export async function openScene({
   const note = (_fields: object, text: string): void => void logged.push(text);
   const log: Log = { debug: () => {}, info: note, warn: () => {}, error: () => {}, child: () => log };
   let link: Pick<Scene, 'events' | 'hello'> | undefined;
-  const window = { isFull: false };
+  const window = { isFull: false, isIdle: false };
   const modelArgs = Promise.withResolvers<ModelsArgs>();
   const host = steppedHost();
   const system = createSystem({ name: 'agent', host });
@@ -164,7 +164,8 @@ export async function openScene({
           else reported.push(message);
           return 'accepted';
         };
-        return { send, rest: () => undefined, close: async () => undefined, state: () => 'open' as const, unacknowledged: () => 0 };
+        const rest = (on: boolean): void => void (window.isIdle = on);
+        return { send, rest, close: async () => undefined, state: () => 'open' as const, unacknowledged: () => 0 };
       },
       onRefused: () => undefined,
       onState: () => undefined,
