@@ -58,7 +58,10 @@ export class RequirementsReader {
   async readFile(file: string, kind: Origin['kind'] = 'pip', depth = 0): Promise<void> {
     if (depth > MAX_DEPTH)
       throw new GridError('BAD_SPEC', `${file} includes itself`, { fix: 'remove the -r or -c line that leads back to it' });
-    for (const [number, text] of logicalLines(await this.#files.lines(file))) {
+    const lines = logicalLines(await this.#files.lines(file));
+    // A failed `pip freeze > FILE` leaves an empty file. Empty constraints are common.
+    if (lines.length === 0 && kind === 'pip') this.#files.warn(`${file} lists no packages`);
+    for (const [number, text] of lines) {
       await this.#read(text, `line ${number} of ${file}`, { file, kind, depth });
     }
   }

@@ -142,6 +142,7 @@ describe('a file that cannot be installed', () => {
 describe('a part of a file that has no effect', () => {
   test.each([
     [{ conda: ['e.yml'] }, { 'e.yml': 'name: a\nchannel: [bioconda]\ndependencies: [a]' }, 'e.yml: the field "channel" is ignored'],
+    [{ pip: ['r.txt'] }, { 'r.txt': '' }, 'r.txt lists no packages'],
     [{}, { 'x.py': header('requires_python = ">=3.13"') }, 'the field "requires_python" is ignored'],
     [{}, { 'x.py': header('[tool.uv]', 'exclude-newer = "2024-01-01"') }, 'tool.uv.exclude-newer is ignored'],
     [{}, { 'x.py': '\n#/// script\n# dependencies = ["a"]\n#///' }, 'line 2 of x.py starts no header'],
