@@ -125,6 +125,19 @@ describe('hosts and secrets', () => {
     );
   });
 
+  it('keep a job with a secret waiting while only an untrusted machine could run it', async () => {
+    const excludeDevices = (await grid.client.devices()).map(({ id }) => id).filter((id) => id !== grid.agents[0]?.device);
+    const file = path.join(await temporaryFolder('job'), 'job.json');
+    const job = { version: 1, name: 'untrusted', run: 'true', secrets: ['TOKEN'], constraints: { excludeDevices } };
+    writeFileSync(file, JSON.stringify({ ...job, workdir: false, limits: { memoryMiB: 256 } }));
+    stdoutOf(await corpgrid('submit', '--no-wait', file));
+    const id = await idOf('untrusted');
+    await expect
+      .poll(() => grid.client.get(`/api/jobs/${id}/why`))
+      .toMatchObject({ reasons: expect.arrayContaining([expect.objectContaining({ reason: 'secrets', devices: 1 })]) });
+    await grid.client.control(id, 'cancel');
+  });
+
   it('fail a job when they are withdrawn before its next attempt', async () => {
     await setSecret('BRIEF');
     stdoutOf(await run(['--name', 'brief', '--no-wait', '--secret', 'BRIEF', '--array', '1-100000', '--max-parallel', '1'], 'true'));
