@@ -206,7 +206,9 @@ export class EnvironmentCache {
     } catch (error) {
       store.isExact = false;
       if (tree !== undefined) await this.#abandon(tree, error, thread).catch(() => undefined);
-      throw error instanceof EnvironmentError ? new EnvironmentError(`the environment is invalid: ${error.message}`) : error;
+      if (!(error instanceof EnvironmentError)) throw error;
+      const fix = 'delete it with `corpgrid environments delete ID`, so that the next job builds it again';
+      throw new EnvironmentError(`the environment is invalid: ${error.message}. Fix: ${fix}`);
     } finally {
       store.fileBytes += store.reservedBytes;
       store.reservedBytes = 0;

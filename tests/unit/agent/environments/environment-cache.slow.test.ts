@@ -120,7 +120,7 @@ describe('the cache of environments', { timeout: 60_000 }, () => {
     expect(guess.id).toBe(secret.id);
     const error: unknown = await scene.treeOf(guess, 'b').catch((thrown: unknown) => thrown);
     expect(failureOf(error)).toEqual({
-      reason: 'the environment is invalid: "key": its contents do not match their SHA-256',
+      reason: expect.stringMatching(/^the environment is invalid: "key": its contents do not match their SHA-256\. Fix: delete it /),
       fault: 'program',
     });
     expect([scene.cached(), scene.stored().length, globSync('*/trees/*', { cwd: scene.folder }).length]).toEqual([keysOf(secret), 1, 1]);
