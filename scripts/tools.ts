@@ -16,6 +16,8 @@ export interface Tool {
 const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
 const outside = (name: string): string => `tests/integration/outside/${name}.slow.test.ts`;
 const machines = (name: string): string => `tests/integration/machines/${name}.slow.test.ts`;
+const builds = (name: string): string => `tests/integration/builds/${name}.slow.test.ts`;
+const BUILDS = ['conda', 'packages', 'images'].map(builds);
 const platforms = (name: string): string => `tests/integration/platforms/${name}.slow.test.ts`;
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
@@ -25,9 +27,9 @@ const TOOLS: readonly Tool[] = [
     command: 'bwrap',
     args: ['--version'],
     without: 'the sandbox of attempts (tests/unit/agent)',
-    files: ['built-environments.slow', 'commands', 'commands.slow', 'sdk.slow', 'references.slow', 'package.slow'].map(
-      (name) => `tests/integration/${name}.test.ts`,
-    ),
+    files: ['built-environments.slow', 'commands', 'commands.slow', 'sdk.slow', 'references.slow', 'package.slow']
+      .map((name) => `tests/integration/${name}.test.ts`)
+      .concat(BUILDS),
   },
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
   {
@@ -53,21 +55,28 @@ const TOOLS: readonly Tool[] = [
     command: 'umoci',
     args: ['--version'],
     without: 'flattened images against those that umoci unpacks',
-    files: ['tests/unit/runtime/environments/umoci.slow.test.ts'],
+    files: ['tests/unit/runtime/environments/umoci.slow.test.ts', builds('images')],
   },
   {
     name: 'micromamba',
     command: 'micromamba',
     args: ['--version'],
-    without: 'the build of an image, which installs crane from conda-forge',
-    files: ['tests/unit/agent/builds/image.slow.test.ts'],
+    without: 'builds of environments, whose tools come from conda-forge',
+    files: ['tests/unit/agent/builds/image.slow.test.ts', ...BUILDS],
+  },
+  {
+    name: 'docker-registry',
+    command: process.env['CORPGRID_DOCKER_REGISTRY'] ?? 'docker-registry',
+    args: ['--version'],
+    without: 'builds of images from a real registry',
+    files: [builds('images')],
   },
   {
     name: 'busybox',
     command: '/bin/sh',
     args: ['-c', 'gcc --version && /bin/busybox true && ! ldd /bin/busybox'],
     without: 'jobs in a container image, which is made of a static BusyBox',
-    files: ['tests/unit/agent/drivers/process/environments.slow.test.ts'],
+    files: ['tests/unit/agent/drivers/process/environments.slow.test.ts', builds('images')],
   },
   { name: 'script', command: 'script', args: ['--version'], without: 'Ctrl-C in a real terminal (tests/integration)' },
   {
@@ -160,7 +169,7 @@ const TOOLS: readonly Tool[] = [
     command: 'curl',
     args: ['--version'],
     without: 'a grid with TLS, and the join line',
-    files: ['tests/integration/security/tls.slow.test.ts', ...['join', 'installed', 'update', 'powershell'].map(machines)],
+    files: ['tests/integration/security/tls.slow.test.ts', ...['join', 'installed', 'update', 'powershell'].map(machines), ...BUILDS],
   },
   { name: 'systemd', command: 'systemd-analyze', args: ['--version'], without: 'the check of systemd units', files: [machines('units')] },
   {

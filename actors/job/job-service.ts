@@ -26,7 +26,7 @@ import type { JobService, JobsRef, Submitter } from './jobs.protocol.ts';
 import { provingVotes } from './proving-votes.ts';
 import { readLogs } from './read-logs.ts';
 import { outlineOf } from './job-outline.ts';
-import { readWhy } from './read-why.ts';
+import { readWhy, withMachineFault } from './read-why.ts';
 import { Receipts } from './receipts.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { SealedLog } from './sealed-log.ts';
@@ -137,7 +137,8 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   async function whyOf(job: JobRow, index: number | null): Promise<WhyPending> {
     const [devices, tallies] = await Promise.all([store.listDevices(), store.tallyJobs([job.id])]);
     const { counts } = tallies.get(job.id) ?? emptyTally();
-    return (await readWhy({ store, placement, clock }, { job: outlineOf(job), index, counts, devices })).why;
+    const { why } = await readWhy({ store, placement, clock }, { job: outlineOf(job), index, counts, devices });
+    return withMachineFault(store, why);
   }
 
   async function submit(submission: Submission, by: Submitter, inherited?: readonly InheritedShard[]): Promise<JobSummary> {

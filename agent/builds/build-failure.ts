@@ -27,18 +27,20 @@ const NOISE: Readonly<Record<Tool, RegExp>> = {
 };
 
 const CHECK_NAME = 'check the name and the version of the package';
+const FREE_SPACE = 'free disk space on the builder, or add another with `corpgrid builders add`';
+const OTHER_PLATFORM = 'choose an image for that platform, or set constraints.arch to one that the image has';
 const RELAX = 'relax the versions that conflict, or leave one of the packages out';
 
 /** The first match applies. */
 const FIXES: readonly (readonly [Tool | null, RegExp, string])[] = [
-  [null, /No space left on device|ENOSPC/, 'free disk space on the builder, or add another with `corpgrid builders add`'],
+  [null, /No space left on device|ENOSPC/, FREE_SPACE],
   [null, /certificate|CERT_/i, 'an admin must add the source’s certificate authority to the builder, as with SSL_CERT_FILE'],
   [
     null,
     /hash mismatch|EINTEGRITY|(sha256|checksum).*(match|incorrect|error)/i,
     'the source has another file than the lock names: resolve the packages again',
   ],
-  ['crane', /no child with platform/, 'choose an image for that platform, or set constraints.arch to one that the image has'],
+  ['crane', /no child with platform/, OTHER_PLATFORM],
   ['crane', /MANIFEST_UNKNOWN|NAME_UNKNOWN|NOT_FOUND|404 Not Found/, 'check the name and the tag of the image'],
   [
     'crane',
@@ -94,4 +96,18 @@ export function explainFailure({ tool, goal, output, refused }: ToolFailure): st
   const known = FIXES.find(([of, pattern]) => (of ?? tool) === tool && pattern.test(text))?.[2];
   const fix = refused === undefined ? known : `an admin can allow ${refused} with ${variable} on the builder`;
   return `${tool} could not ${goal}: ${excerpt.replace(/\.$/, '') || 'it gave no reason'}. Fix: ${fix ?? 'see the log of the build'}`;
+}
+
+/** The packer rejects its input with one line. Anything else on its stderr is a crash, which other packages would not avoid. */
+export function explainPackFailure(stderr: string, how: string): string {
+  const rejection = /^the environment cannot be packed: .*/m.exec(stderr)?.[0].replace(/: use an image .*/, '');
+  const crash = /^\[?(\w*Error\b.*?)\]?( \{)?$/m.exec(stderr)?.[1] ?? /^(FATAL ERROR|bwrap): .*/m.exec(stderr)?.[0];
+  const problem = oneLine(
+    rejection ?? `the builder’s packer ended with ${how}${crash === undefined ? '' : `: ${crash}`}`,
+    MAX_WORDS_LENGTH,
+  );
+  if (/ENOSPC|EDQUOT|no space|disk is full/i.test(problem)) return `${problem}. Fix: ${FREE_SPACE}`;
+  if (rejection === undefined)
+    return `${problem}. Fix: an admin must run \`corpgrid doctor\` on the builder; the log of the build has the details`;
+  return `${problem}. Fix: ${rejection.includes(': the image is for ') ? OTHER_PLATFORM : 'choose other packages or another image'}`;
 }

@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { getCACertificates } from 'node:tls';
 import { fileURLToPath } from 'node:url';
 
 import type { AddressScope } from '#agent/network/address-scope.ts';
@@ -8,6 +7,7 @@ import { type Handler, type ProxyOptions, proxyVariables } from '#agent/network/
 import type { Bind } from '#agent/sandbox/process-tree.ts';
 import { canonicalPattern, covers, namesHost } from '#contract/jobs/host-pattern.ts';
 import { type ProxySettings, readProxySettings } from '#runtime/net/proxy.ts';
+import { allAuthorities } from '#runtime/net/system-authorities.ts';
 
 import { createRelay } from './source-relay.ts';
 import { type Machine, SettingsError, words } from './sources/settings.ts';
@@ -41,7 +41,7 @@ export class BuildNetwork {
     const files = [...authorities, ...AUTHORITY_VARIABLES.map((name) => env[name])];
     // Only the certificates: such a file may also hold a private key.
     const own = files.flatMap((file) => (file ? machine.read(file) : undefined)?.match(CERTIFICATE) ?? []);
-    this.authorities = [...new Set([...getCACertificates('default'), ...own].map((pem) => pem.trim()))];
+    this.authorities = [...new Set([...allAuthorities(), ...own].map((pem) => pem.trim()))];
     this.#proxy = readProxySettings(proxy ? { ...env, http_proxy: proxy, https_proxy: proxy } : env, () => undefined);
     this.#hosts = words(env['CORPGRID_BUILD_HOSTS']).map((text) => {
       const pattern = canonicalPattern(text);
@@ -66,9 +66,11 @@ export class BuildNetwork {
   }
 
   #relay(source: Source, hasLinks: boolean): string {
-    const host = `source-${this.#handlers.size + 1}.invalid`;
+    const host = `source-${this.#origins.size + 1}.invalid`;
     const alias = `http://${host}`;
-    this.#handlers.set(`${host}:80`, createRelay({ source, alias, hasLinks, proxy: this.#proxy, authorities: this.authorities }));
+    const relay = createRelay({ source, alias, hasLinks, proxy: this.#proxy, authorities: this.authorities });
+    // crane tries TLS first. Its handshake fails quietly, whereas a refusal would be logged.
+    for (const port of [80, 443]) this.#handlers.set(`${host}:${port}`, relay);
     this.#origins.set(alias, source.url.origin);
     return alias;
   }
@@ -106,8 +108,6 @@ export class BuildNetwork {
         return namesHost(this.#hosts, target) ? 'local' : this.#hosts.some((pattern) => covers(pattern, target)) ? 'public' : null;
       },
       explain: ({ kind, target }) => {
-        // crane tries TLS first.
-        if (target.includes('.invalid:')) return 'the registry is reached without TLS';
         onRefusal(target);
         return `${target} was refused: ${kind === 'host' ? 'it is not a package source of this builder' : 'its address is not public'}`;
       },

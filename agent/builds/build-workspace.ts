@@ -104,6 +104,7 @@ export class BuildWorkspace {
     const outputPath = path.join(folder, 'stdout');
     const printed = { stdout: [] as Uint8Array[], stderr: '' };
     const decoder = new TextDecoder();
+    const readable = (text: string): string => network?.withRealHosts(text) ?? text;
     let refused: string | undefined;
     const result = await run({
       modulePath: '',
@@ -124,9 +125,13 @@ export class BuildWorkspace {
         network: network?.proxyOptions((target) => (refused ??= target)),
       },
       log(stream, bytes) {
-        if (stream === 'stderr') printed.stderr = (printed.stderr + decoder.decode(bytes, { stream: true })).slice(-MAX_STDERR_LENGTH);
-        else if (errorsIn !== undefined) printed.stdout.push(Buffer.from(bytes));
-        if (stream === 'stderr' || !isQuery) request.log?.(stream, bytes);
+        if (stream === 'stderr') {
+          const text = decoder.decode(bytes, { stream: true });
+          printed.stderr = (printed.stderr + text).slice(-MAX_STDERR_LENGTH);
+          return request.log?.(stream, Buffer.from(readable(text)));
+        }
+        if (errorsIn !== undefined) printed.stdout.push(Buffer.from(bytes));
+        if (!isQuery) request.log?.(stream, bytes);
       },
     });
     this.#seconds += result.seconds ?? 0;
@@ -139,9 +144,8 @@ export class BuildWorkspace {
     if (!result.reason.startsWith('the program ended with'))
       throw new BuildFailure(`${tool} could not ${goal}: ${result.reason}`, result.machineFailed);
     const errors = errorsIn?.(Buffer.concat(printed.stdout).toString()) ?? '';
-    if (errors !== '') request.log?.('stderr', Buffer.from(`${errors}\n`));
-    const output = `${printed.stderr}\n${errors}`;
-    throw new BuildFailure(explainFailure({ tool, goal, output: network?.withRealHosts(output) ?? output, refused }));
+    if (errors !== '') request.log?.('stderr', Buffer.from(readable(`${errors}\n`)));
+    throw new BuildFailure(explainFailure({ tool, goal, output: readable(`${printed.stderr}\n${errors}`), refused }));
   }
 
   async #networkVariables({ authorities, variables }: BuildNetwork): Promise<Record<string, string>> {

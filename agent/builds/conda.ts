@@ -47,8 +47,11 @@ export function mambaErrors(stdout: string): string {
 /** The network for these channels, and their addresses in the sandbox by name. */
 function openChannels({ machine }: BuildWorkspace, namesOf: (own: readonly string[]) => readonly string[]) {
   const sources = readCondaSources(machine);
+  const names = [...new Set(namesOf(sources.channels))];
+  const refusal = names.map((name) => sources.refusalOf(name)).find(Boolean);
+  if (refusal !== undefined) throw new BuildFailure(refusal);
   const network = new BuildNetwork(machine, sources);
-  const addresses = new Map(Array.from(new Set(namesOf(sources.channels)), (name) => [name, network.add(sources.channel(name))]));
+  const addresses = new Map(names.map((name) => [name, network.add(sources.channel(name))]));
   return { network, addresses };
 }
 

@@ -4,13 +4,12 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 import type { DriverRequest, Place } from '#agent/drivers/driver.ts';
-import { oneLine } from '#agent/drivers/one-line.ts';
 import { runConfined } from '#agent/drivers/run-confined.ts';
 import type { FolderToPack } from '#runtime/environments/pack-folder.ts';
 import type { ImageToPack } from '#runtime/environments/pack-image.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
-import { BuildFailure } from './build-failure.ts';
+import { BuildFailure, explainPackFailure } from './build-failure.ts';
 
 const MAIN = fileURLToPath(new URL('pack.main.ts', import.meta.url));
 
@@ -19,13 +18,6 @@ function packagesAround(name: string): string {
   return createRequire(import.meta.url)
     .resolve(name)
     .replace(/(\/node_modules)\/.*/, '$1');
-}
-
-function fixFor(problem: string): string {
-  if (/ENOSPC|no space/i.test(problem)) return 'free disk space on the builder';
-  return /platform|architecture|linux\/|arm64|amd64/.test(problem)
-    ? 'choose an image for that platform, or set constraints.arch to the image’s'
-    : 'choose other packages or another image';
 }
 
 /**
@@ -49,6 +41,7 @@ export async function packBuild(place: Place, request: DriverRequest, folder: st
     machineFailed,
   } = await runConfined(place, program, request, (child) => child.stdout?.resume());
   if (exitCode === 0 && because === undefined) return;
-  const problem = oneLine(stderr.slice(-1000), 1000) || `the packer ended with ${how}`;
-  throw new BuildFailure(because ?? `${problem}. Fix: ${fixFor(problem)}`, because === undefined && machineFailed);
+  if (because !== undefined) throw new BuildFailure(because);
+  request.log?.('stderr', Buffer.from(stderr));
+  throw new BuildFailure(explainPackFailure(stderr, how), machineFailed);
 }

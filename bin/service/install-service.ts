@@ -15,8 +15,11 @@ import { windowsTask } from './windows-task.ts';
 /** The variables that a service takes over from the shell that installs it (docs/reference/configuration.md). */
 const SETTINGS: Readonly<Record<ServiceRole, RegExp>> = {
   agent: /^(?:CORPGRID_(?!SECRETS_KEY$)|OTEL_|CUDA_|GGML_|VK_|LD_LIBRARY_PATH$|SSL_CERT_(?:FILE|DIR)$|(?:HTTPS?|NO)_PROXY$)/i,
-  coordinator: /^(?:CORPGRID_|OTEL_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$|(?:MAMBA|CONDA)_EXE$|(?:HTTPS?|NO)_PROXY$)/i,
+  coordinator: /^(?:CORPGRID_|OTEL_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$|(?:HTTPS?|NO)_PROXY$)/i,
 };
+/** What decides the package sources of a builder. A coordinator passes these on to its local agent. */
+const BUILDER_SETTINGS =
+  /^(?:UV_|PIP_|(?:MAMBA|CONDA)_(?:EXE|ROOT_PREFIX|CHANNEL_ALIAS|SSL_VERIFY|(?:\w+LIST_)?CHANNELS)$|(?:MAMBA|CONDA|NET)RC$|DOCKER_CONFIG$|REGISTRY_AUTH_FILE$|(?:REQUESTS|CURL)_CA_BUNDLE$|npm_config_(?:registry|userconfig|globalconfig|cafile|(?:https_)?proxy)$)/i;
 /** Credentials of the user, and what an agent has saved in its state folder. */
 const NOT_SETTINGS = /^CORPGRID_(?:KEY|TOKEN|URL|PIN)$/i;
 /** Node reads these before its `--env-file`, or would not replace them. */
@@ -51,7 +54,9 @@ export function userFolder(): string {
 
 /** A file for Node's `--env-file`, whose quotes have no escapes. @throws GridError BAD_CONFIGURATION */
 export function environmentFile(role: ServiceRole, environment: NodeJS.ProcessEnv): string {
-  const settings = Object.entries(environment).filter(([name]) => SETTINGS[role].test(name) && !NOT_SETTINGS.test(name));
+  const settings = Object.entries(environment).filter(
+    ([name]) => (SETTINGS[role].test(name) || BUILDER_SETTINGS.test(name)) && !NOT_SETTINGS.test(name),
+  );
   const lines = settings.map(([name, value = '']) => {
     const quote = ["'", '`'].find((mark) => !value.includes(mark));
     if (quote !== undefined) return `${name}=${quote}${value}${quote}\n`;

@@ -3,11 +3,16 @@ import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 /** Where Linux distributions keep their certificate authorities. conda-forge's Node would look in its own folder. */
 const LINUX_FOLDER = '/etc/ssl/certs';
 
+/** Node's certificate authorities and those of the operating system, in PEM form. */
+export function allAuthorities(): string[] {
+  if (process.platform === 'linux') process.env['SSL_CERT_DIR'] ||= LINUX_FOLDER;
+  return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])];
+}
+
 /**
  * Makes this thread trust the operating system's certificate authorities too, as curl does. Node alone trusts only the public ones that
  * it was built with, which leaves out a company's own.
  */
 export function trustSystemAuthorities(): void {
-  if (process.platform === 'linux') process.env['SSL_CERT_DIR'] ||= LINUX_FOLDER;
-  setDefaultCACertificates([...new Set([...getCACertificates('default'), ...getCACertificates('system')])]);
+  setDefaultCACertificates(allAuthorities());
 }

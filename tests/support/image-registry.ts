@@ -14,6 +14,8 @@ export interface Resource {
   readonly type: string;
   readonly bytes: Buffer;
   readonly headers?: Readonly<Record<string, string>>;
+  /** The header that a request must have. */
+  readonly authorization?: string | undefined;
 }
 
 export interface Source extends AsyncDisposable {
@@ -22,9 +24,10 @@ export interface Source extends AsyncDisposable {
 
 /** Serves the resources by their paths. */
 export async function serve(resources: ReadonlyMap<string, Resource>): Promise<Source> {
-  const server = createServer(({ url = '' }, response) => {
-    const { type, bytes, headers } = resources.get(url) ?? {};
+  const server = createServer(({ url = '', headers: given }, response) => {
+    const { type, bytes, headers, authorization } = resources.get(url) ?? {};
     if (bytes === undefined) return void response.writeHead(404).end();
+    if (authorization !== given.authorization) return void response.writeHead(401).end();
     response.writeHead(200, { ...headers, 'content-type': type, 'content-length': bytes.length }).end(bytes);
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');

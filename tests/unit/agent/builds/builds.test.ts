@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 
-import { explainFailure } from '#agent/builds/build-failure.ts';
+import { explainFailure, explainPackFailure } from '#agent/builds/build-failure.ts';
 import { mayRelay } from '#agent/builds/source-relay.ts';
 import { readCondaSources } from '#agent/builds/sources/conda-sources.ts';
 import { environmentId } from '#actors/environments/build-job.ts';
@@ -30,6 +30,35 @@ describe('builds', () => {
     const { url, ...credentials } = readCondaSources({ env: {}, home: '/h', read }).channel('main');
     expect(url.href).toBe('https://conda.example/main');
     expect(credentials).toEqual({ authorization: 'Basic dTpw', token: '/t/secret', tokenAt: 0 });
+  });
+
+  test.each([
+    ['', 'other', /^allowed/],
+    ['channels: [conda-forge]', 'other', /^allowed/],
+    ['channels: ["https://mirror.example/conda-forge"]', 'conda-forge', /^allowed/],
+    ['channels: ["https://mirror.example/conda-forge"]', 'other', /its channels are conda-forge.*Fix: .*channel_alias/],
+    ['default_channels: ["https://mirror.example/main"]', 'conda-forge', /its channels are main/],
+    ['mirrored_channels: { conda-forge: ["https://mirror.example/cf"] }', 'other', /its channels are conda-forge/],
+    ['channel_alias: https://mirror.example', 'other', /^allowed/],
+    ['{ channels: ["https://mirror.example/a"], custom_channels: { other: "https://mirror.example" } }', 'other', /^allowed/],
+    ['allowlist_channels: [conda-forge]', 'other', /Fix: .*add it to allowlist_channels/],
+    ['{ channel_alias: "https://mirror.example", allowlist_channels: ["https://mirror.example/other/"] }', 'other', /^allowed/],
+    ['denylist_channels: [other]', 'other', /Fix: .*remove it from denylist_channels/],
+  ])('with the .condarc %j, the channel %s gives %s', (condarc, name, expected) => {
+    const read = (file: string) => (file === '/h/.condarc' ? condarc : undefined);
+    expect(readCondaSources({ env: {}, home: '/h', read }).refusalOf(name) ?? 'allowed').toMatch(expected);
+  });
+
+  test('a crash of the packer is one line, and does not blame the image or the packages', () => {
+    const crash = (error: string): string =>
+      explainPackFailure(`node:fs:1\n  open()\n  ^\n\n${error}\n    at f (/node-linux-arm64/a.js:1:1) {\n  errno: -13\n}\n`, 'exit code 1');
+    expect(crash("Error: EACCES: permission denied, open '/a'")).toMatch(
+      /^the builder’s packer ended with exit code 1: Error: EACCES: permission denied, open '\/a'\. Fix: an admin must run `corpgrid doctor`/,
+    );
+    expect(crash('[Error: ENOSPC: no space left on device, write] {')).toMatch(/device, write\. Fix: free disk space/);
+    expect(explainPackFailure('the environment cannot be packed: "lib/arm64/a": a loop\n', '')).toMatch(
+      /loop\. Fix: choose other packages/,
+    );
   });
 
   test('the relay serves packages, and not the API of a registry', () => {

@@ -162,4 +162,9 @@ describe('the options and the environment of a service', () => {
     expect(parseEnv(environmentFile('coordinator', shell))).toEqual(settings);
     expect(parseEnv(environmentFile('agent', shell))).toEqual({ https_proxy: 'http://p:1' });
   });
+
+  it.each(['agent', 'coordinator'] as const)('keeps the package sources of the shell for the builds of its %s', (role) => {
+    const sources = { CONDA_EXE: '/c', CONDA_CHANNELS: 'a', UV_DEFAULT_INDEX: 'b', PIP_INDEX_URL: 'c', npm_config_registry: 'd' };
+    expect(parseEnv(environmentFile(role, { ...sources, CONDA_PREFIX: '/e', npm_config_prefix: '/f' }))).toEqual(sources);
+  });
 });
