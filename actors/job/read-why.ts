@@ -44,8 +44,10 @@ export async function readWhy(
 }
 
 /** A fault of a machine, such as a full cache, fails no shard. If it keeps a job waiting, only this text tells the user its cause and fix. */
-export async function withMachineFault(store: Pick<Store, 'historyOf'>, why: WhyPending): Promise<WhyPending> {
+export async function withMachineFault(store: Pick<Store, 'historyOf' | 'shardStates' | 'shardsOf'>, why: WhyPending): Promise<WhyPending> {
   if (why.eligible > 0 || !why.reasons.some(({ reason }) => reason === 'backoff' || reason === 'failed')) return why;
-  const [last] = await store.historyOf(why.job, { index: why.shard, limit: 1, trouble: true });
+  // The history of one shard is cheap to read, unlike that of a large job.
+  const index = why.shard ?? (await wantingShard(store, why.job))?.index;
+  const [last] = index === undefined ? [] : await store.historyOf(why.job, { index, limit: 1, trouble: true });
   return last?.event === 'released' && last.reason !== null ? { ...why, text: `${why.text}; the last attempt: ${last.reason}` } : why;
 }

@@ -26,7 +26,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null): string
     environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
     job.warning === undefined ? [] : `warning: ${job.warning}`,
-    job.waiting === undefined || job.waiting.text === waiting ? [] : onOneLine(job.waiting.text),
+    job.waiting === undefined || waiting?.startsWith(job.waiting.text) === true ? [] : onOneLine(job.waiting.text),
     waiting ?? reasons,
   ];
   return [`${onOneLine(job.name)} (${job.id})`, ...details.flat().map((line) => `  ${line}`)];

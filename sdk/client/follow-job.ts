@@ -19,7 +19,9 @@ export function isOver(job: JobSummary): boolean {
   return job.state === 'done' || job.state === 'failed' || job.state === 'cancelled';
 }
 
-function isWaiting({ state, counts }: JobSummary): boolean {
+/** A shard whose attempt was released still counts as leased. Only `waiting` shows that it does not run. */
+function isWaiting({ state, counts, waiting }: JobSummary): boolean {
+  if (waiting !== undefined) return true;
   return (state === 'queued' || state === 'running') && counts.leased === 0 && counts.pending + counts.blocked + counts.voting > 0;
 }
 

@@ -37,3 +37,12 @@ it('following a job reports when no device can give the second votes', async () 
   expect(await whyWaiting({ why: async () => ({ ...answer, shard: 0 }) }, job)).toBe(answer.text);
   expect(await whyWaiting({ why: async () => ({ ...answer, shard: null }) }, job), 'their other attempts run').toBeNull();
 });
+
+it('a job whose only shard was released by its device is explained, although the shard counts as leased', async () => {
+  const { summary } = inventJob({ name: 'full', shards: 1, shardState: () => 'leased', devices: [] });
+  const text = 'no device can take it now';
+  const why: WhyPending = { job: summary.id, shard: 0, pending: 0, hold: 'none', text, devices: 1, eligible: 0, reasons: [] };
+  const [client, job] = [{ why: async () => why }, { ...summary, state: 'running' }] as const;
+  expect(await whyWaiting(client, job)).toBeNull();
+  expect(await whyWaiting(client, { ...job, waiting: { status: 'waiting', reason: 'backoff', text } })).toBe(text);
+});
