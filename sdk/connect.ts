@@ -53,7 +53,7 @@ export interface Client {
     /** By id, id prefix or name; a name selects the newest job that has it. @throws GridError NOT_FOUND */
     get(id: string): Promise<Job>;
   };
-  /** What the grid has built for the `environment` of jobs. Each method takes an id, an id prefix or a job's id. @throws GridError NOT_FOUND */
+  /** What the grid has built for the `environment` of jobs. Each method takes an id, an id prefix, or a job's id or name. @throws GridError NOT_FOUND */
   readonly environments: {
     /** The most recently used come first. */
     list(): Promise<EnvironmentSummary[]>;

@@ -9,7 +9,7 @@ import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions } from './settings.ts';
 
 const SHORT_ID = 12;
-const ID = 'id or id prefix of an environment, or the id of a job that has one';
+const ID = 'id or id prefix of an environment, or the id or name of a job that has one';
 
 const timeText = (at: number): string => `${new Date(at).toISOString().slice(0, 16)}Z`;
 

@@ -20,6 +20,11 @@ interface Named {
 /** The number of recent jobs that are searched. An older job needs its full id. */
 const RECENT = 1_000;
 
+const matching =
+  (given: string) =>
+  ({ id, name }: Named): boolean =>
+    name === given || (given !== '' && id.startsWith(given));
+
 /** Picks the job that a command means among several with the same name, which are ordered newest first. */
 type Meaning = (jobs: readonly JobSummary[]) => JobSummary | undefined;
 
@@ -54,7 +59,7 @@ export async function findJob(client: GridClient, given: string, meaning?: Meani
 
 /** Applies `meaning` if several jobs match and all have the given name and the same tenant. Otherwise returns null. */
 export function chooseJob(given: string, jobs: readonly JobSummary[], meaning: Meaning | undefined): string | null {
-  const found = jobs.filter(({ id, name }) => name === given || (given !== '' && id.startsWith(given)));
+  const found = jobs.filter(matching(given));
   const isOneName = found.length > 1 && found.every(({ name, tenant }) => name === given && tenant === found[0]?.tenant);
   return isOneName ? (meaning?.(found)?.id ?? null) : null;
 }
@@ -69,14 +74,17 @@ export async function findDevice(client: GridClient, given: string): Promise<str
   return findOne(given, await client.devices(), { what: 'device', list: 'corpgrid devices' });
 }
 
-/** Resolves an id, a prefix of an id or of a hash, or the id of a job to an environment's id. */
+/** Resolves an id, a prefix of an id or of a hash, or else a job as in `findJob`, to an environment's id. */
 export async function findEnvironment(client: GridClient, given: string): Promise<string> {
-  const ofJob = (await idSchemas()).JobId.safeParse(given).success ? (await client.job(given)).environment?.id : undefined;
-  if (ofJob !== undefined) return ofJob;
   const named = (await client.environments()).map(({ id, name, built }) => ({
     id,
     name: given !== '' && built?.id.startsWith(given) === true ? given : name,
   }));
+  if (!named.some(matching(given))) {
+    const isJob = (await idSchemas()).JobId.safeParse(given).success || (await client.jobs(RECENT)).some(matching(given));
+    const ofJob = isJob ? (await client.job(await findJob(client, given, newest))).environment?.id : undefined;
+    if (ofJob !== undefined) return ofJob;
+  }
   return findOne(given, named, { what: 'environment', list: 'corpgrid environments' });
 }
 
@@ -103,7 +111,7 @@ interface Kind<T> {
 
 export function findOne<T extends Named>(given: string, all: readonly T[], { what, list, about }: Kind<T>): string {
   // Names have no priority over id prefixes, so a machine named like another's id prefix cannot receive that one's commands.
-  const found = all.filter(({ id, name }) => name === given || (given !== '' && id.startsWith(given)));
+  const found = all.filter(matching(given));
   const [one, ...others] = found;
   if (one === undefined)
     throw new GridError('NOT_FOUND', `there is no ${what} ${JSON.stringify(given)}`, { path: 'ID', fix: `\`${list}\` lists them` });
