@@ -5,3 +5,4 @@ environment:
 shards:
   csv: params.csv
 run: [python, simulate.py, '{rate}']
+outputs: ['*.png']
