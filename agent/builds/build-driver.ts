@@ -27,6 +27,7 @@ import { type Machine, readIfPossible, SettingsError } from './sources/settings.
 const FINISH = `
 cd ${ENVIRONMENT_PATH} || exit
 if [ -x bin/python ]; then
+  echo 'corpgrid: compiling the Python modules' >&2
   library=$(bin/python -I -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
   bin/python -I -B -W ignore -m compileall -qq -f -j 4 --invalidation-mode unchecked-hash -x '/(tests?|idlelib|lib2to3)/' "$library" 2>/dev/null
 fi

@@ -53,12 +53,14 @@ const FIXES: readonly (readonly [Tool | null, RegExp, string])[] = [
     /cannot reach |Could not connect|ECONN|timed out/i,
     'try again; if it persists, an admin must check the builder’s package sources and proxy (`corpgrid doctor` there lists them)',
   ],
+  // The explanation of a conflict may also list old builds whose dependencies no longer exist.
+  ['micromamba', /conflicts with/, RELAX],
   [
     'micromamba',
     /does not exist \(perhaps|nothing provides/,
     `${CHECK_NAME}; one outside the builder’s channels needs its channel, as in bioconda::samtools`,
   ],
-  ['micromamba', /not installable|incompatible|conflicts/, RELAX],
+  ['micromamba', /not installable|incompatible/, RELAX],
   ['micromamba', /not loaded|repodata/, 'check the names of the channels'],
   ['micromamba', /\b404\b/, 'the channel no longer has a file of the lock: resolve the packages again'],
   ['uv', /not found in the (package registry|provided package locations)|there (is|are) no versions? of/, CHECK_NAME],
@@ -85,10 +87,24 @@ export interface ToolFailure {
   readonly refused?: string | undefined;
 }
 
+/** Joins the lines of a tool's output so that its separate statements stay apart. The branches of a tree continue the line above them. */
+function statementsOf(tool: Tool, output: string): string {
+  const seen = new Set<string>();
+  let text = '';
+  for (const raw of output.split(/[\r\n]+/)) {
+    const line = raw.replace(/^[\s│├└─╰▶×]+/, '').trimEnd();
+    const isBranch = /^[\s│]*[├└╰]/.test(raw);
+    if (line === '' || NOISE[tool].test(line) || (seen.has(line) && !isBranch)) continue;
+    seen.add(line);
+    if (text !== '') text += /([.,;:]|\brequires?)$/.test(text) ? ' ' : isBranch ? ': ' : '; ';
+    text += line.replace(/^(npm error|corpgrid:|Error:|error:?|(error|critical) +libmamba)\s+/, '');
+  }
+  // micromamba writes "any version" and "any build" as asterisks.
+  return tool === 'micromamba' ? text.replaceAll(/( =\*)? \*(?=[ ,;])/g, '') : text;
+}
+
 export function explainFailure({ tool, goal, output, refused }: ToolFailure): string {
-  const lines = output.split(/[\r\n]+/).map((line) => line.replace(/^[\s│├└─╰▶×]+/, '').trimEnd());
-  const kept = [...new Set(lines.filter((line) => line !== '' && !NOISE[tool].test(line)))];
-  const text = kept.map((line) => line.replace(/^(npm error|corpgrid:|Error:|error:?|(error|critical) +libmamba)\s+/, '')).join(' ');
+  const text = statementsOf(tool, output);
   // The cause is at the start of a solver's explanation, and at the end of a compiler's output.
   const half = MAX_WORDS_LENGTH / 2;
   const excerpt = oneLine(text.length <= MAX_WORDS_LENGTH ? text : `${text.slice(0, half)} … ${text.slice(-half)}`, MAX_WORDS_LENGTH + 3);

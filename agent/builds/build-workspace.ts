@@ -23,6 +23,11 @@ const FILES_PATH = '/corpgrid/build';
 const MAX_STDERR_LENGTH = 64 * 1024;
 const MAX_STDOUT_MIB = 64;
 
+/** For the log of a build, as in "1 conda package". */
+export function countOf(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
 export interface Step {
   readonly tool: Tool;
   /** Completes "could not". */

@@ -7,7 +7,7 @@ import { packageName } from '#contract/environments/packages.ts';
 
 import { BuildFailure } from './build-failure.ts';
 import { BuildNetwork } from './build-network.ts';
-import type { BuildWorkspace } from './build-workspace.ts';
+import { type BuildWorkspace, countOf } from './build-workspace.ts';
 import { readCondaSources } from './sources/conda-sources.ts';
 
 /** The interpreters of requests that name packages for them, but no version of their own. */
@@ -61,7 +61,7 @@ export async function solveConda(workspace: BuildWorkspace, request: Environment
   const named = packages.flatMap(([channel]) => channel ?? []);
   const { network, addresses } = openChannels(workspace, (own) => [...(request.channels ?? []), ...own, ...named]);
   const micromamba = await workspace.tool('micromamba');
-  workspace.note(`solving ${packages.length} conda packages for ${platform} with ${[...addresses.keys()].join(', ')}`);
+  workspace.note(`solving ${countOf(packages.length, 'conda package')} for ${platform} with ${[...addresses.keys()].join(', ')}`);
   const { stdout } = await workspace.run({
     tool: 'micromamba',
     goal: 'solve the packages',
@@ -95,7 +95,7 @@ export async function installConda(workspace: BuildWorkspace, packages: readonly
   const lines = packages.map(({ channel, file, sha256 }) => `${addresses.get(channel)}/${file}${sha256 === undefined ? '' : `#${sha256}`}`);
   const explicit = await workspace.write('explicit.txt', ['@EXPLICIT', ...lines, ''].join('\n'));
   const micromamba = await workspace.tool('micromamba');
-  workspace.note(`installing ${packages.length} conda packages`);
+  workspace.note(`installing ${countOf(packages.length, 'conda package')}`);
   await workspace.run({
     tool: 'micromamba',
     goal: 'install the packages',

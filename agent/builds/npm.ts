@@ -6,22 +6,24 @@ import type { EnvironmentRequest } from '#contract/environments/environment-requ
 import { type NpmManifest, NpmPackages, withoutRegistry } from '#contract/environments/packages.ts';
 
 import { BuildNetwork } from './build-network.ts';
-import type { BuildWorkspace } from './build-workspace.ts';
+import { type BuildWorkspace, countOf } from './build-workspace.ts';
 import { readNpmSources } from './sources/npm-sources.ts';
 
 type NpmLock = NonNullable<EnvironmentLock['npm']>;
 
-/** `nodedir` gives native add-ons the headers of the environment's Node, which node-gyp would otherwise download. */
 const SETTINGS = [
   'audit=false',
   'fund=false',
   'omit-lockfile-registry-resolved=true',
   'update-notifier=false',
   'fetch-retry-mintimeout=1000',
-  `nodedir=${ENVIRONMENT_PATH}`,
 ];
+/** Gives native add-ons the headers of the environment's Node, which node-gyp would otherwise download. npm 11 warns about the older name. */
+const HEADERS = `export npm_package_config_node_gyp_nodedir=${ENVIRONMENT_PATH}
+case $(npm --version) in ?.* | 10.*) export npm_config_nodedir=${ENVIRONMENT_PATH} ;; esac`;
 const RESOLVE = 'cp "$1" . && npm install --package-lock-only --ignore-scripts >&2 && cat package-lock.json';
-const INSTALL = `cd ${ENVIRONMENT_PATH} && cp "$1" "$2" . && npm ci && rm package.json package-lock.json && mkdir -p node_modules`;
+const INSTALL = `${HEADERS}
+cd ${ENVIRONMENT_PATH} && cp "$1" "$2" . && npm ci && rm package.json package-lock.json && mkdir -p node_modules`;
 
 /** Returns a function that runs shell text with the npm of the environment and the builder's registries. */
 async function openNpm(workspace: BuildWorkspace, variables: Readonly<Record<string, string>>) {
@@ -76,6 +78,6 @@ export async function installNpm(
     await workspace.write('package.json', JSON.stringify(manifest)),
     await workspace.write('package-lock.json', JSON.stringify({ lockfileVersion: 3, requires: true, packages })),
   ];
-  workspace.note(`installing ${Object.keys(packages).length - 1} npm packages`);
+  workspace.note(`installing ${countOf(Object.keys(packages).length - 1, 'npm package')}`);
   await npm('install the packages', INSTALL, files);
 }

@@ -2,7 +2,7 @@ import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
 
 import { BuildNetwork } from './build-network.ts';
-import type { BuildWorkspace, Step } from './build-workspace.ts';
+import { type BuildWorkspace, countOf, type Step } from './build-workspace.ts';
 import { readPythonSources } from './sources/python-sources.ts';
 
 /** Wheels for the oldest C library that an agent can have. */
@@ -60,7 +60,7 @@ export async function resolvePip(
   const wanted = await workspace.write('requirements.txt', pip.join('\n'));
   const constraints = pipConstraints.length === 0 ? [] : ['-c', await workspace.write('constraints.txt', pipConstraints.join('\n'))];
   const hasHashes = pip.some((line) => line.includes(' --hash'));
-  workspace.note(`resolving ${pip.length} Python requirements`);
+  workspace.note(`resolving ${countOf(pip.length, 'Python requirement')}`);
   const goal = 'resolve the requirements';
   const { stderr } = await uv(goal, ['install', '--dry-run', '-r', wanted, ...constraints, ...(hasHashes ? ['--require-hashes'] : [])]);
   if (hasHashes) return [...pip];
@@ -77,6 +77,6 @@ export async function installPip(
   variables: Record<string, string>,
 ): Promise<void> {
   const uv = await openUv(workspace, variables);
-  workspace.note(`installing ${requirements.length} Python packages`);
+  workspace.note(`installing ${countOf(requirements.length, 'Python package')}`);
   await uv('install the packages', ['install', '--quiet', '--no-deps', '-r', await workspace.write('locked.txt', requirements.join('\n'))]);
 }

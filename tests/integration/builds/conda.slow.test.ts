@@ -1,4 +1,4 @@
-import { copyFileSync } from 'node:fs';
+import { copyFileSync, cpSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -33,7 +33,7 @@ it('installs its tool at first use, and runs Python with numpy', async () => {
   expect(stdout, stderr).toBe('3.12 /corpgrid/env /corpgrid/env 30\n');
   expect(stderr).toMatch(/installing micromamba from conda-forge[^]*solving 3 conda packages[^]*packing the environment/);
 
-  const [{ id = '' } = {}] = await test.sdk.environments.list();
+  const id = (await test.sdk.environments.list())[0]?.id ?? '';
   expect(await test.sdk.environments.lock(id)).toEqual({
     version: 1,
     platform: PLATFORM,
@@ -43,12 +43,29 @@ it('installs its tool at first use, and runs Python with numpy', async () => {
   });
 });
 
-it('runs the pandas example in the cached environment', async () => {
+it('runs the pandas example in the cached environment, as a command and as a job file', async () => {
   const builds = await test.buildJobs();
-  await test.output('submit', path.join(ROOT, 'examples/pandas-sweep/job.yaml'));
-  const rows = (await test.results('pandas-sweep')).map((text) => text.split(',').map(Number));
-  expect(rows.map(([rate]) => rate)).toEqual([0.02, 0.05, 0.08]);
-  // The median of 30 years at a mean rate r and a deviation of 0.1 is near exp(30 (ln(1 + r) - 0.005)).
-  for (const [rate = 0, , median = 0] of rows) expect(Math.log(median)).toBeCloseTo(30 * (Math.log1p(rate) - 0.005), 0);
+  cpSync(path.join(ROOT, 'examples/pandas-sweep'), test.project, { recursive: true });
+  const rates = [0.02, 0.05, 0.08];
+  const picturesIn = (folder: string): Buffer[] => rates.map((rate) => readFileSync(path.join(test.project, folder, `rate-${rate}.png`)));
+  await test.output('run', '--conda', PACKAGES, '--csv', 'params.csv', '--output', '*.png', '--', 'python', 'simulate.py', '{rate}');
+  const pictures = picturesIn('results');
+  expect(pictures.map((bytes) => bytes.toString('latin1', 1, 4))).toEqual(['PNG', 'PNG', 'PNG']);
+
+  await test.output('submit', 'job.yaml');
+  await test.output('results', 'pandas-sweep', '--out', 'submitted');
+  expect(picturesIn('submitted')).toEqual(pictures);
+  for (const [shard, rate] of rates.entries()) {
+    const median = /median ([\d.]+)/.exec(await test.output('logs', 'pandas-sweep', '--stdout', '--shard', `${shard}`))?.[1];
+    // The median of 30 years at a mean rate r and a deviation of 0.1 is near exp(30 (ln(1 + r) - 0.005)).
+    expect(Math.log(Number(median))).toBeCloseTo(30 * (Math.log1p(rate) - 0.005), 0);
+  }
   expect(await test.buildJobs()).toEqual(builds);
+});
+
+it.each([
+  ['python=3.12,python<3.12', /micromamba could not solve .*python <3\.12 .*conflicts with.*\. Fix: relax the versions/],
+  ['python=3.12,openssl<3', /micromamba could not solve .*openssl <3 .*conflicts with.*\. Fix: relax the versions/],
+])('the unsolvable set %s has the explanation of the solver and a fix', async (packages, reason) => {
+  expect(await test.failedBuild('--conda', packages)).toMatch(reason);
 });

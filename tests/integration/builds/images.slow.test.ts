@@ -82,7 +82,6 @@ it('runs the example in an image, which the agent has as the tree that umoci unp
   const { image, digest } = await publish('example');
   test.write({ 'job.yaml': readFileSync(path.join(ROOT, 'examples/container/job.yaml'), 'utf8').replace(/(?<=image: ).*/, image) });
   await test.output('submit', 'job.yaml');
-  const job = await test.sdk.jobs.get('container');
   expect(await test.results('container')).toEqual([RELEASE]);
 
   umoci('raw', 'unpack', '--rootless', '--image', 'example:1', 'tree');
@@ -90,7 +89,7 @@ it('runs the example in an image, which the agent has as the tree that umoci unp
   for (const name of GENERATED_ETC) delete trees[0]?.[`etc/${name}`];
   expect(trees).toEqual([describeTree(path.join(folder, 'tree'))]);
 
-  const lock = await test.sdk.environments.lock(job.id);
+  const lock = await test.sdk.environments.lock('container');
   expect(lock).toEqual({ version: 1, platform: PLATFORM, image: `${registry.host}/example@${digest}` });
   test.write({ 'image.lock': JSON.stringify(lock) });
   expect(await test.output('run', '--lock', 'image.lock', '--no-workdir', '--', 'cat', '/app/twin')).toBe('c');

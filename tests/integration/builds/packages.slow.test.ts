@@ -9,8 +9,8 @@ import { writeTree } from '#tests/support/environments.ts';
 
 const PYTHON = 'import base, greeter, internal; print(base.VERSION, greeter.VERSION, internal.VERSION)';
 const NODE = "import base from 'base'; import internal from '@company/internal'; console.log(base, internal);";
-/** Records what the code of a package can see while it is installed. */
-const INSTALL_SCRIPT = '(env; cat /corpgrid/build/*) >seen.txt';
+/** Records what the code of a package can see while it is installed. node-gyp fails unless it finds the headers of Node without a download. */
+const INSTALL_SCRIPT = `(env; cat /corpgrid/build/*) >seen.txt; echo '{"targets":[{"target_name":"a"}]}' >binding.gyp; node-gyp configure`;
 
 let test: BuildGrid;
 let sources: PackageSources;
@@ -41,11 +41,12 @@ describe('packages of uv and npm', () => {
     const seen = await test.output('run', ...flags, '--', 'cat', '/node_modules/@company/internal/seen.txt');
     expect(seen).toContain('@company:registry=http://source-1.invalid/private/npm/');
     expect(seen + stderr).not.toContain(PASSWORD);
+    expect(stderr).not.toContain('npm warn');
     expect(await test.buildJobs()).toHaveLength(1);
   });
 
   it('keep their versions with a lock, although the sources have newer ones', async () => {
-    const [{ id = '' } = {}] = await test.sdk.environments.list();
+    const id = (await test.sdk.environments.list())[0]?.id ?? '';
     const text = await test.output('environments', 'lock', id.slice(0, 12));
     const lock = JSON.parse(text) as EnvironmentLock;
     expect(lock.pip).toEqual([
@@ -72,23 +73,26 @@ describe('packages of uv and npm', () => {
     expect(await test.output('run', '--', 'python', 'script.py')).toBe('2.0 1.0 1.0\n');
   });
 
-  it('come from a requirements.txt with hashes and a package-lock.json', async () => {
+  it('come from an environment.yml, a requirements.txt with hashes and a package-lock.json', async () => {
     const own = { name: 'project', dependencies: { base: '^1' } };
     test.write({
+      'environment.yml': 'name: own\nchannels: [conda-forge]\ndependencies: [python=3.12]\nvariables: { GREETING: hello }\n',
       'requirements.txt': `# pinned\ngreeter==1.0 \\\n    --hash=sha256:${wheels.greeter}\nbase==1.0 --hash=sha256:${wheels.base}\n`,
       'package.json': JSON.stringify(own),
       'package-lock.json': JSON.stringify({ lockfileVersion: 3, packages: { '': own, 'node_modules/base': lockedBase } }),
     });
-    const files = ['--pip', 'requirements.txt', '--npm', 'package-lock.json'];
-    expect(await test.output('run', ...files, '--', 'sh', '-c', `base; node -p 'require("base")'`)).toBe('base 1.0\n1.0.0\n');
+    const files = ['--conda', 'environment.yml', '--pip', 'requirements.txt', '--npm', 'package-lock.json'];
+    expect(await test.output('run', ...files, '--', 'sh', '-c', `base; node -p 'require("base")'; echo $GREETING`)).toBe(
+      'base 1.0\n1.0.0\nhello\n',
+    );
   });
 });
 
 describe('a build that fails has the reason of its tool and a fix', () => {
   it.each([
     ['--conda', 'no-such-package', /micromamba could not solve .*no-such-package.* does not exist.*\. Fix: check the name/],
-    ['--conda', 'python=3.12,python<3.12', /micromamba could not solve .*\. Fix: relax the versions/],
-    ['--conda', 'python=3.12,openssl<3', /micromamba could not solve .*\. Fix: relax the versions/],
+    // The mirror has no other version than 3.12.
+    ['--conda', 'python<3.12', /micromamba could not solve .*: python <3\.12 does not exist.*\. Fix: check the name and the version/],
     ['--pip', 'nosuchpackage', /uv could not resolve .*nosuchpackage was not found in the package registry.*\. Fix: check the name/],
     ['--pip', 'internal,strict,base==1.0', /uv could not resolve .*No solution found.*depends on base>=2.*\. Fix: relax the versions/],
     ['--npm', 'no-such-package', /npm could not resolve .*E404.*no-such-package.*\. Fix: check the name/],

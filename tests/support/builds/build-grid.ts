@@ -32,7 +32,13 @@ export function installedTool(tool: BuildTool): string {
 /** A grid whose only device is a builder: an ordinary user with an empty home folder, who has run the join line. */
 export async function startBuildGrid({ tools = [], env = {} }: BuildGridOptions = {}) {
   const [grid, machine] = [await startGrid(), createMachine()];
-  const end = (): Promise<void> => machine.end().finally(() => endWithoutLeak(grid));
+  async function end(): Promise<void> {
+    try {
+      await machine.end();
+    } finally {
+      await endWithoutLeak(grid);
+    }
+  }
   const project = path.join(grid.folder, 'project');
   const inherited = Object.entries(process.env).filter(([name]) => INHERITED.test(name));
   const variables = ['env', ...[...inherited, ...Object.entries(env)].map(([name, value]) => `'${name}=${value}'`)].join(' ');
@@ -84,7 +90,7 @@ export async function startBuildGrid({ tools = [], env = {} }: BuildGridOptions 
         expect(code, stderr).toBe(1);
         expect(await grid.client.environments()).toEqual(before);
         expect(findOnBuilder('state/work/build-*')).toEqual([]);
-        const [{ reason = '' } = {}] = (JSON.parse(stdout) as JobSummary).reasons;
+        const reason = (JSON.parse(stdout) as JobSummary).reasons[0]?.reason ?? '';
         expect(stderr).toContain(reason);
         return reason;
       },

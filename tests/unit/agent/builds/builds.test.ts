@@ -67,10 +67,23 @@ describe('builds', () => {
     expect(paths.map((path) => mayRelay(source, path))).toEqual([true, true, false, false]);
   });
 
-  test('a failure has the reason of the tool and a fix', () => {
-    const output = 'Could not solve for environment specs\n  └─ nope =* * does not exist (perhaps a typo or a missing channel).';
-    expect(explainFailure({ tool: 'micromamba', goal: 'solve the packages', output })).toMatch(
-      /nope =\* \* does not exist.*Fix: check the name/,
-    );
+  test.each([
+    [
+      'micromamba',
+      'Could not solve for environment specs\n  The following package could not be installed\n  └─ nope =* * does not exist (perhaps a typo).',
+      'The following package could not be installed: nope does not exist (perhaps a typo). Fix: check the name',
+    ],
+    [
+      'micromamba',
+      'They are incompatible\n├─ a <3 * is requested;\n└─ b =1 * is not installable because it requires\n   └─ a >=3 *, which conflicts with that;\n└─ c does not exist (perhaps a typo).',
+      'They are incompatible: a <3 is requested; b =1 is not installable because it requires a >=3, which conflicts with that; c does not exist (perhaps a typo). Fix: relax',
+    ],
+    [
+      'crane',
+      'corpgrid: host refused the builder’s credentials\nError: GET http://host/v2/: unexpected status code 401 Unauthorized',
+      'host refused the builder’s credentials; GET http://host/v2/: unexpected status code 401 Unauthorized. Fix: check the name of the image',
+    ],
+  ] as const)('a failure of %s keeps its statements apart, and has a fix', (tool, output, expected) => {
+    expect(explainFailure({ tool, goal: 'work', output })).toContain(`${tool} could not work: ${expected}`);
   });
 });
