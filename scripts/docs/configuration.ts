@@ -111,7 +111,8 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       meaning: 'Where Node keeps compiled code between commands. Unset: in the cache, or in `node_modules` of a clone',
     },
     MAMBA_EXE: {
-      meaning: 'The program that installs Node and PostgreSQL from conda-forge. Unset: `micromamba`, `mamba` or `conda` on the `PATH`',
+      meaning:
+        'The program that installs Node, PostgreSQL and the tools of a builder from conda-forge. Unset: `micromamba`, `mamba` or `conda` on the `PATH`',
     },
     CONDA_EXE: { meaning: 'The same; it is tried after `MAMBA_EXE`' },
   },

@@ -94,7 +94,11 @@ describe('a build that fails has the reason of its tool and a fix', () => {
     // The mirror has no other version than 3.12.
     ['--conda', 'python<3.12', /micromamba could not solve .*: python <3\.12 does not exist.*\. Fix: check the name and the version/],
     ['--pip', 'nosuchpackage', /uv could not resolve .*nosuchpackage was not found in the package registry.*\. Fix: check the name/],
-    ['--pip', 'internal,strict,base==1.0', /uv could not resolve .*No solution found.*depends on base>=2.*\. Fix: relax the versions/],
+    [
+      '--pip',
+      'internal,strict,base==1.0',
+      /uv could not resolve .*No solution found.*strict depend on base>=2.*\. Fix: relax the versions/,
+    ],
     ['--npm', 'no-such-package', /npm could not resolve .*E404.*no-such-package.*\. Fix: check the name/],
   ])('%s %s', async (flag, packages, reason) => {
     sources.publishWheel('public', 'strict', '1.0', ['base>=2']);
