@@ -47,7 +47,7 @@ export async function readWhy(
 export async function withMachineFault(store: Pick<Store, 'historyOf' | 'shardStates' | 'shardsOf'>, why: WhyPending): Promise<WhyPending> {
   if (why.eligible > 0 || !why.reasons.some(({ reason }) => reason === 'backoff' || reason === 'failed')) return why;
   // The history of one shard is cheap to read, unlike that of a large job.
-  const index = why.shard ?? (await wantingShard(store, why.job))?.index;
+  const index = why.shard ?? (await shardAwaitingRetry(store, why.job))?.index;
   const [last] = index === undefined ? [] : await store.historyOf(why.job, { index, limit: 1, trouble: true });
   return last?.event === 'released' && last.reason !== null ? { ...why, text: `${why.text}; the last attempt: ${last.reason}` } : why;
 }
