@@ -1,7 +1,7 @@
 import { type FromAgent, GPU_GRANTS, type RunCommand } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
-import { type GenerationRequest, type ModelTask, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
+import { CONTINUED_PROMPTS, type GenerationRequest, type ModelTask, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
@@ -87,6 +87,7 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
   if (request.thinking !== undefined && !features.has(REASONING)) return null;
   if (!features.has(IMAGES) && hasImages(request)) return null;
   if (request.nativeTemplate === true && !features.has(NATIVE_TEMPLATES)) return null;
+  if (request.continuesPrompt === true && !features.has(CONTINUED_PROMPTS)) return null;
   if (features.has(GENERATION_2)) return request;
   // An agent that cannot resume a completion needs no per-position seeds.
   const { seedPerPosition: _seedPerPosition, ...sampling } = request.sampling;

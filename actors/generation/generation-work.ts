@@ -52,6 +52,8 @@ export function requestAt(request: GenerationRequest, tokens: readonly number[],
 export function asOlderAgentsDo(work: Work): Work | null {
   if (!('request' in work)) return null;
   if (work.request.nativeTemplate === true) return withGenericTemplate(work.request);
+  const { continuesPrompt, ...withoutSpace } = work.request;
+  if (continuesPrompt === true) return { request: withoutSpace };
   const { thinking, messages, ...request } = work.request;
   const { unsortedDraws, ...sampling } = request.sampling;
   if (unsortedDraws !== true && thinking !== 'auto') return null;

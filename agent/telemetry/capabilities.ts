@@ -6,7 +6,7 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
-import { NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
+import { CONTINUED_PROMPTS, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
@@ -91,6 +91,7 @@ export function readCapabilities(options: {
       'tokenizer',
       LOAD_PLANS,
       NATIVE_TEMPLATES,
+      CONTINUED_PROMPTS,
       IMAGES,
       ...(options.loadsProjectors === true ? [PROJECTORS] : []),
       ...(options.runsStages === true ? [STAGES] : []),

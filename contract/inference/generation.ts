@@ -166,6 +166,9 @@ export type Resume = z.infer<typeof Resume>;
 /** The feature of agents that understand `nativeTemplate`. A change to their prompts or grammars needs a new feature. */
 export const NATIVE_TEMPLATES = 'native-templates';
 
+/** The feature of agents that understand `continuesPrompt`. */
+export const CONTINUED_PROMPTS = 'continued-prompts';
+
 /** In characters of JSON. */
 export const MAX_TEMPLATE_ARGUMENTS = 100_000;
 
@@ -176,6 +179,11 @@ const requestFields = {
   prompt: z.union([Text, Prompt]).optional(),
   /** Parses the names of control tokens in `prompt` as those tokens. Only for agents with the feature `control-tokens`. */
   controlTokens: z.boolean().optional(),
+  /**
+   * The text continues `prompt`, so it keeps a space at its start, which a SentencePiece vocabulary otherwise drops. Only for agents with the
+   * feature `continued-prompts`.
+   */
+  continuesPrompt: z.literal(true).optional(),
   /** The text after the completion, which fills the gap between it and a text `prompt`. Only for agents with the feature `infill`. */
   suffix: Text.optional(),
   sampling: SamplingOptions,

@@ -149,7 +149,12 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   const refused = (why: Failure): Error => new ModelRefused(why, found.model.contextSize);
   const reply = openReply({ choices: requests.length * n, n, sink, refused });
   requests.forEach((asked, prompt) => {
-    const request = { ...asked, ...computedAs(options.tier), ...(asked.messages && { nativeTemplate: true as const }) };
+    const request: GenerationRequest = {
+      ...asked,
+      ...computedAs(options.tier),
+      ...(asked.messages && { nativeTemplate: true }),
+      ...(asked.prompt !== undefined && asked.prompt.length > 0 && { continuesPrompt: true }),
+    };
     for (let choice = 0; choice < n; choice++) {
       const index = prompt * n + choice;
       const generation = answers[index];

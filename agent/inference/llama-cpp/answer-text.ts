@@ -35,8 +35,10 @@ export function grammarFor({ loaded: { template }, request, place }: AnswerTextO
 
 export function createAnswerText({ loaded: { model, template, bytesOf }, request, place }: AnswerTextOptions): AnswerText {
   const native = nativeFor(template, request);
-  // An arbitrary word represents the prefill. Without `nativeTemplate`, the text must stay the same as that of older agents.
-  const preceding = native !== null && continuesText(request) ? model.tokenize('a') : [];
+  // Without `nativeTemplate` or `continuesPrompt`, the text must stay the same as that of older agents.
+  const isContinuation = request.continuesPrompt === true || (native !== null && continuesText(request));
+  // An arbitrary word represents the text that is continued.
+  const preceding = isContinuation ? model.tokenize('a') : [];
   const decoder = createTextDecoder((ids, after) => {
     const text = model.detokenize(ids as Token[], false, after as Token[]);
     if (request.grammar === undefined || !text.includes(REPLACEMENT)) return text;

@@ -42,7 +42,7 @@ export async function prepareCompletion(
     const { tokens, place } = await llamaPrompt(http, request, signal, form);
     const stops = { stop, includeStop, turnEnds: [] };
     const shownText = request.thinking === undefined ? plainText(stops) : textWithReasoning(stops, form?.translate(place), place);
-    return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText, keepsSpace: false };
+    return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText, keepsSpace: request.continuesPrompt === true };
   }
   const { chat, bos } = native;
   const { texts, place } = refusing('PROMPT', "The model's chat template refuses the messages", () => chat.prompt(request));

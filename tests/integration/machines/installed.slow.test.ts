@@ -64,7 +64,7 @@ it('a coordinator that runs from the compiled npm package serves agents that run
   await untilServing(grid, 'tiny', names);
   expect(await mustRun(grid, 'models', 'load', 'tiny', '--split', '2')).toContain('tiny is split over 2 machines');
   expect(await grid.client.post('/v1/completions', { model: 'tiny', prompt: 'Count:\n', temperature: 0, max_tokens: 50 })).toMatchObject({
-    choices: [{ text: RECITED.trimStart(), finish_reason: 'stop' }],
+    choices: [{ text: RECITED, finish_reason: 'stop' }],
   });
 });
 

@@ -182,3 +182,28 @@ describe("a completion with the model's own template", () => {
     expect([OLD, [...OLD, 'native-templates']].map((features) => canAudit(native, new Set(features)))).toEqual([false, true]);
   });
 });
+
+describe('a text completion that keeps its first space', () => {
+  const plain = { prompt: 'Once upon a', sampling: REQUEST.sampling };
+  const continued = { ...plain, continuesPrompt: true } as const;
+  const OLD = ['generation-2', 'receipts'];
+
+  it.each([
+    ['keeps the space on an agent with the feature', [...OLD, 'continued-prompts'], true],
+    ['drops the space if it starts on an older agent', OLD, undefined],
+  ])('%s', async (_title, features, continuesPrompt) => {
+    await withSystem(async (stage) => {
+      const { device, sent } = session(stage, { features });
+      const play = await setUp(stage, [{ ...heldDevice(stage, 'a'), name: 'one', ref: device }]);
+      play.ask(1, 'key', {}, { work: { request: continued } });
+      await stage.host.settle();
+      const asked = sent.filter((message) => message.type === 'generate');
+      expect(asked).toMatchObject([plain]);
+      expect(asked[0]?.continuesPrompt).toBe(continuesPrompt);
+    });
+  });
+
+  it('is not audited by an older agent, which would decode another text', () => {
+    expect([canAudit(continued, new Set(OLD)), canAudit(plain, new Set(OLD))]).toEqual([false, true]);
+  });
+});

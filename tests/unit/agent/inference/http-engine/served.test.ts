@@ -111,6 +111,14 @@ describe('the output of a llama-server', () => {
     expect(started.batches.map(({ text }) => text).join('')).toBe('a time');
   });
 
+  it('keeps that space if the text continues its prompt', async () => {
+    const server = await scriptedHttp({ '/completion': events(TEXT) });
+    const spaced = (completion: Completion) =>
+      completeByLlama(createHttpClient(server.url, 'k'), completion, { thoughts: null, isSpaced: true });
+    const { batches } = await run(spaced, { continuesPrompt: true });
+    expect(batches.map(({ text }) => text).join('')).toBe(' a time');
+  });
+
   it('is refused for unsupported features', async () => {
     const server = await scriptedHttp({ '/detokenize': json({ content: 'a\ufffd' }) });
     expect(await codeOf(run(llama(server.url), { deterministic: true }))).toBe('UNSUPPORTED');
