@@ -30,10 +30,13 @@ export function findConda() {
 }
 
 /**
- * No install scripts: every binary is inside a package, which the lockfile's hash covers. `--global=false` overrides the environment of
- * an `npm install --global` that builds the package from a git URL.
+ * npm passes its flags on to scripts as environment variables. These override those of an outer `npm install --global` or
+ * `npm pack --dry-run` that builds the package.
  */
-export const NPM_CI = ['ci', '--ignore-scripts', '--global=false', '--no-audit', '--no-fund', '--loglevel=error'];
+export const NPM_DEFAULTS = ['--global=false', '--dry-run=false', '--json=false', '--pack-destination=.'];
+
+/** No install scripts: every binary is inside a package, which the lockfile's hash covers. */
+export const NPM_CI = ['ci', '--ignore-scripts', ...NPM_DEFAULTS, '--no-audit', '--no-fund', '--loglevel=error'];
 
 const windows = process.platform === 'win32';
 

@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 
 import { GridError } from '#runtime/errors.ts';
 import { rename } from '#runtime/os/rename.ts';
+import { NPM_DEFAULTS } from '#runtime/programs/programs.js';
 
 import type { LockedPackage } from './locked-packages.ts';
 
@@ -71,7 +72,7 @@ export class PackageCache {
 
   async #pack(specs: readonly string[], cwd: string): Promise<void> {
     const isWindows = process.platform === 'win32';
-    const args = ['pack', '--ignore-scripts', '--prefer-offline', '--loglevel=error', ...specs];
+    const args = ['pack', '--ignore-scripts', ...NPM_DEFAULTS, '--prefer-offline', '--loglevel=error', ...specs];
     const options = { cwd, shell: isWindows, timeout: NPM_TIMEOUT_MS, maxBuffer: MAX_NPM_OUTPUT_BYTES, signal: this.#closed.signal };
     await promisify(execFile)(isWindows ? 'npm.cmd' : 'npm', args, options).catch((cause: unknown) => {
       const others = specs.length > 1 ? ` and ${specs.length - 1} other packages` : '';
