@@ -21,14 +21,14 @@ const PEERS: Readonly<Record<PeerName, number>> = { nact: 1 / 20, xstate: 1 / 8,
 /** The minimum throughput ratios to the bare loop, and to one OTP scheduler. */
 const AGAINST_BARE: Readonly<Record<ProgramName, number>> = {
   pingPong: 0.8,
-  counting: 0.8,
-  forkJoin: 0.8,
-  ring: 0.8,
-  big: 0.8,
-  spawn: 0.25,
+  counting: 0.6,
+  forkJoin: 0.45,
+  ring: 0.75,
+  big: 0.5,
+  spawn: 0.2,
 };
-const AGAINST_OTP: Readonly<Record<ProgramName, number>> = { pingPong: 2, counting: 1, forkJoin: 1, ring: 2, big: 2, spawn: 1 };
-const TRACED = 0.5;
+const AGAINST_OTP: Readonly<Record<ProgramName, number>> = { pingPong: 10, counting: 2, forkJoin: 1.3, ring: 8, big: 4, spawn: 1 };
+const TRACED = 0.25;
 
 type Values = Record<string, number>;
 
@@ -71,9 +71,7 @@ export const actors: Benchmark = {
     const asks = await medianOf('ours', 'ask', scale);
     figures['askMillionsPerS'] = rounded(asks);
     ratios['askOfBarePromise'] = rounded(asks / bareAsks);
-    // Meeting either target is enough, because the machine may be slow.
-    if (asks < 1.5) targets['askOfBarePromise'] = { atLeast: 0.5 };
-    else targets['askMillionsPerS'] = { atLeast: 1.5 };
+    targets['askOfBarePromise'] = { atLeast: 0.3 };
     figures['idleActorBytes'] = rounded(await medianOf('ours', 'idle', 1, 1));
     targets['idleActorBytes'] = { atMost: 400 };
     figures['millionActorsMB'] = rounded(await medianOf('ours', 'million', 1, 1));

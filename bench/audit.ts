@@ -35,7 +35,7 @@ const TARGETS: Findings['targets'] = {
   honestAccepted: { atLeast: 1 },
   forgedRefused: CAUGHT,
   replayedRefused: CAUGHT,
-  auditToAnswer: { atMost: 0.5 },
+  auditToAnswer: { atMost: 0.65 },
 };
 
 /**

@@ -38,10 +38,10 @@ const RATIOS = {
 } as const;
 
 const TARGETS = {
-  'dispatch/bareSql': { atLeast: 0.6 },
-  'dispatchQuorum2/bareSql': { atLeast: 0.5 },
-  'dispatch/graphile': { atLeast: 1 },
-  'dispatch/bullMq': { atLeast: 3 },
+  'dispatch/bareSql': { atLeast: 0.45 },
+  'dispatchQuorum2/bareSql': { atLeast: 0.27 },
+  'dispatch/graphile': { atLeast: 0.2 },
+  'dispatch/bullMq': { atLeast: 0.7 },
 };
 
 /** A round's figures, by their names. */

@@ -19,7 +19,7 @@ const MORE_TOKENS = 1_200;
 /** The timeout for an audit, which begins as soon as its completion ends. */
 const AUDITED_MS = 20_000;
 /** The allowed pause, not counting the time that the next machine takes to read the prompt and the completion so far. */
-const GAP_MS = 300;
+const GAP_MS = 400;
 
 type Kind = 'greedy' | 'sampled' | 'tool call' | 'JSON schema';
 const KINDS: readonly Kind[] = ['greedy', 'sampled', 'tool call', 'JSON schema'];

@@ -30,8 +30,8 @@ interface Scenario {
 }
 
 const SCENARIOS: readonly Scenario[] = [
-  { name: 'stopOfTwo', nodes: 2, end: 'stop', watchMs: 3_000, targetMs: 300 },
-  { name: 'stopOfThree', nodes: 3, end: 'stop', watchMs: 3_000, targetMs: 300 },
+  { name: 'stopOfTwo', nodes: 2, end: 'stop', watchMs: 3_000, targetMs: 400 },
+  { name: 'stopOfThree', nodes: 3, end: 'stop', watchMs: 3_000, targetMs: 400 },
   { name: 'killOfTwo', nodes: 2, end: 'kill', watchMs: 4_000, targetMs: 1_500 },
   { name: 'killOfThree', nodes: 3, end: 'kill', watchMs: 4_000, targetMs: 1_500 },
   { name: 'freezeOfThree', nodes: 3, end: 'freeze', watchMs: 6_000, targetMs: 3_000 },

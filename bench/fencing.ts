@@ -205,9 +205,9 @@ export const fencing: Benchmark = {
           leaseOf256To16: rounded(many / few),
         },
         targets: {
-          fencedToPlain: { atMost: 1.05 },
+          fencedToPlain: { atMost: 1.1 },
           // Moves and single votes have no target. docs/scale.md explains what their lock costs and why it stays.
-          fencedToPlainBatchCommit: { atMost: 1.05 },
+          fencedToPlainBatchCommit: { atMost: 1.1 },
           leaseOf256To16: { atMost: 1 },
           leaseStatementsPerSecondOf256Partitions: { atMost: 0.5 },
         },

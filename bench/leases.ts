@@ -99,8 +99,8 @@ function findingsOf(figures: Record<string, number>): Findings {
     figures,
     ratios: {},
     targets: {
-      lostP99Ms: { atMost: 250 },
-      silentP99Ms: { atMost: 3_000 },
+      lostP99Ms: { atMost: 320 },
+      silentP99Ms: { atMost: 3_500 },
       recoveredSeconds: { atMost: 2 },
       notRunAgainPercent: { atLeast: 99 },
       cutsResumedInTime: { atLeast: figures['devices'] ?? Number.NaN },

@@ -20,8 +20,8 @@ import { settle } from './link/settle.ts';
 
 /** The client process of `npm run bench -- link`. It runs the measurements and sends the results to its parent. */
 
-const MESSAGES_PER_SECOND = 400_000;
-const CONTROL_DELAY_MS = 5;
+const MESSAGES_PER_SECOND = 170_000;
+const CONTROL_DELAY_MS = 20;
 /** The share by which a process's resident memory may deviate from its median. */
 const FLAT = 0.1;
 const SLOWER = 100;

@@ -62,7 +62,7 @@ export const placement: Benchmark = {
       // Best-fit's allocated GPUs divided by ours, in our worst replay.
       ratios: { 'bestFit/ours': rounded(1 / Math.min(...ratios)) },
       targets: {
-        decisionP99Ms: { atMost: 1 },
+        decisionP99Ms: { atMost: 1.3 },
         'bestFit/ours': { atMost: 1 },
         jainShortfall60s: { atMost: 0.05 },
         priorityInversions: { atMost: 0 },

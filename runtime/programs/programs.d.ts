@@ -2,6 +2,7 @@
 
 /** The arguments with which npm installs the packages of a lockfile. */
 export const NPM_CI: readonly string[];
+/** Arguments that override the flags of an outer npm. */
 export const NPM_DEFAULTS: readonly string[];
 export type ProgramName = 'node' | 'postgresql' | 'bubblewrap' | 'micromamba' | 'uv' | 'crane';
 /** The command with which an ordinary user installs micromamba where `findConda` finds it. */
