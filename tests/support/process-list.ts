@@ -17,6 +17,10 @@ export function groupOf(id: number): number {
   return Number(execFileSync('ps', ['-o', 'pgid=', '-p', String(id)], { encoding: 'utf8' }));
 }
 
+export function commandLineOf(id: number): string {
+  return execFileSync('ps', ['-ww', '-o', 'args=', '-p', String(id)], { encoding: 'utf8' });
+}
+
 function list(): { id: number; parent: number; state: string }[] {
   const lines = execFileSync('ps', ['-A', '-o', 'pid=,ppid=,stat=,comm='], { encoding: 'utf8' }).trim().split('\n');
   return lines

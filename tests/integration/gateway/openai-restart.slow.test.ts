@@ -6,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
-import { childrenOf } from '#tests/support/process-list.ts';
+import { childrenOf, commandLineOf } from '#tests/support/process-list.ts';
 import { mustRun, stagesOf } from '#tests/support/split-grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -164,12 +164,16 @@ describe('a stream whose coordinator is killed', () => {
     writeTinyLlama(file, { contextLength: CONTEXT, layers: 4 });
     await mustRun(grid, 'models', 'pull', file, '--context', String(CONTEXT));
     await mustRun(grid, 'models', 'load', 'split', '--split', '2');
-    const [stages, engines] = [await stagesOf(grid, 'split'), grid.agents.map(({ pid }) => childrenOf(pid))];
+    // The agents may also load the other model at any time.
+    const stageProcesses = (): number[][] =>
+      grid.agents.map(({ pid }) => childrenOf(pid).filter((child) => commandLineOf(child).includes('stage.main')));
+    const [stages, processes] = [await stagesOf(grid, 'split'), stageProcesses()];
+    expect(processes.map(({ length }) => length)).toEqual([1, 1]);
     // The stages read the context again after the restart, and must do so in the same batches.
     const request = { ...REQUEST, model: 'split', max_tokens: 600, deterministic: true };
     const undisturbed = await read(await ask(request));
     expectWhole(await cutAndResumed(request, async () => undefined), undisturbed, request.max_tokens);
     expect(await stagesOf(grid, 'split')).toEqual(stages);
-    expect(grid.agents.map(({ pid }) => childrenOf(pid))).toEqual(engines);
+    expect(stageProcesses()).toEqual(processes);
   });
 });
