@@ -62,7 +62,7 @@ const TOOLS: readonly Tool[] = [
     command: 'micromamba',
     args: ['--version'],
     without: 'builds of environments, whose tools come from conda-forge',
-    files: ['tests/unit/agent/builds/image.slow.test.ts', ...BUILDS],
+    files: ['tests/unit/agent/builds/image.slow.test.ts', 'tests/integration/builds/image-job.test.ts', ...BUILDS],
   },
   {
     name: 'docker-registry',
