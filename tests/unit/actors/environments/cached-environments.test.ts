@@ -8,6 +8,7 @@ import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { forgedArchive } from '#tests/support/environments.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
 
 const CAPABLE = {
   kinds: ['process' as const],
@@ -25,6 +26,13 @@ async function sceneOf(stage: Stage) {
   const grid = await simulatedGrid(stage);
   const builds: string[] = [];
   let jobs = 0;
+  async function submit(fields: object = {}): Promise<string> {
+    const id = `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e${10 + jobs++}`;
+    const asked = { version: 1, name: 'test', run: ['work'], shards: { count: 1 }, environment: { conda: ['six'] }, ...fields };
+    await grid.jobService.submit({ id, spec: JobSpec.parse(asked) }, { tenant: 'default', name: 'test', role: 'submitter' });
+    await stage.host.advance(15_000);
+    return id;
+  }
   return {
     ...grid,
     builds,
@@ -48,11 +56,14 @@ async function sceneOf(stage: Stage) {
       const [session] = await Promise.all([grid.refs.devices.find(id, { timeoutMs: 1_000 }), stage.host.settle()]);
       session?.revoke();
     },
+    submit,
     async run(fields: object = {}) {
-      const id = `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e${10 + jobs++}`;
-      const asked = { version: 1, name: 'test', run: ['work'], shards: { count: 1 }, environment: { conda: ['six'] }, ...fields };
-      await grid.jobService.submit({ id, spec: JobSpec.parse(asked) }, { tenant: 'default', name: 'test', role: 'submitter' });
-      await stage.host.advance(15_000);
+      const id = await submit(fields);
+      // The coordinator decompresses an archive's manifest in Node's thread pool, which virtual time does not wait for.
+      await waitUntil('the job has ended', async () => {
+        await stage.host.advance(1_000);
+        return !['queued', 'running'].includes((await grid.jobService.summary(id, null)).state);
+      });
       return grid.jobService.summary(id, null);
     },
   };
@@ -82,7 +93,7 @@ scenario('later jobs do not get what a revoked builder built, also after its bui
 });
 
 scenario('the build of a revoked builder is not accepted later, when no job waited for it', async (grid, stage) => {
-  const { id } = await grid.run();
+  const id = await grid.submit();
   await Promise.all([grid.jobService.control(id, 'cancel', null), stage.host.advance(1_000)]);
   const first = await grid.addMachine('first', true);
   await stage.host.advance(15_000);
