@@ -27,7 +27,7 @@ export async function settleBuild(services: BuildServices, id: string, build: Jo
 }
 
 /** A revoked device may have been compromised, so no further job gets what it built. */
-export async function isRevoked({ store }: BuildServices, builder: string): Promise<boolean> {
+export async function isRevoked(store: Pick<BuildServices['store'], 'findDevice'>, builder: string): Promise<boolean> {
   return (await store.findDevice(builder))?.state === 'revoked';
 }
 
@@ -45,7 +45,7 @@ async function readArchive(services: BuildServices, build: JobRow, at: number): 
   const archive = (await store.shardsOf(build.id, 0))[0]?.output ?? null;
   const vote = (await store.votesOf(build.id, 0)).find(({ refusal, output }) => refusal === null && output.sha256 === archive?.sha256);
   if (archive === null || vote === undefined) return lost;
-  if (await isRevoked(services, vote.device)) {
+  if (await isRevoked(store, vote.device)) {
     return { type: 'failed', reason: `its builder ${vote.device} was revoked; submit the job again to start a new build` };
   }
   await store.grantObjects(build.tenant, [archive], at);

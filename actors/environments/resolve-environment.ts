@@ -1,5 +1,5 @@
 import type { Services } from '#actors/services.ts';
-import type { EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+import type { BuiltEnvironment, EnvironmentPlatform } from '#contract/environments/built-environment.ts';
 import { environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -38,6 +38,12 @@ export type Resolution =
   | { readonly type: 'ready'; readonly spec: JobSpec }
   | { readonly type: 'waiting' | 'broken'; readonly spec: JobSpec; readonly reason: string };
 
+/** A finished build. Its builder is null if the cache does not name it. */
+interface Found {
+  readonly built: BuiltEnvironment;
+  readonly builder: string | null;
+}
+
 /** One stale row is normal; more need other jobs that keep leaving one. The next poll tries again. */
 const MAX_CLAIMS = 3;
 
@@ -53,13 +59,21 @@ export async function resolveEnvironment(resolver: Resolver, job: JobRow): Promi
   const build = awaited === undefined ? null : await services.store.findJob(awaited.job);
   if (awaited === undefined || build === null) return claim(resolver, job, spec.environment);
   const result = await settleBuild(services, awaited.environment, build, at);
-  if (result.type === 'ready') return { type: 'ready', spec: { ...spec, builtEnvironment: result.built } };
+  if (result.type === 'ready') return ready(spec, awaited, result);
   if (result.type === 'failed') return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
   const isDelayed =
     build.state === 'running' && delays(build.spec, spec) && (await services.store.shardsOf(build.id, 0))[0]?.state === 'pending';
   if (!isDelayed) return waiting(spec, build.id);
   await services.store.deleteEnvironment(awaited.environment, build.id);
   return claim(resolver, job, spec.environment, [build.spec]);
+}
+
+/** The spec records the builder, because a retry may come after the build job and the cached environment were deleted. */
+function ready(spec: JobSpec, build: NonNullable<JobSpec['environmentBuild']>, { built, builder }: Found): Resolution {
+  return {
+    type: 'ready',
+    spec: { ...spec, builtEnvironment: built, environmentBuild: { ...build, ...(builder !== null && { builder }) } },
+  };
 }
 
 function waiting(spec: JobSpec, build: string): Resolution {
@@ -76,20 +90,20 @@ async function claim(resolver: Resolver, job: JobRow, request: EnvironmentReques
   const wanted = { id: environmentId(job.tenant, order), tenant: job.tenant, name: environmentName(request), platform };
   for (let n = 0; n < MAX_CLAIMS; n++) {
     const row = await store.claimEnvironment({ ...wanted, build: buildJobId(`${job.id} ${at} ${random()}`) }, at);
-    const spec = { ...job.spec, environmentBuild: { environment: row.id, job: row.build } };
+    const environmentBuild = { environment: row.id, job: row.build };
     const found = row.built === null ? await joinBuild(resolver, job, newBuild, row) : await reuse(resolver, row);
-    if (found === 'building') return waiting(spec, row.build);
-    if (found !== null) return { type: 'ready', spec: { ...spec, builtEnvironment: found } };
+    if (found === 'building') return waiting({ ...job.spec, environmentBuild }, row.build);
+    if (found !== null) return ready(job.spec, environmentBuild, found);
     await store.deleteEnvironment(row.id, row.build);
   }
   throw new Error(`the environment ${wanted.id} was replaced ${MAX_CLAIMS} times in a row`);
 }
 
 /** Null if its builder was revoked, or if the archive is lost, as after the import of a database without its objects. */
-async function reuse({ services, at }: Resolver, { tenant, built, builder }: EnvironmentRow): Promise<EnvironmentRow['built']> {
-  if (built === null || (builder !== null && (await isRevoked(services, builder)))) return null;
+async function reuse({ services, at }: Resolver, { tenant, built, builder }: EnvironmentRow): Promise<Found | null> {
+  if (built === null || (builder !== null && (await isRevoked(services.store, builder)))) return null;
   await services.store.grantObjects(tenant, [built.archive], at);
-  return (await services.objects.head(built.archive.sha256)) === null ? null : built;
+  return (await services.objects.head(built.archive.sha256)) === null ? null : { built, builder };
 }
 
 /** Null if the row's build has failed or was deleted before this job asked. */
@@ -98,11 +112,11 @@ async function joinBuild(
   { tenant, submittedBy }: JobRow,
   newBuild: () => Promise<JobSpec>,
   row: EnvironmentRow,
-): Promise<EnvironmentRow['built'] | 'building'> {
+): Promise<Found | 'building' | null> {
   const build = await services.store.findJob(row.build);
   if (build !== null) {
     const result = await settleBuild(services, row.id, build, at);
-    return result.type === 'ready' ? result.built : result.type === 'building' ? 'building' : null;
+    return result.type === 'ready' ? result : result.type === 'building' ? 'building' : null;
   }
   const epoch = services.epochs.get(partitionOf(row.build));
   if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the build yet');

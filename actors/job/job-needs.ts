@@ -1,3 +1,4 @@
+import { isRevoked } from '#actors/environments/build-result.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -45,10 +46,12 @@ export function outputCount(spec: JobSpec): number {
  *
  * @throws GridError NOT_FOUND if it cannot start without a deleted job
  */
-export async function specAgain(store: NeedsStore, { id, spec, state, tenant }: JobRow): Promise<JobSpec> {
-  const { needs = [], retryOf: _retryOf, inheritedShards: _inheritedShards, reusedShards: _reusedShards, environmentBuild, ...rest } = spec;
-  // A job that had its environment keeps it. One whose build failed gets a new build.
-  const alone = spec.builtEnvironment === undefined ? rest : { ...rest, ...(environmentBuild && { environmentBuild }) };
+export async function specAgain(store: NeedsStore & Pick<Store, 'findDevice'>, { id, spec, state, tenant }: JobRow): Promise<JobSpec> {
+  const { needs = [], retryOf: _retryOf, inheritedShards: _inheritedShards, reusedShards: _reusedShards, ...rest } = spec;
+  const { builtEnvironment, environmentBuild, ...unbuilt } = rest;
+  const builder = environmentBuild?.builder;
+  // A job that had its environment keeps it. One whose build failed, or whose builder was revoked, gets a new build.
+  const alone = builtEnvironment === undefined || (builder !== undefined && (await isRevoked(store, builder))) ? unbuilt : rest;
   if (needs.length > 0 && (await store.historyOf(id, { index: null, limit: 1, trouble: false })).length > 0) return alone;
   const gone = new Set<string>();
   for (const need of needsOf(spec)) if ((await store.findJob(need))?.tenant !== tenant) gone.add(need);

@@ -183,7 +183,9 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
         });
       }
       const spec = { ...(await specAgain(store, row)), tenant };
-      const inherited = failedOnly ? await inheritableShards(services, row) : [];
+      // Results are inherited only together with the environment that computed them.
+      const isSameEnvironment = spec.builtEnvironment?.id === row.spec.builtEnvironment?.id;
+      const inherited = failedOnly && isSameEnvironment ? await inheritableShards(services, row) : [];
       if (inherited.length === 0) return submit({ id, spec }, by);
       const retry: JobSpec = { ...spec, retryOf: row.id, inheritedShards: inherited.length };
       return submit({ id, spec: retry }, by, inherited);

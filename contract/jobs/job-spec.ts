@@ -331,8 +331,8 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly inheritedShards?: number | undefined;
   /** With `cache`, the coordinator sets this when the job starts. */
   readonly reusedShards?: number | undefined;
-  /** With `environment`, the coordinator sets this when it has found or started the build. */
-  readonly environmentBuild?: { readonly environment: string; readonly job: string } | undefined;
+  /** With `environment`, the coordinator sets this when it has found or started the build. `builder` comes with `builtEnvironment`. */
+  readonly environmentBuild?: { readonly environment: string; readonly job: string; readonly builder?: string } | undefined;
   /** Only the coordinator creates such jobs. The one shard builds this environment instead of running a command. */
   readonly build?: BuildOrder | undefined;
 };

@@ -15,6 +15,7 @@ const CAPABLE = {
   memoryBytes: 8e9,
   features: ['batches', PROCESS_TREE, ENVIRONMENT_BUILDS, LAYOUT_FEATURES.prefix],
 };
+const SUBMITTER = { tenant: 'default', name: 'test', role: 'submitter' } as const;
 const lockOf = (version: number) => ({
   version: 1,
   platform: 'linux-x64',
@@ -25,22 +26,34 @@ const lockOf = (version: number) => ({
 async function sceneOf(stage: Stage) {
   const grid = await simulatedGrid(stage);
   const builds: string[] = [];
+  const failingShards = new Set<number>();
   let jobs = 0;
+  const newId = () => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e${10 + jobs++}`;
   async function submit(fields: object = {}): Promise<string> {
-    const id = `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e${10 + jobs++}`;
+    const id = newId();
     const asked = { version: 1, name: 'test', run: ['work'], shards: { count: 1 }, environment: { conda: ['six'] }, ...fields };
-    await grid.jobService.submit({ id, spec: JobSpec.parse(asked) }, { tenant: 'default', name: 'test', role: 'submitter' });
+    await grid.jobService.submit({ id, spec: JobSpec.parse(asked) }, SUBMITTER);
     await stage.host.advance(15_000);
     return id;
+  }
+  async function untilEnded(id: string) {
+    // The coordinator decompresses an archive's manifest in Node's thread pool, which virtual time does not wait for.
+    await waitUntil('the job has ended', async () => {
+      await stage.host.advance(1_000);
+      return !['queued', 'running'].includes((await grid.jobService.summary(id, null)).state);
+    });
+    return grid.jobService.summary(id, null);
   }
   return {
     ...grid,
     builds,
+    failingShards,
     environments: createEnvironmentService(grid.services, grid.jobService, stage.host.clock),
     async addMachine(name: string, isBuilder: boolean) {
       const device = await grid.addDevice(
         name,
-        ({ process }) => {
+        ({ process, shard }) => {
+          if (process?.build === undefined && failingShards.has(shard)) return 'fails';
           if (process?.build === undefined) return { output: Buffer.from('result') };
           const version = builds.push(name);
           const description = { layout: 'prefix', platform: 'linux-x64', variables: { SIX: String(version) } };
@@ -57,15 +70,8 @@ async function sceneOf(stage: Stage) {
       session?.revoke();
     },
     submit,
-    async run(fields: object = {}) {
-      const id = await submit(fields);
-      // The coordinator decompresses an archive's manifest in Node's thread pool, which virtual time does not wait for.
-      await waitUntil('the job has ended', async () => {
-        await stage.host.advance(1_000);
-        return !['queued', 'running'].includes((await grid.jobService.summary(id, null)).state);
-      });
-      return grid.jobService.summary(id, null);
-    },
+    run: async (fields: object = {}) => untilEnded(await submit(fields)),
+    retryFailed: async (id: string) => untilEnded((await grid.jobService.retry(id, newId(), SUBMITTER, true)).id),
   };
 }
 
@@ -91,6 +97,26 @@ scenario('later jobs do not get what a revoked builder built, also after its bui
   expect(grid.builds).toEqual(['first', 'second']);
   expect(await grid.environments.list(null)).toMatchObject([{ state: 'ready', builder: second.id }]);
 });
+
+for (const source of ['its own build', 'the cache']) {
+  scenario(`a retry keeps neither the environment of a revoked builder, from ${source}, nor the results computed in it`, async (grid) => {
+    const first = await grid.addMachine('first', true);
+    const second = await grid.addMachine('second', false);
+    if (source === 'the cache') await grid.run();
+    grid.failingShards.add(1);
+    const failed = await grid.run({ shards: { count: 2 }, constraints: { excludeDevices: [first.id] } });
+    const { id = '', build = '', hash } = failed.environment ?? {};
+    await grid.environments.remove(id, null);
+    await grid.jobService.remove(build, null);
+    expect(await grid.retryFailed(failed.id)).toMatchObject({ state: 'failed', environment: { hash }, inherited: { shards: 1 } });
+    await grid.revoke(first.id);
+    await grid.store.setBuilder(second.id, true);
+    grid.failingShards.clear();
+    const retry = await grid.retryFailed(failed.id);
+    expect([retry.state, retry.inherited]).toEqual(['done', undefined]);
+    expect(await grid.environments.lockOfJob(retry.id, null)).toEqual(lockOf(2));
+  });
+}
 
 scenario('the build of a revoked builder is not accepted later, when no job waited for it', async (grid, stage) => {
   const id = await grid.submit();
