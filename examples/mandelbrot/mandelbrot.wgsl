@@ -1,6 +1,6 @@
-// Paints one tile of a picture of the Mandelbrot set, as 8-bit RGB rows.
+// Renders one tile of a picture of the Mandelbrot set, as 8-bit RGB rows.
 //
-// It counts in whole 4096ths: whole numbers come out the same on every GPU, where fractions need not.
+// It uses fixed-point numbers in units of 1/4096, because integer results are the same on every GPU and floating-point results are not.
 
 override shard: u32;
 
@@ -8,9 +8,9 @@ override shard: u32;
 
 const ONE = 4096;
 const TILE = 64u;
-const TILES = 8u; // in a row
-const MOST = 96u;
-// The picture shows 3 by 3, from -2.2 and -1.5 on.
+const TILES = 8u; // per row
+const MAX_STEPS = 96u;
+// The picture covers a square of 3 by 3 in the complex plane, with its top left corner at (-2.2, -1.5).
 const PIXEL = 3 * ONE / 512;
 const LEFT = -2 * ONE - ONE / 5;
 const TOP = -3 * ONE / 2;
@@ -18,7 +18,7 @@ const TOP = -3 * ONE / 2;
 fn steps(x0: i32, y0: i32) -> u32 {
   var x = 0;
   var y = 0;
-  for (var n = 0u; n < MOST; n++) {
+  for (var n = 0u; n < MAX_STEPS; n++) {
     let xx = x * x / ONE;
     let yy = y * y / ONE;
     if (xx + yy > 4 * ONE) { return n; }
@@ -28,7 +28,7 @@ fn steps(x0: i32, y0: i32) -> u32 {
   return 0u;
 }
 
-/** One of the three colours of a pixel. */
+/** One colour channel of a pixel. */
 fn byte(at: u32) -> u32 {
   let pixel = at / 3u;
   let x = shard % TILES * TILE + pixel % TILE;
@@ -38,7 +38,7 @@ fn byte(at: u32) -> u32 {
   return min(light[at % 3u], 255u);
 }
 
-// Each launch of it writes four bytes.
+// Each invocation writes four bytes.
 @compute @workgroup_size(64)
 fn main(@builtin(global_invocation_id) id: vec3<u32>) {
   let at = id.x * 4u;

@@ -1,4 +1,4 @@
-# Two jobs, one after the other: the words of each line, then in how many lines each word occurs.
+# Two jobs in sequence: the first lists the words of each line, and the second counts the lines in which each word occurs.
 # corpgrid submit examples/pipeline/job.yaml
 version: 1
 jobs:
@@ -13,7 +13,7 @@ jobs:
   lines:
     name: lines of each word
     module: ../word-count/word-count.wasm
-    args: [count] # a table has each word once
+    args: [count] # each word occurs once in a line's table
     shards:
       outputsOf: words # one shard for each output of the job above, when it is done
     merge:

@@ -11,4 +11,4 @@ limits:
   memoryMiB: 64
   timeoutSeconds: 120
 quorum: 2
-view: { kind: tiles, width: 640, height: 640, tile: 64 } # lets people watch it appear
+view: { kind: tiles, width: 640, height: 640, tile: 64 } # the web UI shows the tiles as they finish

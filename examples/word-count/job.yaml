@@ -1,12 +1,12 @@
-# Counts the words of all Markdown files below a folder: one shard for each 128 KiB, then one table of all.
-# Another folder: corpgrid submit examples/word-count/job.yaml --root ~/texts
+# Counts the words of all Markdown files below a folder, with one shard per 128 KiB and a merge step.
+# For another folder: corpgrid submit examples/word-count/job.yaml --root ~/texts
 version: 1
 name: word count
 module: ./word-count.wasm
 args: [count]
 shards:
   files:
-    root: ../../node_modules # the README files of everything that CorpGrid is made of
+    root: ../../node_modules # the documentation of CorpGrid's dependencies
     include: ['**/*.md', '**/.*/**/*.md'] # hidden folders too
     shardKiB: 128
 merge:

@@ -1,5 +1,5 @@
-// Deflate (RFC 1951) for picture rows: each block gets Huffman codes of its own. Only runs of one byte are matched, since
-// rows of filtered noise repeat nothing else.
+// Deflate (RFC 1951) for image rows, with dynamic Huffman codes for each block. Only runs of one byte are matched, because filtered rows of
+// a noisy image contain no other repetitions.
 
 const END = 256;
 const LITERALS = 286;
@@ -15,7 +15,7 @@ let bits: u64 = 0;
 let bitCount: u32 = 0;
 let adlerA: u32 = 1;
 let adlerB: u32 = 0;
-/** The first block has the stream's header before it. */
+/** The output of the first block starts with the stream's header. */
 let first: bool = true;
 
 const counts: StaticArray<u32> = new StaticArray<u32>(LITERALS);
@@ -35,7 +35,7 @@ export function beginStream(largest: usize): void {
   store<u8>(at++, 0x5e);
 }
 
-/** What has been packed since the last block began: hand it on before the next. */
+/** The compressed bytes of the last block. The next block overwrites them, so write them out first. */
 export function packed(): usize {
   return buffer;
 }
@@ -54,7 +54,7 @@ function put(value: u32, count: u32): void {
   }
 }
 
-/** Packs one block. Bits that do not fill a byte wait for the next block or for `endStream`. */
+/** Compresses one block. Bits that do not fill a byte are kept for the next block or for `endStream`. */
 export function packBlock(from: usize, size: i32, last: bool): void {
   if (!first) at = buffer;
   first = false;
@@ -84,7 +84,7 @@ function addToChecksum(from: usize, size: i32): void {
   let b = adlerB;
   let done = 0;
   while (done < size) {
-    const stop = min(size, done + 5552); // the most that cannot overflow 32 bits (RFC 1950)
+    const stop = min(size, done + 5552); // the largest count that cannot overflow 32 bits (RFC 1950)
     for (; done < stop; done++) {
       a += load<u8>(from + done);
       b += a;
@@ -96,7 +96,7 @@ function addToChecksum(from: usize, size: i32): void {
   adlerB = b;
 }
 
-/** Goes over a block's literals and runs: counts their symbols, or writes their codes. */
+/** Iterates over a block's literals and runs, and either counts their symbols or writes their codes. */
 function walk(from: usize, size: i32, write: bool): void {
   let i = 0;
   while (i < size) {
@@ -123,7 +123,7 @@ function emitRun(run: i32, write: bool): void {
     if (write) put(0, 1);
     return;
   }
-  // Lengths 3..10 have a symbol each; above, four symbols share one number of extra bits.
+  // Lengths 3 to 10 have one symbol each. Above that, each group of four symbols has the same number of extra bits.
   const value = run - SHORTEST_RUN;
   const extra: u32 = value < 8 ? 0 : 29 - clz<u32>(value);
   const symbol = value < 8 ? 257 + value : 257 + 4 * (extra + 1) + ((value >>> extra) & 3);
@@ -157,7 +157,7 @@ function putTables(): void {
 const weights: StaticArray<u32> = new StaticArray<u32>(LITERALS * 2);
 const parents: StaticArray<i32> = new StaticArray<i32>(LITERALS * 2);
 
-/** Huffman's algorithm; when a code would be too long the weights are flattened and it is tried again. */
+/** Huffman's algorithm. If a code would be too long, it reduces the differences between the weights and starts again. */
 function codeLengths(weight: StaticArray<u32>, count: i32, longest: u32, into: StaticArray<u8>): void {
   let flatten: u32 = 0;
   while (!tryLengths(weight, count, longest, into, flatten)) flatten++;
@@ -167,7 +167,7 @@ function tryLengths(weight: StaticArray<u32>, count: i32, longest: u32, into: St
   let alive = 0;
   for (let i = 0; i < count; i++) {
     const own = unchecked(weight[i]);
-    // A weight never becomes 0 by flattening: every symbol that occurs needs a code.
+    // A reduced weight never becomes 0, because every symbol that occurs needs a code.
     unchecked((weights[i] = own == 0 ? 0 : max(1, own >>> flatten)));
     unchecked((parents[i] = -1));
     if (own > 0) alive++;
@@ -197,7 +197,7 @@ function tryLengths(weight: StaticArray<u32>, count: i32, longest: u32, into: St
   return true;
 }
 
-/** The first of the nodes with the least weight; nodes of weight 0 are taken or unused. */
+/** The first node with the lowest weight. Nodes of weight 0 are already merged or unused. */
 function takeLightest(nodes: i32): i32 {
   let lightest = -1;
   for (let i = 0; i < nodes; i++) {
@@ -207,7 +207,7 @@ function takeLightest(nodes: i32): i32 {
   return lightest;
 }
 
-/** Canonical codes (RFC 1951, 3.2.2), with their bits turned round as they are written. */
+/** Canonical codes (RFC 1951, 3.2.2), with their bits reversed for writing. */
 function assignCodes(length: StaticArray<u8>, count: i32, into: StaticArray<u16>): void {
   let code: u32 = 0;
   for (let bitsLong: u32 = 1; bitsLong <= MAX_BITS; bitsLong++) {

@@ -8,7 +8,7 @@ import { renderTile } from "./tile";
 
 const MAX_SIDE = 16384;
 
-/** The number behind an option. Fails when it is missing, no number, or outside its bounds. */
+/** The value of a numeric option. Fails if it is missing, not a number, or out of range. */
 function option(args: string[], name: string, least: i32, most: i32): i32 {
   const at = args.indexOf(name);
   const text = at >= 0 && at + 1 < args.length ? args[at + 1] : "";

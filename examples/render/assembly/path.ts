@@ -1,6 +1,6 @@
-// Follows one path of light backwards from the eye (Kajiya 1986), with direct sampling of the two lights at each diffuse
-// bounce (Shirley, Wang, Zimmerman 1996). Arithmetic is + - * / and sqrt in f64 only: IEEE 754 defines their every bit.
-// No NaN can arise: nothing is divided by what may be 0, and no root is taken of what may be negative.
+// Traces one light path backwards from the camera (Kajiya 1986), with direct sampling of the two lights at each diffuse bounce (Shirley,
+// Wang, Zimmerman 1996). It uses only + - * / and sqrt in f64, whose results IEEE 754 defines exactly. No NaN can arise, because no divisor
+// can be 0 and no argument of sqrt can be negative.
 
 import { discX, discY, sampleDisc, sampleSphere, sphereX, sphereY, sphereZ, uniform } from "./random";
 import {
@@ -10,25 +10,25 @@ import {
 const DEPTH = 9;
 const GLASS_INDEX: f64 = 1.5;
 const COAT: f64 = 0.04;
-/** A coat reflects little; it is followed this often all the same, and counts for less, so that its highlights are smooth. */
+/** The minimum probability of sampling a coat's weak reflection. Sampling it more often, with less weight, reduces noise in highlights. */
 const COAT_CHANCE: f64 = 0.25;
-/** What one path may bring from a light by way of a diffuse surface and a mirror: more would be a speck in the picture. */
+/** Clamps the light that arrives through a diffuse bounce and a mirror, which would otherwise cause single bright pixels. */
 const BRIGHTEST_DETOUR: f64 = 0.9;
-/** Rays begin this far off a surface. */
+/** Rays start this far from a surface, so that they do not hit it again. */
 const OFFSET: f64 = 1e-5;
 
-/** What came back along the path. */
+/** The radiance of the last path. */
 export let lightR: f64 = 0;
 export let lightG: f64 = 0;
 export let lightB: f64 = 0;
 
-// The ray in flight and what a bounce would let through.
+// The current ray, and the throughput of the path.
 let ox: f64 = 0, oy: f64 = 0, oz: f64 = 0;
 let dx: f64 = 0, dy: f64 = 0, dz: f64 = 0;
 let throughR: f64 = 0, throughG: f64 = 0, throughB: f64 = 0;
-/** Lights count when they are seen straight or in a mirror; a diffuse surface has sampled them already. */
+/** Lights count only if they are seen directly or in a mirror, because a diffuse bounce has already sampled them. */
 let sharp: bool = true;
-/** Whether the path has left a diffuse surface. */
+/** Whether the path has had a diffuse bounce. */
 let scattered: bool = false;
 
 export function followPath(fromX: f64, fromY: f64, fromZ: f64, towardsX: f64, towardsY: f64, towardsZ: f64): void {
@@ -68,7 +68,7 @@ function setDirection(x: f64, y: f64, z: f64): void {
   dz = z * scale;
 }
 
-/** A dark dome, greener towards the horizon, with a wide warm softbox behind the eye: the metals need something to mirror. */
+/** The sky: dark, greener towards the horizon, and with a wide warm light behind the camera for the metals to reflect. */
 function addSky(): void {
   const up = max(dy, 0.0);
   const glow = (1.0 - up) * (1.0 - up);
@@ -80,11 +80,11 @@ function addSky(): void {
   lightB += throughB * (0.0080 + 0.025 * low + 0.86 * box);
 }
 
-/** The glowing small spheres are never sampled directly, so they count on every path; the two lights only on sharp ones. */
+/** The small emissive spheres are never sampled directly, so they count on every path. The two lights count only if `sharp` is set. */
 function addLight(depth: i32): void {
   const small = colourR < 5.0;
   if (!small && !sharp) return;
-  // To the eye itself a glowing sphere is shaded a little, so that it keeps its shape.
+  // An emissive sphere that the camera sees directly is shaded a little, so that it does not look flat.
   const facing = depth == 0 && small ? 0.35 + 0.65 * max(0.0, -(dx * normalX + dy * normalY + dz * normalZ)) : 1.0;
   const most = scattered && !small ? BRIGHTEST_DETOUR : 1e9;
   lightR += min(most, throughR * colourR * facing);
@@ -101,7 +101,7 @@ function schlick(cosine: f64, straight: f64): f64 {
   return straight + (1.0 - straight) * square * square * rest;
 }
 
-/** Mirrors the ray, strewn by the surface's roughness. */
+/** Reflects the ray, with a random deviation that depends on the surface's roughness. */
 function reflect(): void {
   const twice = 2.0 * (dx * normalX + dy * normalY + dz * normalZ);
   let rx = dx - twice * normalX;
@@ -132,7 +132,7 @@ function reflectMetal(): void {
   reflect();
 }
 
-/** Follows the mirrored ray off the coat or the scattered one from below it. */
+/** Continues with either the reflection on the coat or the diffuse bounce below it. */
 function meetLacquer(): void {
   const share = schlick(-(dx * normalX + dy * normalY + dz * normalZ), COAT);
   const chance = max(share, COAT_CHANCE);
@@ -145,7 +145,7 @@ function meetLacquer(): void {
   else scatter();
 }
 
-/** Glass: reflects or lets through, by Fresnel's share. */
+/** Glass reflects or refracts the ray, with the probability of the Fresnel reflectance. */
 function refract(): void {
   let cosine = -(dx * normalX + dy * normalY + dz * normalZ);
   const inside = cosine < 0.0;
@@ -172,7 +172,7 @@ function refract(): void {
   sharp = true;
 }
 
-/** Steps off the surface to its outer (1) or inner (-1) side. */
+/** Moves the ray's origin to the outer (1) or inner (-1) side of the surface. */
 // @ts-ignore: decorator
 @inline
 function leave(side: f64): void {
@@ -181,7 +181,7 @@ function leave(side: f64): void {
   oz += normalZ * OFFSET * side;
 }
 
-/** A diffuse bounce: takes the light that falls here straight from the lights, then goes on in a cosine-weighted direction. */
+/** A diffuse bounce: adds the direct light, then continues in a cosine-weighted direction. */
 function scatter(): void {
   const nx = normalX;
   const ny = normalY;
@@ -201,7 +201,7 @@ function scatter(): void {
   scattered = true;
 }
 
-/** Samples the cone under which a spherical light is seen. */
+/** Samples the solid angle of a spherical light. */
 function gatherFrom(light: i32, nx: f64, ny: f64, nz: f64): void {
   const x = lightField(light, 0) - ox;
   const y = lightField(light, 1) - oy;
@@ -212,7 +212,7 @@ function gatherFrom(light: i32, nx: f64, ny: f64, nz: f64): void {
   const narrow = 1.0 - sqrt(max(0.0, 1.0 - (radius * radius) / square));
   const cosine = 1.0 - uniform() * narrow;
   const sine = sqrt(max(0.0, 1.0 - cosine * cosine));
-  // Two axes across the direction w to the light (Duff et al. 2017).
+  // Two axes perpendicular to the direction w to the light (Duff et al. 2017).
   const wx = x / distance;
   const wy = y / distance;
   const wz = z / distance;
@@ -230,14 +230,14 @@ function gatherFrom(light: i32, nx: f64, ny: f64, nz: f64): void {
   const facing = lx * nx + ly * ny + lz * nz;
   if (facing <= 0.0) return;
   if (blocked(ox, oy, oz, lx, ly, lz, distance - radius)) return;
-  // Lambert's 1/pi against the cone's 2 pi.
+  // The 1/pi of a Lambertian surface cancels the pi of the cone's solid angle.
   const share = facing * 2.0 * narrow;
   lightR += throughR * lightField(light, 5) * share;
   lightG += throughG * lightField(light, 6) * share;
   lightB += throughB * lightField(light, 7) * share;
 }
 
-/** Russian roulette: dim paths mostly end here, and the rest stand for them. */
+/** Russian roulette: most dim paths end here, and the others get more weight. */
 function survives(): bool {
   const chance = min(0.95, max(throughR, max(throughG, throughB)));
   if (uniform() >= chance) return false;

@@ -1,5 +1,5 @@
-// Puts the tiles together and writes a PNG. One band of tiles is in memory at a time: it becomes one block of the
-// deflate stream and one IDAT chunk. Sources: PNG (ISO/IEC 15948), zlib (RFC 1950).
+// Combines the tiles into a PNG. One row of tiles is in memory at a time, and becomes one block of the deflate stream and one IDAT chunk.
+// Sources: PNG (ISO/IEC 15948), zlib (RFC 1950).
 
 import { fail } from "../../wasi/assembly/process";
 import { flush, readBytes, readFrame, writeByte, writeBytes } from "../../wasi/assembly/streams";
@@ -97,7 +97,7 @@ function readBand(band: usize, width: i32, rows: i32, tile: i32): void {
   }
 }
 
-/** Filters each row with the predictor of the five that leaves the smallest sum of differences. */
+/** Filters each row with the one of PNG's five predictors that gives the smallest sum of differences. */
 function filterBand(band: usize, above: usize, filtered: usize, row: i32, rows: i32): void {
   for (let y = 0; y < rows; y++) {
     const now = band + y * row;

@@ -6,7 +6,7 @@ const INCREMENT: u64 = 1442695040888963407;
 
 let state: u64 = 0;
 
-/** Begins the stream of one pixel. Neighbours get unrelated streams. */
+/** Seeds the stream of one pixel. Adjacent pixels get uncorrelated streams. */
 export function seedPixel(x: u32, y: u32): void {
   state = ((<u64>y) << 32) | x;
   for (let i = 0; i < 4; i++) {
@@ -26,7 +26,7 @@ export function uniform(): f64 {
   return <f64>word * (1.0 / 4294967296.0);
 }
 
-/** A point inside the unit disc, by rejection: no sine or cosine, whose last bits differ between libraries. */
+/** A point inside the unit disc. It uses rejection sampling, because the last bits of sine and cosine differ between libraries. */
 export let discX: f64 = 0;
 export let discY: f64 = 0;
 export function sampleDisc(): void {
@@ -36,12 +36,12 @@ export function sampleDisc(): void {
   } while (discX * discX + discY * discY >= 1.0);
 }
 
-/** A direction, all equally likely. */
+/** A uniformly distributed direction. */
 export let sphereX: f64 = 0;
 export let sphereY: f64 = 0;
 export let sphereZ: f64 = 0;
 export function sampleSphere(): void {
-  // Marsaglia (1972): a point of the disc lifted onto the sphere.
+  // Marsaglia (1972): maps a point of the disc to the sphere.
   sampleDisc();
   const square = discX * discX + discY * discY;
   const lift = 2.0 * sqrt(1.0 - square);

@@ -1,13 +1,13 @@
-// What there is to see: three large spheres (glass, copper, verdigris lacquer) among a lattice of small ones, on a dark
-// lacquered ground, under a warm key light and a cool rim light. All are spheres but the ground (y = 0).
+// The scene: three large spheres (glass, copper, verdigris lacquer) among a lattice of small ones, on a dark lacquered ground, under a warm
+// key light and a cool rim light. Everything is a sphere except the ground (y = 0).
 
-/** Materials. Lacquer is a coloured ground under a clear coat. */
+/** Materials. Lacquer is a diffuse colour under a clear coat. */
 export const LACQUER: i32 = 0;
 export const METAL: i32 = 1;
 export const GLASS: i32 = 2;
 export const LIGHT: i32 = 3;
 
-/** The nearest surface that the last ray met. */
+/** The nearest surface that the last ray hit. */
 export let hitDistance: f64 = 0;
 export let hitMaterial: i32 = 0;
 export let normalX: f64 = 0;
@@ -16,7 +16,7 @@ export let normalZ: f64 = 0;
 export let colourR: f64 = 0;
 export let colourG: f64 = 0;
 export let colourB: f64 = 0;
-/** How far a reflection strays: 0 is a mirror. */
+/** How much a reflection is blurred: 0 is a mirror. */
 export let roughness: f64 = 0;
 
 const FAR: f64 = 1e9;
@@ -58,7 +58,7 @@ function kindOf(column: i32, row: i32): u8 {
   return dice < 78 ? 4 : 5;
 }
 
-/** Fills the lattice; keeps clear of the large spheres. */
+/** Fills the lattice, except where a small sphere would overlap a large one. */
 export function buildScene(): void {
   for (let row = 0; row < ROWS; row++) {
     for (let column = 0; column < COLUMNS; column++) {
@@ -69,7 +69,7 @@ export function buildScene(): void {
         const dx = x - number(i, 0);
         const dz = z - number(i, 2);
         const radius = number(i, 3);
-        // On the ground two touching spheres stand 2 * sqrt(r1 * r2) apart.
+        // The centres of two touching spheres on the ground are 2 * sqrt(r1 * r2) apart horizontally.
         const apart = 2.0 * sqrt(radius * SMALL) + 0.03;
         if (dx * dx + dz * dz < apart * apart) kind = NONE;
       }
@@ -103,16 +103,16 @@ function distanceTo(cx: f64, cy: f64, cz: f64, radius: f64, ox: f64, oy: f64, oz
   return along + half > NEAR ? along + half : FAR;
 }
 
-// Where the last walk through the lattice met a sphere.
+// The hit of the last traversal of the lattice.
 let cellKind: u8 = 0;
 let cellX: f64 = 0;
 let cellZ: f64 = 0;
 
-/** Nearest small sphere nearer than `limit`, or FAR: walks the cells under the ray (Amanatides and Woo, 1987). */
+/** The distance to the nearest small sphere within `limit`, or FAR. Traverses the cells under the ray (Amanatides and Woo, 1987). */
 function lattice(ox: f64, oy: f64, oz: f64, dx: f64, dy: f64, dz: f64, limit: f64): f64 {
   let enter: f64 = NEAR;
   let leave = limit;
-  // Only where the ray is lower than the spheres' tops.
+  // Only the part of the ray below the tops of the spheres can hit one.
   const top = SMALL * 2.0;
   if (dy > 1e-12 || dy < -1e-12) {
     const a = -oy / dy;
@@ -170,7 +170,7 @@ function clampTo(index: i32, count: i32): i32 {
   return max(0, min(index, count - 1));
 }
 
-/** Whether anything but a light stands between a point and one of the lights, `limit` away. */
+/** Whether an object blocks the line from a point to a light at the distance `limit`. */
 export function blocked(ox: f64, oy: f64, oz: f64, dx: f64, dy: f64, dz: f64, limit: f64): bool {
   for (let i = 0; i < BIG; i++) {
     if (distanceTo(number(i, 0), number(i, 1), number(i, 2), number(i, 3), ox, oy, oz, dx, dy, dz) < limit) return true;
@@ -178,7 +178,7 @@ export function blocked(ox: f64, oy: f64, oz: f64, dx: f64, dy: f64, dz: f64, li
   return lattice(ox, oy, oz, dx, dy, dz, limit) < FAR;
 }
 
-/** Finds what the ray meets first and describes it in the variables above; answers whether it meets anything. */
+/** Finds the ray's first hit and stores it in the variables above. Returns whether there is one. */
 export function trace(ox: f64, oy: f64, oz: f64, dx: f64, dy: f64, dz: f64): bool {
   let nearest = FAR;
   let sphere = -1;

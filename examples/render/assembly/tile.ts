@@ -1,11 +1,11 @@
-// One tile of the picture: camera with a lens, samples spread over each pixel, tone curve, 8-bit RGB rows.
+// Renders one tile as 8-bit RGB rows, with depth of field, several samples per pixel and tone mapping.
 
 import { flush, writeByte } from "../../wasi/assembly/streams";
 import { followPath, lightB, lightG, lightR } from "./path";
 import { discX, discY, sampleDisc, seedPixel, uniform } from "./random";
 import { buildScene } from "./scene";
 
-// The eye, what it looks at, half the picture's height at distance 1, the lens and its focus.
+// The camera: its position, its target, half the picture's height at distance 1, the lens radius and the focal distance.
 const EYE_X: f64 = 0.55, EYE_Y: f64 = 2.75, EYE_Z: f64 = -8.4;
 const AIM_X: f64 = 0.08, AIM_Y: f64 = 0.72, AIM_Z: f64 = 0.0;
 const HALF: f64 = 0.335;
@@ -49,7 +49,7 @@ function renderPixel(x: i32, y: i32, width: i32, height: i32, samples: i32, side
   seedPixel(x, y);
   let red: f64 = 0, green: f64 = 0, blue: f64 = 0;
   for (let i = 0; i < samples; i++) {
-    // The first side² samples lie in a grid, one in each square; the others anywhere.
+    // The first side² samples are stratified, one in each cell of a grid. The others are uniformly random.
     const gridded = i < side * side;
     const across = gridded ? (<f64>(i % side) + uniform()) / <f64>side : uniform();
     const down = gridded ? (<f64>(i / side) + uniform()) / <f64>side : uniform();
@@ -83,7 +83,7 @@ function lookThrough(right: f64, up: f64): void {
   );
 }
 
-/** Filmic curve (Narkowicz's fit of ACES), then a gamma of 2: both need no more than division and a root. */
+/** Filmic curve (Narkowicz's fit of ACES), then a gamma of 2. Neither needs a power function. */
 function toneOf(light: f64): i32 {
   const x = light * 0.8;
   const curve = (x * (2.51 * x + 0.03)) / (x * (2.43 * x + 0.59) + 0.14);

@@ -1,4 +1,4 @@
-// Arguments, exit and failure of a job written in AssemblyScript, by WASI preview 1.
+// Arguments, exit and failure for a job written in AssemblyScript, through WASI preview 1.
 
 // @ts-ignore: decorator
 @external("wasi_snapshot_preview1", "args_sizes_get")
@@ -32,7 +32,7 @@ export function programArguments(): string[] {
   return found;
 }
 
-/** Says why on standard error and ends the attempt as failed. */
+/** Writes the reason to standard error and ends the attempt as failed. */
 export function fail(why: string): void {
   const text = String.UTF8.encode(why + "\n");
   store<u32>(SCRATCH, <u32>changetype<usize>(text));
@@ -42,7 +42,7 @@ export function fail(why: string): void {
   unreachable();
 }
 
-/** What the compiler calls when an assertion fails (asc --use abort=...). */
+/** The compiled code calls this when an assertion fails (asc --use abort=...). */
 export function abort(message: string | null, file: string | null, line: u32, column: u32): void {
   const what = message === null ? "aborted" : message;
   const where = file === null ? "" : " in " + file + ":" + line.toString() + ":" + column.toString();

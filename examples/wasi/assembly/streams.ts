@@ -1,4 +1,4 @@
-// Buffered standard input and output of a job written in AssemblyScript, by WASI preview 1.
+// Buffered standard input and output for a job written in AssemblyScript, through WASI preview 1.
 
 import { fail } from "./process";
 
@@ -49,7 +49,7 @@ export function readBytes(into: usize, length: usize): void {
   }
 }
 
-/** Reads the length before one of the framed inputs of a merge shard; -1 when there are no more. */
+/** Reads the length prefix of the next input of a merge shard. Returns -1 if there are no more. */
 export function readFrame(): i64 {
   const first = readByte();
   if (first < 0) return -1;
@@ -80,7 +80,7 @@ export function writeBytes(from: usize, length: usize): void {
   }
 }
 
-/** Hands over what is buffered. A job calls it at its end. */
+/** Writes the buffered output. A job must call this before it ends. */
 export function flush(): void {
   let from = output;
   while (from < outputAt) {

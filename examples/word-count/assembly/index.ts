@@ -1,5 +1,5 @@
-// Word count: `count` makes a sorted table of the words of a text, `merge` makes one table of many.
-// A word is a maximal run of ASCII letters, in lower case. A table has one line `word<TAB>count` for each, sorted by bytes.
+// Word count: `count` writes a sorted table of the words of a text, and `merge` combines several tables.
+// A word is a maximal run of ASCII letters, in lower case. A table has one line `word<TAB>count` per word, sorted by bytes.
 
 import { fail, programArguments } from "../../wasi/assembly/process";
 import { flush, readByte, readFrame, writeByte, writeBytes } from "../../wasi/assembly/streams";
@@ -30,7 +30,7 @@ function mergeTables(): void {
   }
 }
 
-/** Adds one line of a table; answers its length. */
+/** Adds one line of a table, and returns its length. */
 function readLine(): i64 {
   let length: i64 = 1;
   let byte = readByte();

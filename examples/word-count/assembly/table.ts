@@ -1,7 +1,7 @@
 // A hash table from words to counts, in plain linear memory: open addressing, linear probing, doubled when 5/8 full.
-// The words themselves lie in chunks; a word is appended letter by letter and given back when the table has it already.
+// The words are stored in chunks. A word is appended letter by letter, and its space is reused if the table already has it.
 
-/** One word. The prefix is its first eight bytes as a big-endian number, so that most comparisons are one of numbers. */
+/** One word. The prefix is its first eight bytes as a big-endian number, so that most comparisons need only that number. */
 @unmanaged
 export class Entry {
   prefix: u64;
@@ -41,7 +41,7 @@ export function appendLetter(letter: i32): void {
   hash = (hash ^ letter) * FNV_PRIME;
 }
 
-/** Begins a chunk with the unfinished word at its start; a very long word gets ever larger ones. */
+/** Starts a new chunk and copies the unfinished word into it. Chunks grow as needed for a very long word. */
 function nextChunk(): void {
   const length = chunkAt - wordStart;
   const size = max(CHUNK, length * 2);
@@ -61,7 +61,7 @@ export function hasWord(): bool {
 /** Ends the word and counts it. */
 export function countWord(count: u64): void {
   const length = <u32>(chunkAt - wordStart);
-  // FNV's low bits are its weakest: fold the high ones in.
+  // The low bits of an FNV hash are poorly mixed, so the high bits are folded in.
   const mixed = hash ^ (hash >>> 15);
   const entry = find(mixed, length);
   if (entry.length == 0) {
@@ -121,7 +121,7 @@ function precedes(a: Entry, b: Entry): bool {
   return order != 0 ? order < 0 : a.length < b.length;
 }
 
-/** Calls `visit` for each word, sorted by bytes (merge sort from the bottom up). */
+/** Calls `visit` for each word, sorted by bytes (bottom-up merge sort). */
 export function eachSorted(visit: (entry: Entry) => void): void {
   let from = heap.alloc(used * 4);
   let to = heap.alloc(used * 4);
