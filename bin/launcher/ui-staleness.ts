@@ -35,7 +35,7 @@ export function parseRecord(text: string): Inputs | null {
  * @param complete whether the output's index.html is there
  */
 export function staleness({ current, recorded, complete }: { current: Inputs; recorded: string | null; complete: boolean }): string | null {
-  if (!complete || recorded === null) return 'It was never built.';
+  if (!complete || recorded === null) return 'No complete build exists yet.';
   const before = parseRecord(recorded);
   if (before === null) return 'The record of the last build cannot be read.';
   for (const [path, hash] of current) {

@@ -9,8 +9,8 @@ const current = new Map([
 ]);
 const recorded = recordOf(current);
 
-describe('staleness of the pages', () => {
-  it('is null when every input is what it was', () => {
+describe('staleness of the web UI', () => {
+  it('is null when no input has changed', () => {
     expect(staleness({ current, recorded, complete: true })).toBeNull();
   });
 
@@ -20,8 +20,8 @@ describe('staleness of the pages', () => {
   });
 
   it.each<[string, Partial<Parameters<typeof staleness>[0]>, string]>([
-    ['no output', { complete: false }, 'It was never built.'],
-    ['no record', { recorded: null }, 'It was never built.'],
+    ['no output', { complete: false }, 'No complete build exists yet.'],
+    ['no record', { recorded: null }, 'No complete build exists yet.'],
     ['a broken record', { recorded: 'half a li' }, 'The record of the last build cannot be read.'],
     [
       'a changed file',
