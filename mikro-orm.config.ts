@@ -6,8 +6,8 @@ import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 
 /**
- * For the MikroORM command line (`npx mikro-orm migration:pending`): the database of `DATABASE_URL`, or else the embedded one
- * in `./data`: of the grid that runs there, or started for as long as the command takes.
+ * The configuration of the MikroORM command line (`npx mikro-orm migration:pending`). It uses the database of `DATABASE_URL`, or else the
+ * embedded one in `./data`, which is started for the command unless a grid is running there.
  */
 const log = createLog('mikro-orm', 'warn');
 
@@ -22,5 +22,5 @@ async function databaseUrl(): Promise<string> {
 
 const config = ormConfig({ url: await databaseUrl(), entities, migrations, log });
 
-// The command line asks for a default export. `migration:create` writes where the list of migrations looks.
+// The command line needs a default export. `migration:create` writes into the folder of the migrations.
 export default { ...config, migrations: { ...config.migrations, path: 'store/migrations' } };

@@ -39,7 +39,7 @@ export interface AgentOptions {
   readonly nativeKernels?: boolean;
   /** A llama-server program that runs model files instead of the built-in engine. */
   readonly llamaServer?: string | undefined;
-  /** Addresses, up to and with `/v1`, of OpenAI-compatible servers whose models are offered too. */
+  /** Base URLs, including `/v1`, of OpenAI-compatible servers whose models are offered too. */
   readonly upstreams?: readonly string[];
   readonly upstreamKey?: string | undefined;
   /** Disk space for model files from the grid; with 0, none are downloaded. */

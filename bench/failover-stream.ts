@@ -208,7 +208,7 @@ async function runTrial(fleet: Fleet, endpoint: Endpoint, trial: Trial): Promise
   return { fault, deterministic, wrong, gapMs: gapAfter(answer.arrivals, struck.at), movedAt, used };
 }
 
-/** The longest silence from the fault on. */
+/** The longest gap in the stream after the fault. */
 function gapAfter(arrivals: readonly number[], from: number): number {
   let gap = 0;
   for (const [at, time] of arrivals.entries())

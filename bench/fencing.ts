@@ -95,7 +95,7 @@ async function measure(sql: SqlClient, loop: string, version: number): Promise<n
   const [row] = await sql.query<{ us: string; wrong: string }>(
     `select current_setting('bench.us') as us, (select count(*) from cluster_entities where version <> ${version + 1}) as wrong`,
   );
-  // A fence that refused everything would be cheap.
+  // Checks that writes succeed, because a fence that refused everything would also be fast.
   if (Number(row?.wrong) !== 0) throw new Error(`${row?.wrong} of ${ROWS} writes did not happen`);
   return Number(row?.us) / ROWS;
 }

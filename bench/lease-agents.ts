@@ -27,7 +27,7 @@ export type Order =
 
 export type LeaseEvent = { readonly agent: number; readonly at: number } & (
   | { readonly event: 'run'; readonly shard: number }
-  /** An attempt is over, however it ended. */
+  /** An attempt has ended, with any outcome. */
   | { readonly event: 'over'; readonly shard: number }
   | { readonly event: 'open'; readonly resumed: boolean }
   | { readonly event: 'cut'; readonly fault: Fault }

@@ -116,7 +116,7 @@ class World {
   readonly #waiting = new Set<GenerationRef>();
   /** The loads since the last stampede began, except failed ones, which must be followed by another. */
   readonly #loadsOf = new Map<string, number>();
-  /** The model that a stampede waits for. */
+  /** The model that a burst of simultaneous requests waits for. */
   #stormed: string | null = null;
   #ids = 0;
   #crash: unknown;

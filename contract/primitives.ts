@@ -11,7 +11,7 @@ export const DeviceId = z.string().regex(/^dev-[0-9a-z]{10}$/, 'expected a devic
 export const Label = z.string().min(1).max(120);
 
 export const MIB = 1024 * 1024;
-/** Bodies up to this size travel inside messages and live in the vote's row; larger ones go through the object store. */
+/** Bodies up to this size are sent inside messages and stored in the vote's row. Larger ones go through the object store. */
 export const INLINE_LIMIT = 4096;
 /** The maximum size of an object. */
 export const OBJECT_LIMIT = 4096 * MIB;
@@ -44,7 +44,7 @@ export const Body = z.strictObject({
 });
 export type Body = z.infer<typeof Body>;
 
-/** The fence of one attempt: the partition's epoch when it was leased, and a number that is never given twice. */
+/** The fencing token of one attempt: the partition's epoch when it was leased, and a number that is never reused. */
 export const Fence = z.strictObject({ epoch: z.number().int().nonnegative(), seq: z.number().int().positive() });
 export type Fence = z.infer<typeof Fence>;
 

@@ -26,7 +26,7 @@ import { PARTITIONS } from '#store/store.ts';
 
 const PEER_PATH = '/peer';
 
-/** Jobs are entities of this kind: their id is the job's. */
+/** The entity kind of jobs. An entity's id is its job's id. */
 const JOB = 'job';
 /** Activation reads every open job of a partition, and may have to wait for the database to recover. */
 const GAIN_MS = 600_000;

@@ -59,7 +59,7 @@ export interface GatewayArgs {
   readonly recentCrashes: () => readonly ActorCrash[];
   /** Serves the signed URLs of the disk object store; undefined with S3. */
   readonly serveObject: ((request: IncomingMessage, response: ServerResponse) => Promise<void>) | undefined;
-  /** Takes the sockets of other coordinators; undefined when this one is alone. */
+  /** Accepts the sockets of other coordinators; undefined if this one runs alone. */
   readonly acceptPeer?: (socket: SocketLike) => void;
   /** The error to report while the disk of the data folder is full; null while it is not. */
   readonly diskFull: () => Promise<GridError | null>;

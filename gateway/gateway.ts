@@ -80,7 +80,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   });
   limitBodies(app);
   const hold = holdLargeBodies(MAX_BUFFERED_BODY_BYTES);
-  // With a callback: a promise for each request would cost more than the hook does.
+  // The hook uses a callback, because a promise for each request would cost more than the hook itself.
   app.addHook('onRequest', (request, reply, done) => {
     // PostgreSQL refuses U+0000, so any query with it would fail.
     if (request.url.includes('%00')) return done(new GridError('BAD_REQUEST', 'the address contains U+0000'));
@@ -191,7 +191,7 @@ function listenRefusal(error: unknown, host: string, port: number): unknown {
 
 function logDefect({ services }: GatewayArgs, error: unknown, method: string, url: string, requestId: string): void {
   const status = typeof error === 'object' && error !== null && 'statusCode' in error ? Number(error.statusCode) : 500;
-  // The path only: signed URLs carry their permission in the query.
+  // Only the path is logged, because the query of a signed URL contains its signature.
   const where = url.split('?')[0];
   if (Refusal.is(error) || status < 500) services.log.debug({ error, method, url: where, requestId }, 'request refused');
   else services.log.error({ error, method, url: where, requestId }, 'request failed');
@@ -233,7 +233,7 @@ async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
   }
   app.setNotFoundHandler(async (request, reply) => {
     const wantsPage = request.method === 'GET' && (request.headers.accept ?? '').includes('text/html');
-    // The UI routes in the browser: any page address is the same document.
+    // The UI does its routing in the browser, so every page's URL returns the same document.
     if (built && wantsPage && !request.url.startsWith('/api/') && !request.url.startsWith('/v1/')) return reply.sendFile('index.html');
     const address = request.url.split('?')[0] ?? '';
     const problem = new GridError('NOT_FOUND', `there is no route ${request.method} ${address}`);

@@ -15,7 +15,7 @@ export default defineConfig({
   plugins: [svelte({ configFile: false })],
   resolve: { alias: BROWSER_MODULES },
   worker: { format: 'es' },
-  // Fonts stay files of their own: a strict content security policy takes no data: URLs.
+  // Fonts are not inlined, because the content security policy forbids data: URLs.
   build: {
     outDir: 'dist',
     emptyOutDir: true,

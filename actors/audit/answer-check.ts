@@ -15,7 +15,7 @@ export interface SeenAnswer {
   /** When that attempt started, in milliseconds since 1970; 0 if unknown. */
   readonly began: number;
   readonly device: string;
-  /** As `modelIdentityOf` makes it. */
+  /** The result of `modelIdentityOf`. */
   readonly model: string;
   readonly request: GenerationRequest;
   /** The tokens of all attempts. */

@@ -6,7 +6,7 @@ export interface GrantedGpus {
   readonly gpus: readonly GpuGrant[];
 }
 
-/** Leases whose slots placement has used up and for which no job has sent a command yet. */
+/** Leases that occupy a slot in placement, but whose command the job has not sent yet. */
 export class AwaitedCommands {
   readonly #leases = new Map<string, { readonly job: string; readonly fence: Fence }>();
   readonly #gpus = new Map<string, readonly GpuGrant[]>();

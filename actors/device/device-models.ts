@@ -220,7 +220,7 @@ export class DeviceModels {
     });
   }
 
-  /** Bytes of one GPU that are debited to models. */
+  /** The bytes of one GPU's memory that are reserved for models. */
   onGpu(gpu: number): number {
     return this.#memory.onGpu(gpu);
   }

@@ -5,7 +5,7 @@ import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 import { fingerprint } from '#runtime/identity/digest.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
-/** What only a live session knows. */
+/** The part of a device's state that exists only during a session. */
 export interface SessionView {
   readonly running: number;
   readonly completions: number;
@@ -15,7 +15,7 @@ export interface SessionView {
   readonly drained: boolean;
   readonly vitals: Vitals;
   readonly update?: UpdateProgress | undefined;
-  /** Bytes of the GPU with this index that are debited to models. */
+  /** The bytes of memory that are reserved for models on the GPU with this index. */
   readonly modelsOnGpu: (gpu: number) => number;
 }
 

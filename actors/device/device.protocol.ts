@@ -50,7 +50,7 @@ export interface VoteOutcome {
  * watchers learn that the device is gone. It sends commands to the agent and receives votes.
  */
 export const DeviceProtocol = protocol('device', {
-  /** From placement: these leases took granted slots. Their commands follow from the job. */
+  /** From placement: these leases occupy slots of the device. The job sends their commands later. */
   leased: tell<{ job: string; fences: Fence[]; grants?: readonly GrantedGpus[] }>(),
   /** From placement: the memory granted to jobs on this device, including leases that are not committed yet. */
   promised: tell<MemoryShare>(),
@@ -124,5 +124,5 @@ export const DeviceProtocol = protocol('device', {
   revoke: tell(),
   summary: ask<void, DeviceSummary>(),
 });
-// An interface, because refs of actors that know each other may name each other only lazily.
+// An interface and not a type alias, because the refs of actors refer to each other, which only interfaces allow.
 export interface DeviceRef extends Ref<typeof DeviceProtocol> {}

@@ -17,7 +17,7 @@ export interface HeldSession {
   attach(listener: SessionListener): void;
 }
 
-/** Must be called in the turn in which the link opened: the link does not wait for its listeners. */
+/** Must be called in the same turn in which the link opened, because the link does not buffer events for later listeners. */
 export function holdSession(link: LinkSession<FromAgent, ToAgent>): HeldSession {
   let waiting: ((listener: SessionListener) => void)[] = [];
   let attached: SessionListener | null = null;

@@ -1,14 +1,14 @@
 import type { Capabilities, FromAgent } from '#contract/agent/agent-link.ts';
 
 /**
- * The memories of one machine that models can lie in: that of each GPU which computes models, and the machine's own. A machine
- * without such a GPU is the case of one pool.
+ * The memory pools of one machine that can hold models: one for each GPU that can run them, and the main memory. A machine without such a
+ * GPU has one pool.
  */
 export interface MemoryPool {
   readonly totalBytes: number;
   /** The GPU's index in `capabilities.gpus`, or null for main memory. */
   readonly gpu: number | null;
-  /** A model's layers are split only over pools that one engine computes. */
+  /** A model's layers are split only over pools that use the same engine. */
   readonly engine: string;
   /** The memory that each engine process needs in this pool, in addition to its model. */
   readonly overheadBytes: number;
@@ -24,7 +24,7 @@ export interface ModelNeed {
   readonly layers?: number | undefined;
 }
 
-/** Bytes that each pool gives, in the order of the pools. */
+/** The bytes that are taken from each pool, in the order of the pools. */
 export type Debit = readonly number[];
 
 /** Low enough that a model with an unknown layer count is not assumed to be easier to split than it is. */

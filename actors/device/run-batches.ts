@@ -2,7 +2,7 @@ import type { RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
 
 import { splitBySize } from './split-by-size.ts';
 
-/** Commands of one turn as they are sent: one message for each job, or one by one to an agent that does not know batches. */
+/** Encodes the commands of one turn: one message per job, or one per command for an agent that does not support batches. */
 export function inRunBatches(waiting: readonly RunCommand[], takesBatches: boolean): ToAgent[] {
   const batches = Map.groupBy(waiting, ({ job, module, framed }) => `${job} ${module.sha256} ${framed}`);
   return [...batches.values()].flatMap(splitBySize).flatMap((batch): readonly ToAgent[] => {

@@ -10,7 +10,7 @@ export class SeenEpochs {
     this.#highest = new Map(Object.entries(reported).map(([partition, epoch]) => [Number(partition), epoch]));
   }
 
-  /** Notes the epoch of a command. False: a higher one was seen. */
+  /** Records the epoch of a command. Returns false if a higher one was seen before. */
   admit(partition: number, epoch: number): boolean {
     if (epoch < (this.#highest.get(partition) ?? -1)) return false;
     this.#highest.set(partition, epoch);

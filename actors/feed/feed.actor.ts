@@ -3,7 +3,7 @@ import { defineActor } from '#runtime/actor/actor.ts';
 
 import { FeedProtocol } from './feed.protocol.ts';
 
-/** Each device's tile changes at most this often on a screen. */
+/** A device's tile in the web UI is updated at most this often. */
 const DEVICE_MS = 500;
 
 /** Where the feed is sent; the gateway decides who may see which part. */

@@ -23,7 +23,7 @@ export interface GenerationSink {
   values?(values: TaskValues): void;
   ended(result: GenerationResult): void;
   failed(error: GridError): void;
-  /** The model cannot take this request, here or anywhere. */
+  /** The request is invalid for this model, on every replica. */
   refused(why: Failure): void;
 }
 

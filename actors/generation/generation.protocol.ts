@@ -35,7 +35,7 @@ export const GenerationProtocol = protocol('generation', {
   leave: tell<string>(),
   /** As `leave`, but only to a machine that is not in use: this device's user has returned, or it is on battery. */
   makeWay: tell<string>(),
-  /** From the ModelPoolActor: another key's turn has come. The generation gives its slot up and queues again. */
+  /** From the ModelPoolActor: another API key needs the slot. The generation releases it and queues again. */
   preempt: tell(),
   /** Withdraws `leave` or `makeWay` for this attempt. */
   back: tell<string>(),
@@ -45,5 +45,5 @@ export const GenerationProtocol = protocol('generation', {
   /** Another part of the same request was refused. The generation is cancelled, and costs nothing unless it has produced output. */
   refused: tell(),
 });
-// An interface, because refs of actors that know each other may name each other only lazily.
+// An interface and not a type alias, because the refs of actors refer to each other, which only interfaces allow.
 export interface GenerationRef extends Ref<typeof GenerationProtocol> {}

@@ -23,7 +23,7 @@ function textsOf({ messages = [], prompt, toolUse }: GenerationRequest): readonl
 /** The chains of two tenants never share a prefix, because no replica reuses one tenant's cache for another. */
 export function promptChain(request: GenerationRequest, tenant = ''): PromptChain {
   const chain: number[] = [];
-  // FNV-1a over UTF-16 units, going on from block to block.
+  // FNV-1a over UTF-16 units, continued from block to block.
   let hash = 0x811c_9dc5;
   for (let i = 0; i < tenant.length; i++) hash = Math.imul(hash ^ tenant.charCodeAt(i), 0x0100_0193);
   // A separator that no tenant name contains, so that a prompt cannot imitate the rest of a longer name.

@@ -14,7 +14,7 @@ export interface RevivedArgs extends Omit<GenerationArgs, 'pool' | 'modelFile' |
 
 const ASK = { timeoutMs: 5_000 };
 
-/** A generation of an earlier coordinator. What the device repeats waits in its mailbox until the model's pool is found. */
+/** A generation that an earlier coordinator started. The device's replayed messages wait in the mailbox until the model's pool is found. */
 export const revivedGenerationActor = defineActor({
   protocol: generationActor.protocol,
   mailbox: { capacity: 65_536 },

@@ -6,7 +6,7 @@ export interface UsedByAnswer extends Omit<UsageRow, 'requests'> {
   readonly outlives: boolean;
 }
 
-/** The store counts with 32 bits. */
+/** The store's counters have 32 bits. */
 const MAX_TOKENS = 2 ** 30;
 
 /**

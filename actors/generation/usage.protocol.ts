@@ -3,7 +3,7 @@ import type { Ref } from '#runtime/actor/ref.ts';
 
 import type { UsedByAnswer } from './usage-entries.ts';
 
-/** What generations used, written to the store in groups. */
+/** Token usage of generations, which is written to the store in batches. */
 export const UsageProtocol = protocol('usage', {
   record: tell<UsedByAnswer>(),
   /** Resolves when everything recorded before is in the store. */

@@ -211,7 +211,7 @@ export const jobActor = defineActor({
       }
     }
 
-    /** Attempts from before this activation whose device does not come back lose their lease; they may still vote. */
+    /** Attempts from before this activation lose their lease if their device does not reconnect. They may still vote. */
     function expireUnclaimed(): void {
       if (inherited.isEmpty) return;
       context.after(GRACE_MS, () => {

@@ -35,7 +35,7 @@ export const JobProtocol = protocol('job', {
   progress: tell<{ index: number; fraction: number }>(),
   /** From the ShardActor: the shard needs another attempt. `lost`: the last one was lost or released, and did not fail. */
   reopened: tell<{ index: number; lost?: boolean }>(),
-  /** Another job has ended: it may be one that this one waits for. */
+  /** Another job has ended, which may be a dependency of this one. */
   jobEnded: tell<string>(),
   control: ask<'pause' | 'resume' | 'cancel', JobSummary>(),
   summary: ask<void, JobSummary>(),

@@ -45,7 +45,7 @@ export class ShardTable {
   constructor(states: Uint8Array) {
     this.states = states;
     this.#counts = SHARD_STATES.map(() => 0);
-    // An iterator would make an object for each shard before its code is compiled.
+    // No iterator, because it would allocate an object per shard until the JIT compiler has optimized the loop.
     for (let i = 0; i < states.length; i++) this.#counts[states[i] ?? 0] = (this.#counts[states[i] ?? 0] ?? 0) + 1;
   }
 

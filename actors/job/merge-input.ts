@@ -43,8 +43,8 @@ export class MergeInput {
   }
 
   /**
-   * What a vote on the merge shard signs as its input; undefined until it is known. Computed once: any vote may name this shard, and it
-   * covers the results of all others.
+   * The input digest of a vote on the merge shard; undefined until it is known. It is cached, because it covers the results of all other
+   * shards and any vote may name this shard.
    */
   get digest(): string | undefined {
     return this.#shards > 0 && this.#isComplete ? (this.#digest ??= inputDigest(this.#spec, this.#shards, this.outputs)) : undefined;

@@ -15,7 +15,7 @@ import { programOf, settingsOf } from '#store/program.ts';
 
 import { type Address, inlineBody, processOrderOf, rowBody } from './process-order.ts';
 
-/** Long enough for an agent that was offline over a weekend; the object's hash is checked by the agent anyway. */
+/** Long enough for an agent that was offline over a weekend. A long validity is safe, because the agent checks the object's hash. */
 const URL_TTL_SECONDS = 72 * 3600;
 
 export function isMergeShard(spec: JobSpec, index: number): boolean {
@@ -41,7 +41,7 @@ function signedArguments(spec: JobSpec, index: number): string[] {
   return [...args, ...Array.from(parametersOf(spec, index, null), ([name, value]) => `${name}=${value}`)];
 }
 
-/** What a vote on this shard signs as its input. */
+/** The input digest that a vote on this shard signs. */
 export function inputDigest(spec: JobSpec, index: number, outputs: readonly ObjectRef[]): string {
   // The vote also signs the shard's index, so the hash of the table determines the row.
   const table = 'table' in spec.shards && !isMergeShard(spec, index) ? [spec.shards.table.object] : [];
@@ -127,7 +127,7 @@ export interface CommandTools {
   readonly mergedInputs: Remembered<Input>;
   /** The bytes of the job's small outputs, by digest. */
   readonly smallOutputs: (range: { readonly from: number; readonly to: number }) => Promise<ReadonlyMap<string, Uint8Array>>;
-  /** Keeps an object from the sweep for as long as an attempt may take. */
+  /** Protects an object from the sweep for as long as an attempt may take. */
   readonly record: (object: ObjectRef) => Promise<void>;
 }
 

@@ -8,7 +8,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import type { ManifestRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-/** Windows that are read at once: hashing them holds the thread for a few milliseconds. */
+/** How many windows are read at once. Hashing them blocks the thread for a few milliseconds. */
 const WINDOWS_AT_ONCE = 4;
 
 interface SealedLogSource extends Pick<Services, 'key'> {

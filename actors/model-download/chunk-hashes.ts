@@ -8,7 +8,7 @@ export function chunkCount(size: number): number {
   return Math.ceil(size / CHUNK_BYTES);
 }
 
-/** The SHA-256 of every chunk of a stream, one after the other: 32 bytes for each 8 MiB. */
+/** The concatenated SHA-256 hashes of a stream's chunks: 32 bytes for each 8 MiB. */
 export class ChunkHashes {
   readonly #hashes: Uint8Array[] = [];
   #hash = createHash('sha256');

@@ -12,7 +12,7 @@ import { ChunkHashes } from './chunk-hashes.ts';
 /**
  * Reads a stored model file: its header, checked as strictly as an agent will, and the hash of each of its chunks.
  *
- * @throws GridError BAD_MODEL when it is not a sound GGUF file, OBJECT_MISSING when it is not in the store
+ * @throws GridError BAD_MODEL when it is not a valid GGUF file, OBJECT_MISSING when it is not in the store
  */
 export async function inspectStoredModel(objects: Objects, ref: ObjectRef): Promise<{ header: GgufHeader; chunks: Uint8Array }> {
   const header = await checkModel(objectFile(objects, ref));

@@ -104,7 +104,7 @@ export interface Acquirer {
   readonly exclude: readonly string[];
   /** The prefix hashes of the prompt. A replica that has the prefix cached is preferred. */
   readonly prompt?: PromptChain | undefined;
-  /** Pools of the same model on other coordinators, asked in turn when this one has no replica to give. */
+  /** The model's pools on other coordinators, which are asked in turn if this one has no replica available. */
   readonly elsewhere?: readonly ModelPoolRef[];
   /** The pools that have already forwarded this request. */
   readonly asked?: readonly ModelPoolRef[];
@@ -144,7 +144,7 @@ export interface PoolReport {
 }
 
 export interface PoolRoom {
-  /** Acquirers in its queues. */
+  /** The number of queued requests. */
   readonly waiting: number;
   /** The number of slots of each device whose replica is ready and accepts requests. */
   readonly slots: ReadonlyMap<string, number>;
@@ -177,7 +177,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
     sequences?: number | undefined;
     cpuBytes?: number | undefined;
   }>(),
-  /** From a device whose memory another model needs: unloads there, unless it is busy. */
+  /** From a device that needs memory for another model: unloads the replica there, unless it is busy. */
   makeRoom: tell<string>(),
   /** From a device, about its stage of a split replica. */
   stage: tell<{ pipeline: string; device: string; event: StageEvent }>(),
@@ -217,7 +217,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
   unload: ask<{ device: string | undefined }>(),
   report: ask<void, PoolReport>(),
 });
-// An interface, because refs of actors that know each other may name each other only lazily.
+// An interface and not a type alias, because the refs of actors refer to each other, which only interfaces allow.
 export interface ModelPoolRef extends Ref<typeof ModelPoolProtocol> {}
 
 /** A model that a device offers, and how many completions it runs at once. */

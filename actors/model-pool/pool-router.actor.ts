@@ -115,7 +115,7 @@ export const poolRouterActor = defineActor({
       },
       // No device has the model any more.
       close: () => context.stop(),
-      // Devices talk to the pool of their own coordinator, generations to the one that gave them a replica.
+      // Devices send to the pool of their own coordinator, and generations to the pool that assigned their replica.
       offered: misrouted,
       back: misrouted,
       draining: misrouted,

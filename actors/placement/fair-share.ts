@@ -44,7 +44,7 @@ function part(used: number, all: number): number {
   return all === 0 ? 0 : used / all;
 }
 
-/** Jain's index of what n parties got: 1 when all got the same, 1/n when one got everything. */
+/** Jain's fairness index: 1 if all n parties got the same, 1/n if one got everything. */
 export function jainIndex(amounts: readonly number[]): number {
   const sum = amounts.reduce((a, b) => a + b, 0);
   const squares = amounts.reduce((a, b) => a + b * b, 0);

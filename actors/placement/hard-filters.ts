@@ -94,7 +94,7 @@ export interface OwnerBar {
 export interface ShardBars {
   /** Devices that hold an attempt of the shard or voted on it, and those that count as the same voter. */
   readonly devices: ReadonlySet<string>;
-  /** Sites that work on it, when the job spreads over sites. */
+  /** The sites that already have an attempt of the shard, if the job spreads over sites. */
   readonly sites: ReadonlySet<string>;
   readonly owners?: OwnerBar | undefined;
   /** If the shard's attempts must stay in one machine class: the criterion, and the allowed classes. */

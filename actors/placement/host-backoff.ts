@@ -58,7 +58,7 @@ export class HostBackoff {
     this.#failures.delete(keyOf(device, app));
   }
 
-  /** Until when (wall clock, ms) this device gets none of this job's work; 0 when it may have it. */
+  /** Until when (wall clock, ms) this device gets no work of this job; 0 if it is not blocked. */
   until(device: string, { job, app }: Pick<Task, 'job' | 'app'>): number {
     if (this.#failures.size === 0) return 0;
     return Math.max(this.#failures.get(keyOf(device, job))?.until ?? 0, this.#failures.get(keyOf(device, app))?.until ?? 0);

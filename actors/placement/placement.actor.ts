@@ -169,7 +169,7 @@ export const placementActor = defineActor({
         // Capacity or shards that arrived meanwhile may be what the jobs just set aside were waiting for.
         if (again) placement.sweep();
         else if (hasNewCapacity) placement.unstick();
-        // Jobs that yielded nothing are set aside, so this ends.
+        // The loop ends, because jobs that yielded nothing are left out of the next round.
         claim();
       });
     }

@@ -6,7 +6,7 @@ export type OpenShard = Pick<ShardRow, 'id' | 'index' | 'coreOnly'>;
 
 const CLOSED: ReadonlySet<ShardState> = new Set(['provisional', 'sealed', 'failed']);
 
-/** Which shards of a job take votes: a byte for each, so that a million of them cost a megabyte. */
+/** Which shards of a job accept votes. It needs one byte per shard. */
 export class OpenShards {
   readonly #open: Uint8Array;
   readonly #ids = new Map<number, number>();

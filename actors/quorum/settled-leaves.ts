@@ -8,7 +8,7 @@ import type { VoteRow } from '#store/rows.ts';
 import type { KnownLeaves } from './quorum.protocol.ts';
 import type { Verdict } from './quorum.state.ts';
 
-/** Shards whose leaves are one subtree: a power of two. */
+/** The number of shards whose leaves form one subtree: a power of two. */
 export const LEAF_WINDOW = 2_048;
 
 /** The fields of a vote that a leaf needs. The output is left out, because a shard may wait long for its other votes. */

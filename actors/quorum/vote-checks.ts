@@ -14,7 +14,7 @@ export interface KnownLease {
   readonly machineClass?: string;
 }
 
-/** What is known of a vote before its hash and signature are looked at. */
+/** The facts about a vote that are available before its hash and signature are checked. */
 export interface VoteContext {
   readonly lease: KnownLease | undefined;
   readonly device: string;
@@ -28,7 +28,7 @@ export interface VoteContext {
 
 const SETTLED = 'the shard is settled: it takes no more votes';
 
-/** Why a vote cannot count by what the lease says, or null. Cheap: no hash, no signature. */
+/** Why the lease does not allow this vote, or null. It is cheap, because it checks neither the hash nor the signature. */
 export function refusalByLease(message: VoteMessage, context: VoteContext): string | null {
   const { lease } = context;
   // Leases of accepted shards are not kept in memory, so an unknown fence there proves nothing.
@@ -42,7 +42,7 @@ export function refusalByLease(message: VoteMessage, context: VoteContext): stri
   return null;
 }
 
-/** Hash first: the bytes must be the ones that the vote names. `stored` is the object as the store measured it. */
+/** Checks that the bytes have the hash that the vote names, before the signature. `stored` is the object as the store measured it. */
 export function refusalByHash(message: VoteMessage, stored: ObjectRef | null): string | null {
   const { bytes, output } = message;
   if (bytes !== undefined) {

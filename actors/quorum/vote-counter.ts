@@ -88,7 +88,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   const { context, services, job, epoch, owner, rule, trust, ballots, turns, leaves } = scope;
   const { leases, cast, open } = ballots;
   const { partition } = job;
-  /** Leases whose attempt a refusal has ended. */
+  /** Leases whose attempt ended because its vote was refused. */
   const ended = new Set<string>();
   const refusals = new RefusalQuota();
   const noteDisagreement = watchDisagreement({ spec: job.spec, rule, fleet: trust, owner });

@@ -11,7 +11,7 @@ export const ShardProtocol = protocol('shard', {
   leased: tell<PlacedLease[]>(),
   /** The commands for one device's leases, which `leased` has announced. Null if they could not be made. */
   commands: tell<{ device: DeviceRef; leases: readonly Lease[]; commands: readonly RunCommand[] | null }>(),
-  /** An attempt from before a restart, whose device came back with it. */
+  /** An attempt from before a restart, which its device still held when it reconnected. */
   adopted: tell<{ index: number; fence: Fence; device: DeviceRef }>(),
   attempt: tell<AttemptEvent>(),
   /** From a device that runs an attempt of it. */

@@ -14,7 +14,7 @@ import type { Sha256Function } from '#contract/receipts/merkle.ts';
  */
 
 const BASE62 = '0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz';
-/** Bytes from here on would favour the first characters: 248 is the largest multiple of 62 in a byte. */
+/** Random bytes from this value on are discarded to avoid modulo bias: 248 is the largest multiple of 62 in a byte. */
 const UNBIASED = 248;
 
 const API_KEY = /^cg_([0-9A-Za-z]{16})_[0-9A-Za-z]{32}$/;

@@ -13,7 +13,7 @@ import { TenantProtocol, type Principal } from './tenant.protocol.ts';
 
 /** Limits the pending lookups, so that guessed keys cannot fill the memory. */
 const MAX_WAITING = 10_000;
-/** Keys that one statement looks up. */
+/** The maximum number of keys in one query. */
 const KEYS_AT_ONCE = 1_000;
 
 export interface TenantArgs {

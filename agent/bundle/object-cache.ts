@@ -64,7 +64,7 @@ async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: Ob
   let taken = files.reduce((sum, { size }) => sum + size, bytes);
   for (const { file, size, usedAt } of files.sort((a, b) => a.usedAt - b.usedAt)) {
     if (taken <= maxBytes) return;
-    // The clock may have been set back since.
+    // The clock may have been set back in the meantime.
     if (Math.abs(now() - usedAt) < HELD_MS) continue;
     // Another attempt may have started to use it since.
     if ((await stat(file).catch(() => null))?.mtimeMs !== usedAt) continue;

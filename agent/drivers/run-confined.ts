@@ -14,7 +14,7 @@ const FROM_OUTSIDE: ReadonlySet<NodeJS.Signals | null> = new Set<NodeJS.Signals>
 /** For Node and its compilers. It is above the allowance that these processes enforce themselves, so the cgroup is only the backstop. */
 export const RUNTIME_ALLOWANCE_MIB = 1024;
 
-/** The end of a process, after which nothing of it is left. */
+/** How a process ended. Nothing of it is still running. */
 export interface Ended {
   /** Why the agent or the sandbox ended it; undefined if it ended by itself. */
   readonly because: string | undefined;

@@ -18,7 +18,7 @@ export interface ShownTextOptions {
   readonly stop: readonly string[];
   /** Whether the text includes the stop string that ended it. */
   readonly includeStop?: boolean | undefined;
-  /** Texts with which the model ends its turn. */
+  /** Strings with which the model ends its turn. */
   readonly turnEnds: readonly string[];
 }
 

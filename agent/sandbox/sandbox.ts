@@ -64,7 +64,7 @@ export const bareProcess: Sandbox = {
   grade: 'weak',
   takesPrograms: false,
   spawn({ file, args, cwd, gpus, hasNormalPriority }) {
-    // A process group of its own: Ctrl-C is for the agent, which ends its attempts in its own order.
+    // The child gets its own process group, so that Ctrl-C reaches only the agent, which then stops its attempts in order.
     const detached = process.platform !== 'win32';
     const child = spawn(file, args, { env: { ...gpus?.environment }, cwd, stdio: ['pipe', 'pipe', 'pipe'], detached, windowsHide: true });
     if (hasNormalPriority !== true) lowerPriority(child.pid);

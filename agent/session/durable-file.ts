@@ -7,8 +7,8 @@ import { rename } from '#runtime/os/rename.ts';
 export const UNFINISHED = '.new';
 
 /**
- * Writes or replaces a file so that a crash leaves either the old or the new content, and the new one survives power loss.
- * Leaves nothing new behind when the disk takes no more.
+ * Writes or replaces a file so that a crash leaves either the old or the new content, and the new one survives power loss. If the disk is
+ * full, no new file remains.
  */
 export async function writeDurably(file: string, content: string | Uint8Array): Promise<void> {
   const temporary = `${file}${UNFINISHED}`;

@@ -43,7 +43,7 @@ export async function readMembership(folder: string): Promise<Membership | null>
   }
 }
 
-/** Keeps the address current: a grid may move, its key stays. */
+/** Updates the stored address, because a grid may move and keep its key. */
 export async function writeMembership(folder: string, membership: Membership): Promise<void> {
   await writeDurably(path.join(folder, 'grid.json'), JSON.stringify(membership));
 }

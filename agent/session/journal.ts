@@ -148,7 +148,7 @@ export async function openJournal(
   const files = new Set(await readdir(outputs));
   for (const { vote, at } of found.sort((a, b) => a.at - b.at || a.vote.fence.seq - b.vote.fence.seq)) {
     const key = fenceText(vote.fence);
-    // Without a file and without bytes: an older version had uploaded the output before it kept the vote.
+    // The entry has neither a file nor bytes, because an older version uploaded the output before it stored the vote.
     keep(vote, at, files.delete(key) ? path.join(outputs, key) : null);
   }
   for (const name of files) await rm(path.join(outputs, name), { force: true });

@@ -43,7 +43,7 @@ export function createResultWriter({ journal, log, pipe, dropped }: ResultWriter
     try {
       await journal.add(vote, output, dropped);
     } catch (error) {
-      // A full disk costs this result, and not the others that run here.
+      // On a full disk only this result is lost. The other attempts continue.
       log.error({ fence: fenceText(fence), error }, 'a vote cannot be written');
       return 'failed';
     }

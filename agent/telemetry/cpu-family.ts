@@ -19,7 +19,7 @@ function readCpuInfo(): string {
   }
 }
 
-/** x86: vendor, family and model, whatever clock and brand the machine has. ARM: implementer and part. */
+/** x86: vendor, family and model, regardless of clock speed and brand name. ARM: implementer and part. */
 export function linuxFamily(cpuinfo: string): string | undefined {
   const field = (name: string): string | undefined => new RegExp(`^${name}\\s*: (.+)$`, 'm').exec(cpuinfo)?.[1]?.trim();
   const x86 = [field('vendor_id'), field('cpu family'), field('model')];

@@ -79,7 +79,7 @@ async function linuxPower(root: string): Promise<Vitals['power']> {
   return offLine ? 'battery' : 'unknown';
 }
 
-/** Degrees of the hottest zone; null without any. */
+/** The temperature of the hottest zone in degrees Celsius; null if there is none. */
 async function hottest(root: string): Promise<number | null> {
   const folder = path.join(root, 'sys/class/thermal');
   const zones = (await readdir(folder)).filter((name) => name.startsWith('thermal_zone'));

@@ -1,4 +1,4 @@
-/** What a program needs of a runtime: actors with one function each, and messages that are numbers. */
+/** The interface that the benchmark programs need from a runtime: actors with one function each, and numbers as messages. */
 export interface Runtime<A> {
   spawn(make: (self: A) => (message: number) => void): A;
   send(actor: A, message: number): void;

@@ -1,6 +1,6 @@
 import { MikroORM } from '@mikro-orm/postgresql';
 
-/** The part of `pg` that the baselines use; MikroORM hands it out without its types. */
+/** The part of `pg` that the baselines use. MikroORM exposes the pool without its types. */
 export interface PgClient {
   query(text: string, values?: readonly unknown[]): Promise<{ rows: Record<string, unknown>[]; rowCount: number | null }>;
   release(): void;

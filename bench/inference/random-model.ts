@@ -3,13 +3,13 @@ import { writeFileSync } from 'node:fs';
 import { encodeGguf, type GgufTensor, type GgufValue } from '#tests/support/gguf/gguf-writer.ts';
 import { BEGIN_TOKEN, END_TOKEN, tinyVocabulary, UNKNOWN_TOKEN } from '#tests/support/gguf/tiny-vocabulary.ts';
 
-/** A Llama of 134 million random weights in Q8_0: the shape of small real ones, and nothing to download. */
+/** A Llama with 134 million random weights in Q8_0. It has the shape of small real models and needs no download. */
 export const WIDTH = 768;
 const HIDDEN = 2_048;
 const LAYERS = 12;
 const HEADS = 12;
 export const VOCABULARY = 32_000;
-/** Control tokens and single bytes lie before it. */
+/** Control tokens and single bytes have lower ids. */
 export const FIRST_WORD = 400;
 export const CONTEXT = 1_024;
 

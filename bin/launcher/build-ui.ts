@@ -85,7 +85,7 @@ export async function buildUi(root: string = ROOT, { output = path.join(root, OU
       cause,
     });
   });
-  // Hashed before the build: a file that changes meanwhile makes the next start build again.
+  // The inputs are hashed before the build, so that a file that changes during it causes another build at the next start.
   const record = recordOf(uiInputs(root));
   const fresh = `${output}.${process.pid}`;
   // With any other NODE_ENV, such as a test runner's, Vite includes Svelte's larger and slower development code.

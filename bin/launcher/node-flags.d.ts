@@ -1,4 +1,4 @@
-/** Flags of Node for a command of the CLI: the types of `node-flags.js`. */
+/** The types of `node-flags.js`: Node's flags for a CLI command. */
 export function nodeFlags(args: readonly string[], major?: number): string[];
-/** Flags of Node for `npm run simulate`. */
+/** Node's flags for `npm run simulate`. */
 export function simulationFlags(major?: number): string[];

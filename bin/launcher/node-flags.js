@@ -37,7 +37,7 @@ const SIMULATION = [
 ];
 
 /**
- * Flags of Node for a command of the CLI. Plain JavaScript, as with-node.js is.
+ * Node's flags for a CLI command. This file is plain JavaScript, like with-node.js.
  * @param {readonly string[]} args the command and its arguments
  * @param {number} major version of the Node that is to run it; by default that of this one
  * @returns {string[]}
@@ -49,7 +49,7 @@ export function nodeFlags([command], major = Number.parseInt(process.versions.no
 }
 
 /**
- * Flags of Node for `npm run simulate`.
+ * Node's flags for `npm run simulate`.
  * @param {number} major as for `nodeFlags`
  * @returns {string[]}
  */

@@ -7,7 +7,7 @@ import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 import { progressNote } from './job-progress.ts';
 import { EXIT, onOneLine, print } from './print.ts';
 
-/** A job is a success when it is done; any other end is a failure of the work. */
+/** Only the state `done` is a success. Any other final state is reported as a failed job. */
 export function exitFor(summary: JobSummary): void {
   if (summary.state === 'failed' || summary.state === 'cancelled') process.exitCode = EXIT.failed;
 }

@@ -8,10 +8,13 @@ export interface Progress {
   end(): void;
 }
 
-/** Without a terminal: how often progress may write a line. */
+/** The minimum interval between progress lines when the output is not a terminal. */
 const LINE_EVERY_MS = 1000;
 
-/** Progress of long work: one line that is rewritten on a terminal; without one at most a line a second, and always the last. */
+/**
+ * Shows the progress of long work. On a terminal it rewrites one line. Otherwise it writes at most one line per second, and always the
+ * last.
+ */
 export function createProgress(
   stream: Pick<NodeJS.WriteStream, 'write' | 'isTTY' | 'columns'> = process.stderr,
   now: () => number = () => performance.now(),

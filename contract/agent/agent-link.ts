@@ -130,7 +130,7 @@ export const AgentHello = z.object({
   held: z.array(Fence).max(100_000),
   /** The GPUs that running attempts were granted, by the text of their fence, so that a new session charges the same ones. */
   heldGpus: z.record(z.string().max(60), GpuIndices).optional(),
-  /** Highest epoch seen per partition (index = partition): the coordinator must be at or above. */
+  /** The highest epoch seen for each partition, by index. The coordinator's epochs must not be lower. */
   epochs: z.record(z.string().regex(/^\d{1,3}$/), z.number().int().nonnegative()),
   /** The running or recently ended generations whose logs the agent keeps. A restarted coordinator may reattach to them. */
   generations: z.array(GenerationId).max(10_000).optional(),
@@ -194,7 +194,7 @@ export const RunCommand = z.strictObject({
   /** In place of `input`: an object that lists them (input-list.ts). For agents with the feature `input-lists`. */
   inputList: Body.optional(),
   framed: z.boolean(),
-  /** What the vote signs as its input: SHA-256 over the parts' hashes and the arguments. */
+  /** The input digest that the vote signs: SHA-256 over the parts' hashes and the arguments. */
   inputDigest: Sha256,
   limits: Limits,
   /** The launch parameters, for `kind: kernel` only. */

@@ -31,7 +31,7 @@ export const JobSummary = z.strictObject({
   quorum: z.number().int(),
   /** The allowed error probability, if the job accepts results by reputation instead of a vote count. */
   maxError: z.number().optional(),
-  /** False for quorum 1: nobody checked the results. */
+  /** False for quorum 1, where no second device checks the results. */
   verified: z.boolean(),
   module: Sha256,
   view: View.nullable(),
@@ -218,7 +218,7 @@ export const DeviceTrust = z.strictObject({
       belief: z.number(),
       results: z.number().int(),
       strikes: z.number().int(),
-      /** Why it gets no work of the app; null when it does. */
+      /** Why the device gets no work of this program; null if it does. */
       quarantine: z.string().nullable(),
       updatedAt: z.number(),
     }),

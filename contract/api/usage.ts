@@ -1,7 +1,7 @@
 /** One key's usage of one model, as `/api/usage` returns it. */
 export interface UsageReport {
   readonly tenant: string;
-  /** The key's id; `audits` where the grid used the model itself. */
+  /** The key's id, or `audits` for the grid's own use of the model. */
   readonly apiKey: string;
   /** Null where there is no such key. */
   readonly keyName: string | null;

@@ -21,8 +21,8 @@ export interface ByteSource {
 }
 
 /**
- * Reads little-endian values in order, through a window of one MiB. Nothing that the file says is trusted:
- * every read is checked against the source's size and against `limit`, the most bytes that a header may take.
+ * Reads little-endian values in order, through a window of one MiB. The file is untrusted: every read is checked against the source's size
+ * and against `limit`, the most bytes that a header may take.
  */
 export class GgufBytes {
   readonly #source: ByteSource;

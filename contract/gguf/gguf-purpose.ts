@@ -1,6 +1,6 @@
 import { architectureOf, type GgufFrame } from './gguf-frame.ts';
 
-/** What a model is made for: to write text, to give each text a vector, or to give a document a score for a query. */
+/** A model's purpose: generating text, embedding text, or scoring documents for a query. */
 export type ModelPurpose = 'text' | 'vectors' | 'scores';
 
 /** Embedding architectures whose files do not declare non-causal attention. */

@@ -17,7 +17,10 @@ export const GenerationId = z.uuid();
 
 const Count = z.number().int().nonnegative();
 const Token = Count.max(0x7fff_ffff);
-/** Checked by hand: token lists are most of what agents send, and a schema per number costs more than the rest of a message. */
+/**
+ * Checked without a schema, because token lists are most of what agents send, and a schema per number costs more than the rest of a
+ * message.
+ */
 const tokenList = (least: number, max: number) => z.custom<number[]>((value) => isTokenList(value, least, max), 'expected token ids');
 /** The most tokens in one message. */
 const MAX_TOKENS = 10_000;

@@ -78,7 +78,7 @@ export class ReasoningSplitter {
   }
 }
 
-/** Length of the longest end of `text` that `mark` could begin with. */
+/** The length of the longest suffix of `text` that is a prefix of `mark`. */
 export function overlap(text: string, mark: string): number {
   for (let length = Math.min(text.length, mark.length - 1); length > 0; length--) if (text.endsWith(mark.slice(0, length))) return length;
   return 0;

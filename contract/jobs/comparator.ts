@@ -60,7 +60,7 @@ function readFloats(format: 'f32' | 'f64', bytes: Uint8Array): Comparable | null
   return { floats };
 }
 
-/** Whether two outputs that differ in their bytes are the same result. */
+/** Whether two outputs with different bytes are equivalent. */
 export function isSame(comparator: Comparator, a: Comparable | null, b: Comparable | null): boolean {
   if (a === null || b === null || comparator.type === 'bytes') return false;
   if ('canonical' in a) return 'canonical' in b && a.canonical === b.canonical;
@@ -108,7 +108,7 @@ export interface ComparedVote {
   readonly value: Comparable | null;
 }
 
-/** The group of each vote, by the digest of its founder's output. In the order of the votes given. */
+/** The group of each vote, in the order of the votes. A group is identified by the digest of its first output. */
 export function groupsOf(comparator: Comparator, votes: readonly ComparedVote[]): string[] {
   const ordered = votes.toSorted((a, b) => a.fence.epoch - b.fence.epoch || a.fence.seq - b.fence.seq);
   const founders: ComparedVote[] = [];

@@ -56,7 +56,7 @@ const Command = z
   })
   .pipe(Run);
 
-/** One shard for each pack of files: their bytes one after the other, each file followed by one newline. */
+/** One shard for each pack of files. Its input is the concatenated files, each followed by one newline. */
 export const FileShards = z.strictObject({
   /** The folder whose files are packed, in byte order of their paths. Symbolic links are left out. */
   root: FilePath,
@@ -117,7 +117,7 @@ const Work = {
     },
     'expected one of `count: 100`, `each: clips/*.mov`, `csv: ./rows.csv`, `jsonl: ./lines.jsonl`, `array: 0-9`, `grid: { rate: [1, 2] }`, `files: { root: ./texts }`, `outputsOf: other`',
   ).default({ count: 1 }),
-  /** The shard that makes one result of all outputs. Its module is the job's unless it names another. */
+  /** The shard that combines all outputs into one result. It runs the job's module unless it names another. */
   merge: z.strictObject({ module: ModulePaths.optional(), args: Arguments, kernel: KernelSettings.optional() }).optional(),
   needs: z.array(NeededJob).max(MAX_NEEDS).optional(),
   limits: Limits.prefault({}),
@@ -165,7 +165,7 @@ const Name = z.preprocess(asText, Label);
 export const JobFile = z.preprocess(withRunDefaults, z.strictObject({ version: Version, name: Name, ...Work }).superRefine(checkWork));
 export type JobFile = z.infer<typeof JobFile>;
 
-/** A file with several jobs, which may need each other by their names here. */
+/** A file with several jobs, which may depend on each other by name. */
 export const JobsFile = z.strictObject({
   version: Version,
   jobs: z
@@ -174,5 +174,5 @@ export const JobsFile = z.strictObject({
     .refine((jobs) => Object.keys(jobs).length <= MAX_JOBS, `expected at most ${MAX_JOBS} jobs`),
 });
 export type JobsFile = z.infer<typeof JobsFile>;
-/** One job of a file of either sort. */
+/** One job, from a file with one job or with several. */
 export type FileWork = JobsFile['jobs'][string];

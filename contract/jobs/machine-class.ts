@@ -1,9 +1,9 @@
 import { z } from 'zod';
 
 /**
- * Machines of one class compute floating-point numbers alike, to the last bit: the same platform and, by what the program uses,
- * the same family of processors (`cpu`) or the same GPUs with the same driver (`gpu`). A job may ask that the attempts of one
- * shard stay within one class, so that honest results never differ.
+ * Machines of one class give bit-identical floating-point results. They have the same platform and, depending on what the program uses, the
+ * same processor family (`cpu`) or the same GPUs and driver (`gpu`). A job may ask that the attempts of one shard stay within one class, so
+ * that honest results never differ.
  */
 export const ClassBy = z.enum(['cpu', 'gpu']);
 export type ClassBy = z.infer<typeof ClassBy>;

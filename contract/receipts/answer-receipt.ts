@@ -45,7 +45,7 @@ export const AnswerStatement = z.strictObject({
   engine: z.string().min(1).max(200),
   /** The hash of the model's chat template. An upstream does not reveal it. */
   template: Sha256.optional(),
-  /** As `requestDigestOf` makes it. */
+  /** The result of `requestDigestOf`. */
   request: Sha256,
   seed: Count.max(0xffff_ffff),
   temperature: z.number().min(0).max(2),

@@ -82,7 +82,7 @@ export function isInLog(
   return verifyInclusion({ leafHash, index: position, size, proof: proof.map(fromHex), root: fromHex(root) }, sha256);
 }
 
-/** What is wrong with the growth of a log since a head that was kept, or null. */
+/** Why the proof does not show that the log extends a saved head, or null. */
 export function growthProblem(kept: SignedHead, growth: LogGrowth, tools: { sha256: Sha256Function; verify: Verify }): string | null {
   const { head } = growth.log;
   const problem = headProblem(growth.log, kept.head.gridKey, tools.verify);

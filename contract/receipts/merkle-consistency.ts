@@ -40,7 +40,7 @@ export interface Growth {
   readonly proof: readonly Uint8Array[];
 }
 
-/** True when nothing of the first tree was changed or taken away. Never throws on hostile input. */
+/** True if the second tree extends the first, with no leaf changed or removed. Never throws on hostile input. */
 export function verifyConsistency({ from, to, proof }: Growth, sha256: Sha256Function): boolean {
   const isSize = (n: number): boolean => Number.isSafeInteger(n) && n >= 1;
   if (!isSize(from.size) || !isSize(to.size) || from.size > to.size) return false;

@@ -1,10 +1,10 @@
 /**
- * Merkle trees after RFC 6962, section 2.1: leaves are hashed with the prefix 0, inner nodes with the prefix 1, so that no node
- * can pass for a leaf; a tree of n leaves splits at the largest power of two below n, so that nothing is ever duplicated to
- * fill it up. Pure and safe in browsers: the hash is injected.
+ * Merkle trees as in RFC 6962, section 2.1. Leaves are hashed with the prefix 0 and inner nodes with the prefix 1, so that a node cannot be
+ * passed off as a leaf. A tree of n leaves splits at the largest power of two below n, so that no leaf is duplicated as padding. Pure and
+ * safe in browsers: the hash function is injected.
  */
 
-/** SHA-256: any bytes to 32. Must not keep the bytes: they are overwritten by the next call. */
+/** A SHA-256 function. It must not keep a reference to its input, which is overwritten for the next call. */
 export type Sha256Function = (bytes: Uint8Array) => Uint8Array;
 
 const LEAF = 0;
@@ -17,7 +17,7 @@ export function leafHash(leaf: Uint8Array, sha256: Sha256Function): Uint8Array {
   return sha256(join(LEAF, leaf, EMPTY));
 }
 
-/** A tree that grows by one leaf hash after the other. Keeps one hash for each level, so a million leaves are cheap. */
+/** Computes a root incrementally from leaf hashes. It stores only one hash per level. */
 export class GrowingTree {
   // Roots of complete subtrees, largest first: one for each 1 bit of `#count`.
   readonly #complete: Uint8Array[] = [];
@@ -89,11 +89,11 @@ export function inclusionProof(leafHashes: readonly Uint8Array[], index: number,
 }
 
 /**
- * A tree that keeps all of its nodes as it grows, so that the path of every leaf is there once the last one has come. Takes 64 bytes
- * for each leaf, and hashes each node once.
+ * A tree that keeps all of its nodes, so that every leaf's path is available after the last leaf is added. It needs 64 bytes per leaf, and
+ * hashes each node once.
  */
 export class ProvingTree {
-  // From the leaves up to the root, the nodes of a level one after the other.
+  // One entry per level, from the leaves up to the root, with that level's nodes concatenated.
   readonly #levels: Uint8Array[] = [];
   readonly #sha256: Sha256Function;
   readonly #size: number;
@@ -141,7 +141,10 @@ export class ProvingTree {
   }
 }
 
-/** Root and audit paths of all leaves, in one pass: for a batch that is handed out whole. Quicker than a `ProvingTree`, and takes several times its memory. */
+/**
+ * Computes the root and the audit paths of all leaves in one pass, for a batch in which every path is needed. It is faster than a
+ * `ProvingTree`, but needs several times the memory.
+ */
 export function treeOf(
   leafHashes: readonly Uint8Array[],
   sha256: Sha256Function,
@@ -182,7 +185,7 @@ export function verifyInclusion({ root, ...place }: Inclusion, sha256: Sha256Fun
   return found !== null && equal(found, root);
 }
 
-/** The root that a leaf, its place and its path lead to; null when no tree of that size has such a path. */
+/** The root that follows from a leaf, its index and its path; null if no tree of that size has such a path. */
 export function rootFrom({ leafHash: leaf, index, size, proof }: Omit<Inclusion, 'root'>, sha256: Sha256Function): Uint8Array | null {
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(size) || index < 0 || index >= size) return null;
   let position = index;

@@ -7,9 +7,9 @@ import { Sha256 } from '../primitives.ts';
 import { leafHash, rootFrom, treeOf, type Sha256Function } from './merkle.ts';
 
 /**
- * One signature for many votes: the device signs the root of a Merkle tree whose leaves are the bytes that each vote would
- * have signed by itself, and each vote carries its own path to that root. So every vote stays a proof that stands alone,
- * and a grid that is given many small results checks one signature instead of many.
+ * One signature for many votes. The device signs the root of a Merkle tree whose leaves are the bytes that it would have signed for each
+ * vote, and each vote carries its path to that root. Every vote can still be verified alone, and a grid that receives many small results
+ * checks one signature instead of many.
  */
 
 /** The maximum number of votes under one signature. */
@@ -28,7 +28,7 @@ export const VoteBatch = z.strictObject({
 });
 export type VoteBatch = z.infer<typeof VoteBatch>;
 
-/** The bytes that the signature of a batch covers: never those of a single vote, nor of a batch of another size. */
+/** The bytes that the signature of a batch covers. They never equal those of a single vote, or of a batch of another size. */
 export function batchBytes(root: Uint8Array, size: number): Uint8Array {
   return new TextEncoder().encode(`corpgrid.votes.v1\0${canonicalJson({ root: toHex(root), size })}`);
 }
@@ -45,14 +45,14 @@ export function batchVotes(votes: readonly Uint8Array[], sha256: Sha256Function)
 
 /** A vote's position in a batch whose votes are all known. `pathOf` computes its path on demand. */
 export interface BatchPlace {
-  /** Leaf hashes of all votes of the batch, one after the other. */
+  /** The concatenated leaf hashes of all votes of the batch. */
   readonly leaves: Uint8Array;
   readonly index: number;
 }
 
 const HASH_BYTES = 32;
 
-/** What is to be signed for these votes, and their leaf hashes for `BatchPlace`. */
+/** The bytes to sign for these votes, and their leaf hashes for `BatchPlace`. */
 export function wholeBatch(votes: readonly Uint8Array[], sha256: Sha256Function): { bytes: Uint8Array; leaves: Uint8Array } {
   const hashes = votes.map((vote) => leafHash(vote, sha256));
   const leaves = new Uint8Array(hashes.length * HASH_BYTES);
@@ -67,7 +67,7 @@ type Paths = (index: number) => string[];
 /** Caches the paths of a batch while its leaves are referenced. */
 const paths = new WeakMap<Uint8Array, Paths>();
 
-/** The paths of a tree share most of their nodes: each is written as text once. */
+/** The paths of a tree share most of their nodes, so each node is converted to hex only once. */
 function pathsIn(tree: ReturnType<typeof treeOf>): Paths {
   const texts = new Map<Uint8Array, string>();
   const textOf = (node: Uint8Array): string => {
@@ -78,7 +78,7 @@ function pathsIn(tree: ReturnType<typeof treeOf>): Paths {
   return (index) => tree.proof(index).map(textOf);
 }
 
-/** The place with its path, as a receipt carries it. */
+/** A vote's position in the batch with its path, in the form that a receipt has. */
 export function pathOf(place: VoteBatch | BatchPlace, sha256: Sha256Function): VoteBatch {
   if ('proof' in place) return place;
   const { leaves, index } = place;

@@ -70,7 +70,7 @@ const IMMEDIATES: readonly (string | undefined)[] = (() => {
   return table;
 })();
 
-/** Opcodes behind 0xFC: saturating conversions, bulk memory, tables. */
+/** Opcodes with the prefix 0xFC: saturating conversions, bulk memory, tables. */
 const BULK = ['', '', '', '', '', '', '', '', 'uz', 'u', 'zz', 'z', 'uu', 'u', 'uu', 'u', 'u', 'u'];
 
 const FAMILIES: ReadonlyMap<number, string> = new Map([
@@ -149,7 +149,7 @@ function skipBlockType(body: WasmReader): void {
 }
 
 function skipMemoryArgument(body: WasmReader): void {
-  // Bit 6 of the alignment announces the index of one of several memories.
+  // Bit 6 of the alignment means that a memory index follows (the multi-memory proposal).
   if (body.u32() >= 64) throw new ModuleRefused('it uses more than one memory');
   body.u32();
 }

@@ -12,7 +12,7 @@ import { leb, ModuleRefused, WasmReader } from './wasm-reader.ts';
  * This file and its imports use no other package, because they are bundled into the WASM runner.
  */
 
-/** Longer modules are refused unread. */
+/** Larger modules are refused without parsing. */
 export const MAX_MODULE_BYTES = 32 * 1024 * 1024;
 const MAX_SECTIONS = 1000;
 const MAX_TYPES = 100_000;
@@ -42,7 +42,7 @@ const SECTION = { custom: 0, type: 1, import: 2, function: 3, table: 4, memory: 
 export function validateModule(bytes: Uint8Array, limits: { memoryMiB: number }): ModuleVerdict {
   try {
     const module = inspect(bytes, limits.memoryMiB);
-    // What is left to the engine: types, nesting, indices, and the sections that the walk only steps over.
+    // The engine validates the rest: types, nesting, indices, and the sections that this parser skips.
     if (!WebAssembly.validate(module)) return { ok: false, reason: 'the module is not valid WebAssembly' };
     return { ok: true, module };
   } catch (error) {

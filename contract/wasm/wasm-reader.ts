@@ -1,11 +1,11 @@
-/** The bytes are not a module, or not one that we run. The message is the reason, written for the job's author. */
+/** The bytes are not a module, or not one that the grid accepts. The message is the reason, written for the job's author. */
 export class ModuleRefused extends Error {
   override readonly name = 'ModuleRefused';
 }
 
 const CUT_SHORT = 'the module is cut short';
 
-/** A cursor over one piece of a WebAssembly binary. Every read is checked against the piece's end. */
+/** A cursor over a range of a WebAssembly binary. Every read is checked against the end of the range. */
 export class WasmReader {
   readonly bytes: Uint8Array;
   readonly end: number;
@@ -42,7 +42,7 @@ export class WasmReader {
     throw new ModuleRefused(`a number at byte ${this.at} does not fit into 32 bits`);
   }
 
-  /** Steps over a LEB128 number of either sign that takes at most `longest` bytes. */
+  /** Skips a signed or unsigned LEB128 number of at most `longest` bytes. */
   skipNumber(longest: number): void {
     for (let i = 0; i < longest; i++) if (this.byte() < 0x80) return;
     throw new ModuleRefused(`a number at byte ${this.at} is too long`);
@@ -53,14 +53,14 @@ export class WasmReader {
     this.at += length;
   }
 
-  /** A reader for the next `length` bytes; this one steps over them. */
+  /** Returns a reader for the next `length` bytes, and skips them in this one. */
   piece(length: number): WasmReader {
     const start = this.at;
     this.skip(length);
     return new WasmReader(this.bytes, start, this.at);
   }
 
-  /** A name as text. Bytes outside printable ASCII come out as `?`: it is only compared and shown. */
+  /** Reads a name. Bytes outside printable ASCII become `?`, because the name is only compared and displayed. */
   name(): string {
     const { at: start, end } = this.piece(this.u32());
     let text = '';

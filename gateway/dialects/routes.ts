@@ -78,7 +78,7 @@ function modelRoutes(scope: FastifyInstance, context: StreamingContext): void {
     return modelList(list.map(([name, { model, createdAt }]) => modelObject(name, Math.floor(createdAt / 1_000), model.contextSize)));
   });
 
-  // Not every client encodes the slash of a name.
+  // Not every client percent-encodes the slash in a model name.
   scope.get<{ Params: { '*': string } }>('/v1/models/*', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     const { '*': model } = request.params;

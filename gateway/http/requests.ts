@@ -99,7 +99,7 @@ function httpStatusOf(error: unknown): number {
   return serverRefusal(error)?.status ?? statusOf(asRefusal(error));
 }
 
-/** Fastify's own refusals: malformed JSON, too large, wrong media type. Their messages speak of the request only. */
+/** Fastify's own errors: malformed JSON, too large, wrong media type. Their messages describe only the request. */
 export function serverRefusal(error: unknown): { readonly status: number; readonly message: string } | null {
   if (!(error instanceof Error) || Refusal.is(error) || !('statusCode' in error)) return null;
   const { statusCode: status, message } = error;

@@ -1,8 +1,8 @@
 import type { KeyLimits } from '#store/rows.ts';
 
 /**
- * How much of its limits a key has used: token buckets that fill again within a minute, and a budget for a month (UTC). Each coordinator
- * keeps its own buckets; the budget is the store's sum and what was used here since it was read. Times are milliseconds.
+ * Tracks a key's usage of its limits: token buckets that refill within a minute, and a monthly budget (UTC). Each coordinator keeps its own
+ * buckets. The monthly usage is the store's sum plus what was used here since it was read. Times are in milliseconds.
  */
 
 const MINUTE = 60_000;

@@ -9,7 +9,7 @@ import { authenticate, bearerOf, parse } from '../http/requests.ts';
 
 export const From = z.object({ from: z.coerce.number().int().min(1) });
 
-/** The log of manifests: its signed head, and proofs that it only grew. It names no tenant and no job. */
+/** The log of manifests: its signed head, and consistency proofs. Neither names a tenant or a job. */
 export function logRoutes(app: FastifyInstance, { tenants, jobs, services, host }: GatewayArgs): void {
   app.get('/api/log', async (request) => {
     await authenticate(tenants, bearerOf(request));

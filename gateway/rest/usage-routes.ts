@@ -32,7 +32,7 @@ export function usageRoutes(app: FastifyInstance, { tenants, services, usageLog 
     throw new GridError('NOT_FOUND', `there is no key ${id}`, { path: 'id', fix: '`corpgrid keys list` shows their ids' });
   }
 
-  /** Sums by tenant, key and model. A key that is no administrator's sees its own tenant. */
+  /** Sums by tenant, key and model. Keys other than admin keys see only their own tenant. */
   app.get('/api/usage', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     const { tenant, key, from, to } = parse(Query, request.query);

@@ -17,7 +17,7 @@ export interface Cancellable {
 export interface Scheduler {
   /** Runs the function after the code on the stack, before the event loop continues. */
   microtask(run: () => void): void;
-  /** Lets the event loop serve its sockets and timers first, then runs it. */
+  /** Runs the callback after the event loop has served its sockets and timers. */
   yieldThen(run: () => void): void;
   /** Runs it once, not before `ms` milliseconds have passed. Cancelling twice, or after it ran, does nothing. */
   after(ms: number, run: () => void): Cancellable;

@@ -77,7 +77,7 @@ export class Incarnation implements Life {
 
   spawn<P2 extends Protocol, A2>(child: ChildSpec<P2, A2>): Ref<P2> {
     if (!this.isLive) throw new ActorClosed(this.path, 'spawn');
-    // The ref was made by the protocol of the spec.
+    // The ref was created from the spec's protocol, so the cast is safe.
     return this.#cell.children.spawn(child).ref as Ref<P2>;
   }
 

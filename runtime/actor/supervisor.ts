@@ -210,7 +210,7 @@ export class Supervisor<Cell extends Supervised<Cell>> {
     return this.#strategy === 'one-for-all' ? all : all.slice(all.indexOf(cell));
   }
 
-  /** How often in a row, with less than a period between two failures, this child has failed. */
+  /** The number of this child's consecutive failures that were less than a period apart. */
   #attempt(cell: Cell, now: number): number {
     const streak = this.#streaks.get(cell);
     const attempt = streak === undefined || now - streak.at > this.#periodMs ? 1 : streak.attempt + 1;

@@ -17,7 +17,7 @@ import type { Tracing } from './tracing.ts';
 export interface SystemOptions {
   readonly name: string;
   readonly host: Host;
-  /** Carries traces with messages. */
+  /** Propagates trace contexts with messages. */
   readonly tracing?: Tracing;
   /** Called for each crash, after the supervisor has decided. */
   readonly onCrash?: (report: CrashReport) => void;
@@ -131,7 +131,7 @@ export function createSystem(options: SystemOptions): System {
     name: options.name,
     spawn: <P extends Protocol, A>(child: ChildSpec<P, A>) => {
       if (!root.isSupervising || ended !== null) throw new ActorClosed(options.name, 'spawn');
-      // The ref was made by the protocol of the spec.
+      // The ref was created from the spec's protocol, so the cast is safe.
       return root.children.spawn(child).ref as Ref<P>;
     },
     stop: (ref) => Cell.of(ref).stop({ reason: 'shutdown' }),

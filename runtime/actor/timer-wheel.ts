@@ -9,7 +9,7 @@ const FAR = -1;
 
 /** A timer of the wheel. It is its own list node, so arming and cancelling allocate nothing. */
 export abstract class WheelTimer {
-  /** For the wheel only: the tick at which it expires, its list and its neighbours there. */
+  /** Only the wheel uses these: the tick at which the timer expires, its list, and its neighbours in that list. */
   due = 0;
   slot = NOWHERE;
   next: WheelTimer | null = null;

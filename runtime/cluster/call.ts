@@ -1,7 +1,7 @@
 import type { Protocol } from '#runtime/actor/protocol.ts';
 import type { ActorRef, Admission, AskOptions } from '#runtime/actor/ref.ts';
 
-/** A ref whose messages are called by name: names come from other nodes, so they are looked up in the protocol first. */
+/** A ref whose messages are called by name. Names come from other nodes, so each is first looked up in the protocol. */
 type Stubs = Readonly<Record<string, (payload: unknown, options?: AskOptions) => unknown>>;
 
 /** @throws RangeError when the protocol has no such tell */

@@ -101,7 +101,7 @@ export interface EntityState {
   readonly state: Uint8Array | null;
 }
 
-/** Timers that outlive every process. */
+/** Durable timers, which survive the restart of any process. */
 export interface TimerStore {
   /**
    * Sets or replaces the timer, which is due `inMs` from now by the database's clock. Returns its version, which rises each time that this

@@ -57,7 +57,7 @@ export interface Cluster {
 export interface ClusterTimes {
   readonly ttlMs: number;
   readonly renewMs: number;
-  /** The lease is given up this long before the database would. */
+  /** The node gives up its lease this long before the lease expires in the database. */
   readonly marginMs: number;
   /** The interval for polling the database, so that nothing depends on a message that may be lost. */
   readonly pollMs: number;

@@ -2,7 +2,7 @@ import type { Admission } from '#runtime/actor/ref.ts';
 
 /** Receives the messages of one kind of entity, for the partitions that this node owns. */
 export interface EntityHost {
-  /** The node owns these partitions now. Messages are delivered when it has settled. */
+  /** The node now owns these partitions. Their messages are delivered after the returned promise has settled. */
   activate(epochs: ReadonlyMap<number, number>): Promise<void>;
   /**
    * Stops the entities of these partitions. When it resolves, all their writes are complete. `lost` means that another node already owns

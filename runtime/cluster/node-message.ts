@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-/** Every message between two nodes of a cluster. Bodies are made by `createBodyCodec`: they may hold addresses of actors. */
+/** All messages between two nodes of a cluster. Their bodies are encoded by `createBodyCodec`, and may contain actor addresses. */
 
 const Epoch = z.number().int().nonnegative();
 const Partition = z.number().int().min(0).max(65_535);

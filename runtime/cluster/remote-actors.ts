@@ -37,7 +37,7 @@ export interface RemoteActorsOptions {
   readonly system: System;
   readonly peers: Pick<Peers, 'send'>;
   readonly asks: PendingAsks;
-  /** Protocols of the actors whose addresses may travel inside of messages. */
+  /** The protocols of the actors whose addresses may be sent inside messages. */
   readonly protocols: readonly Protocol[];
   readonly onFault: (node: string, error: unknown) => void;
   /** A tell did not leave this node; the error says which and why. */

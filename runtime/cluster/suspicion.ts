@@ -19,7 +19,7 @@ export interface Suspicions {
 
 export interface SuspicionsOptions {
   readonly clock: Clock;
-  /** Whether the presence store misses the node; undefined when there is none. */
+  /** Whether the node is missing from the presence store; undefined if there is no such store. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
 }
 

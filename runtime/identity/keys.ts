@@ -195,7 +195,7 @@ function create(file: string, key: KeyObject): KeyObject | null {
   return key;
 }
 
-/** Hidden, beside the key: a link cannot cross file systems. */
+/** A hidden file beside the key, because a hard link cannot cross file systems. */
 const temporaryPrefix = (file: string): string => join(dirname(file), `.${basename(file)}.new-`);
 
 /** Removes temporary copies of the key, left by a process that died between writing and unlinking. */

@@ -22,7 +22,7 @@ export class Assembly {
   /** The bytes received so far. */
   received = PREFIX_BYTES;
   #whole: unknown[] | undefined;
-  /** Filled one after the other: the head, then the bodies. */
+  /** The buffers, which are filled in order: the head, then the bodies. */
   #targets: Uint8Array[];
   #target = 0;
   #at = 0;

@@ -1,7 +1,7 @@
 const FIRST_BYTES = 128 * 1024;
 /** An upper bound for the size of any number or header. */
 const HEADER_BYTES = 9;
-/** Below this a loop is quicker than a call into Node. */
+/** Below this length, a loop is faster than a call into Node. */
 const SHORT_TEXT = 24;
 /** Few texts of this length are all ASCII. */
 const LONG_TEXT = 256;

@@ -72,7 +72,7 @@ export interface LinkClientEvents<In, Out = unknown> {
 
 export interface LinkClientOptions<In, Out> extends LinkClientEvents<In, Out> {
   readonly host: Host;
-  /** Opens a socket to the server. It may still be connecting when it is handed over. */
+  /** Opens a socket to the server. It may still be connecting when it is returned. */
   readonly connect: () => SocketLike | Promise<SocketLike>;
   /** This peer's name, by which the server finds its public key. */
   readonly peer: string;
@@ -92,7 +92,7 @@ export interface LinkClientOptions<In, Out> extends LinkClientEvents<In, Out> {
   readonly entropy?: Entropy;
 }
 
-/** Starts dialling at once. */
+/** Starts connecting at once. */
 export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): LinkClient<Out> {
   const { host, entropy = randomBytes, versions = VERSIONS } = options;
   const limits = linkLimits(options.limits);

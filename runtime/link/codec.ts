@@ -5,20 +5,20 @@ import { Encoder } from './encoder.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
- * MessagePack with msgpackr's sequential records: the keys of an object travel once per connection, so a message takes about
- * two thirds of its JSON and bytes need no base64.
+ * MessagePack with msgpackr's sequential records: the keys of an object are sent once per connection, so a message takes about two thirds
+ * of its JSON and bytes need no base64.
  *
- * Both directions hold state. A codec therefore belongs to one connection: make a new one for each, decode everything that the
- * peer's encoder made, once, in order, and never send bytes of one connection on another.
+ * Both directions hold state. A codec therefore belongs to one connection: create a new one for each, decode everything that the peer's
+ * encoder produced, once, in order, and never send bytes of one connection on another.
  */
 export interface Codec {
   /** Takes a value that `messageSize` accepted. The caller owns the bytes. */
   encode(value: unknown): Uint8Array;
-  /** Byte arrays come out as copies. Throws `LinkViolation` for anything that an honest `encode` cannot have made. */
+  /** Byte arrays come out as copies. Throws `LinkViolation` for anything that an honest `encode` cannot produce. */
   decode(bytes: Uint8Array): unknown;
 }
 
-/** @param maxValues how many values `decode` takes at once */
+/** @param maxValues the maximum number of values in one call of `decode` */
 export function createCodec(maxValues = MAX_VALUES): Codec {
   const encoder = new Encoder();
   const unpackr = new Unpackr({ sequential: true, useRecords: true, mapsAsObjects: true, copyBuffers: true });

@@ -31,7 +31,7 @@ const Hello = z.strictObject({
   sessionId: SessionId.nullable(),
   lastSeqSeen: Seq,
   nonce: Nonce,
-  /** The owner's part, encoded: the signature covers bytes. */
+  /** The owner's payload in encoded form, because the signature covers bytes. */
   payload: Bytes,
   signature: Signature,
 });
@@ -68,7 +68,7 @@ export function signWelcome(welcome: UnsignedWelcome, asked: Asked, key: KeyPair
   return { ...welcome, signature: key.sign(welcomeTranscript(welcome, asked)) };
 }
 
-/** Against the pinned key, not against the one that the challenge claims. */
+/** Verifies against the pinned key, and not against the key that the challenge names. */
 export function verifyWelcome(welcome: Welcome, asked: Asked, serverKey: string): boolean {
   return verify(welcome.signature, welcomeTranscript(welcome, asked), serverKey);
 }

@@ -41,7 +41,7 @@ export const Seq = z
   .max(2 ** 48 - 1);
 
 const Challenge = z.strictObject({ protocol: Protocol, serverKey: z.string().regex(/^[0-9a-f]{64}$/), nonce: Nonce });
-/** `unauthenticated` never says why: an unknown peer, a revoked one and a bad signature look the same from outside. */
+/** `unauthenticated` gives no reason, so an unknown peer, a revoked peer and a bad signature are indistinguishable to the client. */
 const Refused = z.strictObject({ reason: z.string().min(1).max(64), signature: Signature });
 
 export type Challenge = z.infer<typeof Challenge>;
@@ -122,7 +122,10 @@ function refusedTranscript(reason: string, { challenge, helloFrame }: Asked): Ui
   return transcript('corpgrid.link.refused.v1', [challenge.protocol, challenge.serverKey, challenge.nonce, helloFrame, reason]);
 }
 
-/** The domain, a zero byte, and the SHA-256 over the fields, each with its length before it: no two lists of fields run together. */
+/**
+ * The domain, a zero byte, and the SHA-256 over the fields. Each field has a length prefix, so that different lists of fields never give
+ * the same bytes.
+ */
 export function transcript(domain: string, fields: readonly (string | number | Uint8Array)[]): Uint8Array {
   const parts = fields.flatMap((field) => {
     const bytes = field instanceof Uint8Array ? field : Buffer.from(String(field));

@@ -34,7 +34,7 @@ export class Inbox {
     return this.#last;
   }
 
-  /** Number up to which everything was consumed; this is what an acknowledgement says. */
+  /** The number up to which all messages were consumed, which is the value of an acknowledgement. */
   get consumed(): number {
     return this.#consumed;
   }

@@ -13,7 +13,7 @@ export const LANES: readonly Lane[] = ['control', 'data'];
 export interface LanePosition {
   /** Number of the last message that arrived whole. */
   readonly seen: number;
-  /** Number of the last message that its owner is done with, and with it everything before. At most `seen`. */
+  /** The number of the last message that the owner has consumed, along with all earlier ones. At most `seen`. */
   readonly consumed: number;
   /** The bytes received of message `seen + 1`. It is not 0 if the connection broke during a large message. */
   readonly partial: number;

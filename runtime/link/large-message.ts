@@ -11,7 +11,7 @@ import { LinkViolation } from './violation.ts';
  * and written to its final buffer at the receiver. The same message always gives the same bytes, so a resume can continue in the middle.
  */
 
-/** Byte arrays from this size on travel outside of the head. */
+/** Byte arrays of at least this size are sent outside the head. */
 export const BODY_BYTES = 16 * 1024;
 export const PREFIX_BYTES = 8;
 
@@ -24,7 +24,7 @@ export interface LargeMessage {
   read(maxBytes: number): Uint8Array;
 }
 
-/** The message's bytes from `offset` on. Throws `LinkViolation` when the peer cannot have that many of it. */
+/** The message's bytes from `offset` on. Throws `LinkViolation` if the peer cannot have received that many. */
 export function openLargeMessage(message: unknown, offset: number): LargeMessage {
   const bodies: Uint8Array[] = [];
   const places: Place[] = [];

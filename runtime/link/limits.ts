@@ -82,10 +82,10 @@ export const DEFAULT_LIMITS: LinkLimits = {
   closeTimeoutMs: 1_000,
 };
 
-/** A part of a message carries at least this much, so that parts cannot be used to pile up tiny buffers. */
+/** The minimum size of a part of a message, so that a peer cannot make the receiver accumulate tiny buffers. */
 export const MIN_PART_BYTES = 1024;
 
-/** The defaults with some changed. Throws `GridError('BAD_CONFIGURATION')` with the field's name for a value that makes no sense. */
+/** The defaults with the given overrides. Throws `GridError('BAD_CONFIGURATION')` with the field's name for an invalid value. */
 export function linkLimits(changes: Partial<LinkLimits> = {}): LinkLimits {
   const limits = { ...DEFAULT_LIMITS, ...changes };
   for (const [name, value] of Object.entries(limits)) {

@@ -53,7 +53,10 @@ function sizeOfOther(value: unknown, budget: number, depth: number, key: string)
   return size;
 }
 
-/** Header and UTF-8 bytes. For short strings three times the length is near enough and cheaper than looking at them. */
+/**
+ * The size of the header and the UTF-8 bytes. For a short string, three times its length is a sufficient bound, and cheaper than measuring
+ * it.
+ */
 function textSize(text: string): number {
   return text.length < 24 ? 3 + text.length * 3 : 5 + Buffer.byteLength(text);
 }

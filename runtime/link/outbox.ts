@@ -124,7 +124,7 @@ export class Outbox<T> {
       this.#cursor = this.#acknowledged + 1;
       this.#offset = 0;
     }
-    // Compact when half of the array is dead: every entry is then moved at most once on average.
+    // Compacts the array when half of it is unused, so that each entry is moved at most once on average.
     if (this.#head > 32 && this.#head * 2 > this.#entries.length) {
       this.#entries = this.#entries.slice(this.#head);
       this.#head = 0;
@@ -144,7 +144,7 @@ export class Outbox<T> {
     this.#offset = partial;
   }
 
-  /** Takes everything out that the peer is not known to have, and starts again at number 1. */
+  /** Removes and returns all messages that the peer is not known to have, and restarts the numbering at 1. */
   drain(): readonly T[] {
     const first = this.#acknowledged + 1 - this.#head;
     const messages = this.#entries.flatMap((entry, i) => (entry === undefined || first + i <= this.#seen ? [] : [entry.message]));

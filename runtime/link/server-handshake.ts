@@ -26,9 +26,7 @@ import { LinkViolation } from './violation.ts';
 /** The result of `authenticate`: the peer's enrolled key (32 bytes, or 64 lower-case hex digits), or why it has none. */
 export type Authentication = { readonly publicKey: Uint8Array | string } | { readonly refuse: string };
 
-/**
- * Looks the peer up. The text of `refuse` reaches this side's `onRefused` only; the peer cannot tell it from a wrong signature.
- */
+/** Looks the peer up. The text of `refuse` goes only to this side's `onRefused`; to the peer it looks like a wrong signature. */
 export type Authenticate = (peer: string) => Promise<Authentication>;
 
 /** A peer that has proved its key. */

@@ -48,7 +48,7 @@ export interface LinkServerOptions<In, Out> {
   readonly onSession: (session: LinkSession<In, Out>, hello: unknown) => void;
   /** A peer's session broke the protocol, or a callback of this side threw: for the log. */
   readonly onFault?: (peer: string, error: unknown) => void;
-  /** A socket did not become a session. `peer` is only what it claimed to be: for the log. */
+  /** A socket did not become a session. `peer` is unverified, and only for the log. */
   readonly onRefused?: (peer: string | undefined, why: string) => void;
   readonly limits?: Partial<LinkLimits>;
   /** The supported protocol versions; tests and rolling upgrades narrow them. */

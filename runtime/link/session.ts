@@ -74,7 +74,7 @@ export interface SessionOptions<In, Out> {
   readonly bootId: string;
   readonly decode: (raw: unknown) => In;
   readonly lane: (message: Out) => Lane;
-  /** The peer's fault or a callback's: for the log. */
+  /** Reports a protocol violation by the peer, or an exception of a callback, for the log. */
   readonly onFault: (peer: string, error: unknown) => void;
   readonly onEnded: () => void;
 }

@@ -43,7 +43,7 @@ export function rangeOf(challenge: { readonly protocol: number; readonly nonce: 
   return { min: challenge.protocol, max: challenge.protocol };
 }
 
-/** For the refusal: both ranges, so that the reader knows which end to update. At most 64 characters. */
+/** Describes both version ranges for a refusal, so that the reader knows which end to update. At most 64 characters. */
 export function noCommonVersion(server: VersionRange, client: VersionRange): `version: ${string}` {
   return `version: the server speaks ${span(server)}, the client ${span(client)}`;
 }

@@ -2,7 +2,7 @@ import { pino } from 'pino';
 
 import type { LogLevel } from './log-levels.ts';
 
-/** A logger: the object's fields first, then a sentence. Keys, tokens and request bodies never go into a log. */
+/** A structured logger: fields first, then a message. Keys, tokens and request bodies must never be logged. */
 export interface Log {
   debug(fields: object, text: string): void;
   info(fields: object, text: string): void;

@@ -23,7 +23,7 @@ export interface OtelTracing extends Tracing {
   close(): void;
 }
 
-/** OpenTelemetry's current context, kept over every `await` by Node's asynchronous context frames, and carried along with messages. */
+/** OpenTelemetry's current context, which Node's async context frames preserve across `await`, and which messages propagate. */
 class FrameContexts implements ContextManager, OtelTracing {
   readonly none = ROOT_CONTEXT;
   now: Context | null = null;

@@ -28,7 +28,7 @@ class Timer implements VirtualTimer {
   }
 }
 
-/** Timers in the order in which they are due: a binary heap. Cancelled ones stay in it until they come up. */
+/** A binary heap of timers, ordered by due time. Cancelled timers stay in it until they reach the top. */
 export class TimerQueue {
   /** Timers that are neither fired nor cancelled. */
   size = 0;

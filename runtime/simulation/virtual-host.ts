@@ -3,7 +3,7 @@ import { seededRandom } from '#runtime/simulation/random.ts';
 import { TimerQueue, type VirtualTimer } from '#runtime/simulation/timer-queue.ts';
 
 const MONOTONIC_START = 1_000;
-/** 2026-01-01T00:00:00Z: far from the monotonic clock, so that mixing them up shows. */
+/** 2026-01-01T00:00:00Z. It is far from the monotonic clock's values, so that a test fails if the code confuses the two. */
 const WALL_START = 1_767_225_600_000;
 /** Time advances in steps of 1/1024 ms. Sums and differences are then exact, so no timer waits for ever for a remainder of 1e-13 ms. */
 const TICKS = 1_024;
@@ -27,9 +27,9 @@ export interface VirtualHost extends Host {
   readonly pendingTimers: number;
   /** Runs everything that can run without time passing: microtasks, settled promises, yields. */
   readonly settle: () => Promise<void>;
-  /** Lets `ms` milliseconds pass: fires what falls due, in order, and settles after each. */
+  /** Advances time by `ms` milliseconds. It fires the due timers in order, and settles after each. */
   readonly advance: (ms: number) => Promise<void>;
-  /** Lets `ms` milliseconds pass in which nothing runs, as when a laptop sleeps: what fell due meanwhile runs late, afterwards. */
+  /** Advances time by `ms` milliseconds without running anything, as when a laptop sleeps. Timers that became due run afterwards. */
   readonly freeze: (ms: number) => Promise<void>;
   /** Sets the wall clock forward or back, as an operator or NTP would. The monotonic clock is not affected. */
   readonly skewWall: (ms: number) => void;
@@ -41,8 +41,8 @@ export interface VirtualHostOptions {
 }
 
 /**
- * Makes a virtual host. Microtasks are real, because handlers are async; timers and yields are virtual. Work that really leaves the
- * thread (files, sockets, the thread pool) is not waited for.
+ * Creates a virtual host. Microtasks are real, because handlers are async; timers and yields are virtual. The host does not wait for work
+ * outside the thread, such as files, sockets or the thread pool.
  */
 export function virtualHost(seed: number, { isolated = false }: VirtualHostOptions = {}): VirtualHost {
   const random = seededRandom(seed);

@@ -5,7 +5,7 @@ import { z } from 'zod';
 
 import { BABBLER, RECITER, SAYING, SCRIPTED, startConformanceGrid, type ConformanceGrid } from './conformance-grid.ts';
 
-/** A second, independent client against a real grid. */
+/** Tests the Vercel AI SDK, as a second independent client, against a real grid. */
 describe('the Vercel AI SDK', () => {
   let under: ConformanceGrid;
   let provider: ReturnType<typeof createOpenAICompatible>;
@@ -95,7 +95,7 @@ describe('the Vercel AI SDK', () => {
 
   it('completes a text, whole and streamed', async () => {
     const model = provider.completionModel(RECITER);
-    // As a prompt of the chat template ends: what is recited follows a newline.
+    // The prompt ends in a newline like those of the chat template, because the model starts its fixed text after one.
     const whole = await generateText({ model, prompt: 'hi\n', maxRetries: 0, maxOutputTokens: 200 });
     expect(whole.text.length).toBeGreaterThan(0);
     expect(whole.usage.totalTokens).toBeGreaterThan(0);

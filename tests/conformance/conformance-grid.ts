@@ -24,7 +24,7 @@ export interface ConformanceGrid {
   end(): Promise<void>;
 }
 
-/** A whole grid with a real agent that serves two tiny models, and a scripted one for what takes a trained model. */
+/** A grid with a real agent that serves two tiny models, and a scripted agent for tests that would need a trained model. */
 export async function startConformanceGrid(): Promise<ConformanceGrid> {
   const grid = await startGrid({ environment: { CORPGRID_KEEP_ANSWERS: '10' } });
   let scripted: ScriptedAgent | null = null;
@@ -93,7 +93,7 @@ function compute(asked: Asked): void {
   asked.end({ completionTokens: 0, promptTokens: 7 });
 }
 
-/** Eight dimensions, so that a test can cut it. */
+/** Eight dimensions, so that a test can truncate the vector. */
 function unitVector(length: number): Uint8Array {
   const values = Float32Array.from({ length: 8 }, (_, at) => Math.sin(at + length));
   const size = Math.hypot(...values);

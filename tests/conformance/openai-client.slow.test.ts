@@ -6,7 +6,7 @@ import { z } from 'zod';
 
 import { BABBLER, RECITER, SAYING, SCRIPTED, startConformanceGrid, type ConformanceGrid } from './conformance-grid.ts';
 
-/** The official client against a real grid: every endpoint and field that it knows and we serve. */
+/** Tests the official client against a real grid, with every endpoint and field that both support. */
 
 const messages: OpenAI.ChatCompletionMessageParam[] = [{ role: 'user', content: 'hi' }];
 const ADD: OpenAI.ChatCompletionFunctionTool = {
@@ -90,7 +90,7 @@ describe('the official openai client', () => {
     if (object.choices[0]?.finish_reason === 'stop') expect(() => JSON.parse(object.choices[0]?.message.content ?? '')).not.toThrow();
   });
 
-  it('runs tools: each choice of them, named, required, forbidden, parallel, streamed', async () => {
+  it('runs tools with each tool choice: named, required, forbidden, parallel and streamed', async () => {
     const forced = await chat({
       model: BABBLER,
       tools: [ADD],
@@ -327,7 +327,7 @@ describe('the official openai client', () => {
     for (const { id } of [second, third]) await expect(openai.responses.retrieve(id)).rejects.toThrow(NotFoundError);
   });
 
-  it('refuses by name what the Responses API cannot do here', async () => {
+  it('refuses unsupported features of the Responses API by name', async () => {
     const wrong: readonly [object, string][] = [
       [{ previous_response_id: 'resp_1' }, 'previous_response_id'],
       [{ background: true }, 'background'],
@@ -350,7 +350,7 @@ describe('the official openai client', () => {
     }
   });
 
-  it('embeds, in both encodings, cut to fewer dimensions', async () => {
+  it('embeds in both encodings, and truncates to fewer dimensions', async () => {
     const plain = await openai.embeddings.create({ model: SCRIPTED, input: ['a', 'bb'], encoding_format: 'float' });
     expect(plain).toMatchObject({ object: 'list', data: [{ index: 0, object: 'embedding' }, { index: 1 }], usage: { prompt_tokens: 7 } });
     // The client asks for base64 by itself and decodes it.

@@ -78,7 +78,7 @@ describe.each([
   }
 
   for (const temperature of [1, 0.6, 1.7]) {
-    it(`follow the softmax at temperature ${temperature}, of the ${KEPT} likeliest`, async () => {
+    it(`follow the softmax at temperature ${temperature}, among the ${KEPT} likeliest tokens`, async () => {
       expectSoftmax(await drawn({ temperature, top_k: KEPT }), likely.slice(0, KEPT), temperature);
     });
   }
@@ -93,7 +93,7 @@ describe.each([
   });
 
   it('stay in the nucleus of top_p', async () => {
-    // The engine cuts by top_k first, and top_p is a share of what is left.
+    // The engine applies top_k first, and top_p to the remaining tokens.
     const all = likely.slice(0, KEPT);
     const sum = all.reduce((total, { logprob }) => total + Math.exp(logprob), 0);
     let share = 0;
@@ -104,13 +104,13 @@ describe.each([
 
   it('stay within min_p of the likeliest', async () => {
     const best = likely[0]?.logprob ?? 0;
-    // Between two tokens, so that rounding decides nothing.
+    // The threshold lies between two tokens, so that rounding cannot change the result.
     const limit = ((likely[5]?.logprob ?? 0) + (likely[6]?.logprob ?? 0)) / 2;
     const kept = likely.filter(({ logprob }) => logprob > limit);
     expectSoftmax(await drawn({ temperature: 1, min_p: Math.exp(limit - best) }), kept, 1);
   });
 
-  it('would not pass for another temperature', async () => {
+  it('do not fit the distribution of another temperature', async () => {
     const counts = await drawn({ temperature: 1.7, top_k: KEPT });
     expect(() => expectSoftmax(counts, likely.slice(0, KEPT), 0.6)).toThrow();
   });

@@ -191,7 +191,7 @@ describe('the disk store with bad requests and faults', () => {
     expect(() => createUrlSigner({ secret: Buffer.alloc(31), baseUrl: () => '', clock: disk.clock })).toThrow(RangeError);
   });
 
-  it('refuses every method that was not signed', async () => {
+  it('refuses every HTTP method other than the signed one', async () => {
     await disk.objects.put(body);
     const get = targetOf((await disk.objects.presignGet(ref, 60)).url);
     const put = targetOf((await disk.objects.presignPut(ref, 60)).url);
@@ -366,7 +366,7 @@ describe('the disk store with bad requests and faults', () => {
     expect(Buffer.from(await response.arrayBuffer()).equals(large)).toBe(true);
   });
 
-  it('removes what a crash left behind, and keeps what was stored', async () => {
+  it('removes the temporary files of a crash, and keeps the stored objects', async () => {
     await disk.objects.put(body);
     writeFileSync(join(disk.folder, 'tmp', 'half-an-upload'), 'x');
     mkdirSync(join(disk.folder, 'tmp', 'strange'));

@@ -9,7 +9,7 @@ export interface PresenceUnderTest {
   advance(ms: number): Promise<void>;
   /** The maximum delay of a notification. */
   readonly toleranceMs: number;
-  /** Fails when the closed presence left anything behind. */
+  /** Fails if the closed presence has leaked anything. */
   checkLeaks(): void | Promise<void>;
 }
 

@@ -135,7 +135,7 @@ export function storeClaimContract(open: OpenStore): void {
       expect(await scene.shard()).toMatchObject({ state: 'pending', wanted: 2 });
     });
 
-    it('takes higher priorities first, then earlier jobs, then lower shards, up to its limit', async () => {
+    it('claims higher priorities first, then earlier jobs, then lower shards, up to its limit', async () => {
       const scene = await Scene.open(open);
       const job = (n: number, priority: number, at: number) =>
         scene.runningJob({ shards: { count: 2 }, quorum: 1, priority }, { id: jobId(n), at });

@@ -6,7 +6,7 @@ const [A, B, C] = [jobId(1), jobId(2), jobId(3)];
 /** `Scene.move` and `done` end jobs at this time. */
 const ENDED = 9_000;
 
-/** Votes once on the only shard that there is to lease, and seals the job. */
+/** Casts one vote on the only shard that can be leased, and seals the job. */
 async function done(scene: Scene, id: string): Promise<void> {
   await scene.one(scene.vote(await scene.lease('a'), 'accept'));
   expect(await scene.store.seal({ job: id, body: `manifest of ${id}`, signature: 'signed', sealedAt: ENDED }, scene.epoch(id))).toBe(true);

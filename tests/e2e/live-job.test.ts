@@ -14,7 +14,7 @@ import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { addFiles, downloadResults } from './job-steps.ts';
 
-/** The web UI of a real grid in a real browser: a person signs in, watches the picture appear, and checks a shard's votes. */
+/** The web UI of a real grid in a real browser: a user signs in, watches the picture appear, and checks a shard's votes. */
 
 /** A picture of 16 tiles, quick enough for a test. */
 const PICTURE = `
@@ -58,14 +58,14 @@ describe.skipIf(findBrowser() === null)(TITLE, () => {
     await grid?.end();
   });
 
-  it('shows the job while it runs, paints its picture, and verifies the votes of a sealed shard', async () => {
+  it('shows the job while it runs, draws its picture, and verifies the votes of a sealed shard', async () => {
     const file = path.join(grid.folder, 'picture.yaml');
     await writeFile(file, PICTURE);
     const { page, context, complaints } = await visit(browser, { url: `${grid.url}/jobs#key=${grid.adminKey}` });
     // An empty grid says what to do next.
     await page.getByText('corpgrid run --no-workdir -- echo hello').waitFor();
     expect(await page.evaluate('"__svelte_meta" in document.querySelector("main")'), 'a development build').toBe(false);
-    // The key must not stay in the address, where it would be copied along.
+    // The key must not stay in the URL, where it would be copied with the link.
     expect(page.url()).not.toContain(grid.adminKey);
 
     const [job] = await submitPacked(grid.client, await packJobs(file, randomUUID));

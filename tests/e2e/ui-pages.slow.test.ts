@@ -9,7 +9,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 import { describePages } from './pages-under-test.ts';
 import { devices, huge, models, picture, running, sealed, usage } from './ui-scenes.ts';
 
-/** What people see and do on them. */
+/** What users see and do on the pages. */
 describePages('the pages', (pages) => {
   const { serve, go } = pages;
   const main = (page: Page) => page.locator('main');
@@ -20,7 +20,7 @@ describePages('the pages', (pages) => {
     ['dark', 390],
     ['light', 390],
   ] as const)('%s, %i pixels wide', (theme, width) => {
-    it('are accessible to all, fit, and write nothing to the console', async () => {
+    it('are accessible, fit the window, and write nothing to the console', async () => {
       const jobs = [running(), sealed(), sealed(1), picture(), huge()];
       await serve({ jobs, models, usage });
       const id = (n: number): string => jobs[n]?.summary.id ?? '';
@@ -50,7 +50,7 @@ describePages('the pages', (pages) => {
       }
     });
 
-    it('help when there is nothing yet, and let people sign in', async () => {
+    it('show help while the grid is empty, and let users sign in', async () => {
       await serve({ devices: [] });
       const signedIn = await go('/nowhere', { theme, width });
       for (const [where, awaited] of [
@@ -75,7 +75,7 @@ describePages('the pages', (pages) => {
     });
   });
 
-  it('break no option of a command in two on a phone, where `--name` read as `--` and `name`', async () => {
+  it('do not break an option such as `--name` across lines on a phone', async () => {
     await serve();
     const page = await go('/models', { width: 380 });
     await page.getByText('corpgrid models pull').waitFor();
@@ -93,7 +93,7 @@ describePages('the pages', (pages) => {
     expect(lines).toBe(1);
   });
 
-  it('take the key out of the address, keep it, and sign out', async () => {
+  it('remove the key from the URL, store it, and sign out', async () => {
     await serve({ jobs: [running()] });
     const page = await go(`/jobs#key=${pages.grid.key}`, { signedIn: false });
     await page.getByRole('link', { name: 'render-atlas' }).waitFor();
@@ -105,7 +105,7 @@ describePages('the pages', (pages) => {
     expect(await page.evaluate('localStorage.getItem("corpgrid.key")')).toBeNull();
   });
 
-  it('take the key of a link that is opened in the same tab: it did nothing, and the key stayed in the address', async () => {
+  it('sign in with a link that is opened in the same tab, and remove its key from the URL', async () => {
     await serve({ jobs: [running()] });
     const page = await go('/jobs', { signedIn: false });
     await page.getByRole('heading', { name: 'Sign in' }).waitFor();
@@ -127,7 +127,7 @@ describePages('the pages', (pages) => {
     await page.getByText('No jobs yet').waitFor();
   });
 
-  it('say that there are older jobs than they list, and bring them: nobody could reach the 501st', async () => {
+  it('say that there are more jobs than the 500 listed, and load them on request', async () => {
     const jobs = Array.from({ length: 620 }, (_, n) =>
       inventJob({
         name: `job-${n}`,
@@ -148,7 +148,7 @@ describePages('the pages', (pages) => {
     expect(await page.getByText('Show older jobs').count()).toBe(0);
   });
 
-  it('say why shards wait when they are asked, with the devices counted by reason', async () => {
+  it('explain on request why shards wait, with the devices counted by reason', async () => {
     const job = running();
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
@@ -169,7 +169,7 @@ describePages('the pages', (pages) => {
     expect(await page.getByRole('list', { name: 'What the cells mean' }).innerText()).toBe('accepted');
   });
 
-  it('ask no more why shards wait once their page is left: it went on for as long as the tab was open', async () => {
+  it("stop polling why shards wait after the user has left the job's page", async () => {
     const job = running();
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
@@ -206,11 +206,11 @@ describePages('the pages', (pages) => {
     await serve({ devices: [] });
     const page = await go('/devices', { width: 1700 });
     await page.getByText('No devices yet').waitFor();
-    // What this browser calls the grid, 127.0.0.1 beside the coordinator, may be no address for the machine that shall join.
+    // The browser's address for the grid, such as 127.0.0.1, may not be reachable from the joining machine.
     expect(await main(page).innerText()).not.toContain(`--url ${pages.grid.url}`);
     const device = inventDevice(1).summary;
     pages.grid.setDevice(device);
-    // Not when the grid last wrote it down: machines that had been there for two days were last seen two days ago.
+    // A connected machine counts as seen now, and not at the time that the grid last stored.
     await page.getByRole('row', { name: /zurich-render-12.*busy.*\snow\s/ }).waitFor();
     pages.grid.setDevice({ ...device, paused: { until: Date.now() + 60_000 } });
     await page.getByRole('row', { name: /zurich-render-12.*paused\suntil .*\d\d:\d\d/ }).waitFor();
@@ -218,7 +218,7 @@ describePages('the pages', (pages) => {
     await page.getByRole('row', { name: /zurich-render-12.*absent/ }).waitFor();
   });
 
-  it('show names of machines in full on a phone, where four of them read `machine-000…`', async () => {
+  it('show the names of machines in full on a phone', async () => {
     await serve();
     const page = await go('/devices', { width: 390 });
     await page.getByRole('link', { name: 'machine-00010' }).waitFor();
@@ -227,14 +227,14 @@ describePages('the pages', (pages) => {
     expect(await page.evaluate(isCut)).toEqual([]);
   });
 
-  it('say of a machine that was never here what it has with a dash: it had “– cores, – x64”', async () => {
+  it('show one dash for the hardware of a machine that has never connected', async () => {
     await serve();
     const page = await go(`/devices/${devices[9]?.summary.id}`);
     await page.getByText('Vouched for by').waitFor();
     expect(await main(page).innerText()).toMatch(/Processor\s+–\s+System\s+–\s/);
   });
 
-  it('open a device from its row, which lit up and did nothing, drain it and give it work again', async () => {
+  it('open a device from its row, drain it and undrain it', async () => {
     await serve();
     const page = await go('/devices');
     await page.getByRole('row', { name: /zurich-render-12/ }).click();
@@ -246,7 +246,7 @@ describePages('the pages', (pages) => {
     await page.getByRole('button', { name: 'Drain' }).waitFor();
   });
 
-  it('keep a whole failure on the screen: the reason of an attempt was cut off at the edge', async () => {
+  it('show the whole reason of a failed attempt within the window', async () => {
     const job = inventJob({ name: 'broken', shards: 2, devices, state: 'failed', shardState: (n) => (n === 0 ? 'failed' : 'pending') });
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}?shard=0`, { width: 700 });
@@ -255,7 +255,7 @@ describePages('the pages', (pages) => {
     const { x = 0, width = 0, height = 0 } = (await end.boundingBox()) ?? {};
     expect(x + width).toBeLessThanOrEqual(700);
     expect(height, 'it has as many lines as it takes').toBeGreaterThan(40);
-    // What is over neither runs nor waits.
+    // The shards of an ended job are shown as neither running nor waiting.
     await page.getByText('1 not run').first().waitFor();
     expect(await page.getByText(/wait\?$/).count()).toBe(0);
   });
@@ -277,14 +277,14 @@ describePages('the pages', (pages) => {
     await page.getByRole('row', { name: /machine-9999 / }).waitFor();
   });
 
-  it('verify signatures in the browser, and say when a receipt does not hold', async () => {
+  it('verify signatures in the browser, and say when a receipt is invalid', async () => {
     const job = sealed();
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}?shard=3`);
     await page.getByText('Two Ed25519 signatures verified in this browser.').waitFor();
     expect(await page.getByText('signature valid').count()).toBe(2);
     expect(await page.getByText('hash disagrees', { exact: true }).count()).toBe(1);
-    // Without the day, the times of attempts read as those of today.
+    // Without the date, the times of attempts would look like today's.
     await page.getByText(/on shard 3, \d+ May, [\d:]{8} to \d+ May, [\d:]{8}/).waitFor();
     await pages.grid.close();
 
@@ -298,7 +298,7 @@ describePages('the pages', (pages) => {
     expect(await forged.getByText('verified in this browser').count()).toBe(0);
   });
 
-  it('go on verifying after the garbage of the first check was collected', async () => {
+  it('still verify after a garbage collection has followed the first check', async () => {
     const job = sealed();
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
@@ -317,7 +317,7 @@ describePages('the pages', (pages) => {
     await serve({ jobs: [job] });
     const page = await go('/jobs');
     await page.getByRole('link', { name: 'render-atlas' }).waitFor();
-    // Without waiting in between: the second key of a pair has a second to come.
+    // No wait between the keys, because the second key of a shortcut must follow within a second.
     const press = (...keys: string[]) => Promise.all(keys.map((key) => page.keyboard.press(key)));
     await press('g', 'd');
     await page.getByRole('heading', { name: 'Devices' }).waitFor();
@@ -330,7 +330,7 @@ describePages('the pages', (pages) => {
 
     await page.getByRole('link', { name: 'render-atlas' }).press('Enter');
     await page.getByRole('heading', { name: 'Shard 455' }).waitFor();
-    // The focus was lost with a heading that stood there only while the job was loading.
+    // The focus must survive the removal of the heading that is shown while the job loads.
     expect(await page.evaluate('document.activeElement.textContent')).toBe('render-atlas');
     await page.getByRole('application').focus();
     await page.keyboard.press('Home');
@@ -343,7 +343,7 @@ describePages('the pages', (pages) => {
     await page.getByRole('heading', { name: 'Jobs' }).waitFor();
   });
 
-  it('paint a picture tile by tile, the right pixels at the right place', async () => {
+  it('draw a picture tile by tile, with the right pixels in the right place', async () => {
     const job = picture();
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
@@ -365,7 +365,7 @@ describePages('the pages', (pages) => {
     expect(download.suggestedFilename()).toBe('picture.png');
   });
 
-  it('pause, resume and cancel a job, and tell when the grid refuses', async () => {
+  it('pause, resume and cancel a job, and say when the grid refuses', async () => {
     const job = running();
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);

@@ -2,7 +2,7 @@ import type { ShardState } from '#contract/jobs/job-states.ts';
 import { inventDevice, inventJob, type InventedJob } from '#tests/support/invented-jobs.ts';
 import { inventFacts, inventModel, inventReplica } from '#tests/support/invented-models.ts';
 
-/** What the invented grid of the pages' tests has: devices in every state, jobs at every stage, models. */
+/** The fixtures of the page tests: devices in every state, jobs at every stage, and models. */
 
 export const devices = Array.from({ length: 12 }, (_, n) =>
   inventDevice(

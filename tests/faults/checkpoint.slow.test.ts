@@ -6,7 +6,7 @@ import { submitWalk, type Walk, walkAlone } from '#tests/support/walk-job.ts';
 import { startAgents, startTestGrid, untilPresent } from './grid-under-test.ts';
 
 const STEPS = 200;
-/** Seven seconds on a quiet machine of two cores: the kill must fall into the middle. */
+/** The shard takes seven seconds on an idle machine with two cores, so that the kill happens while it runs. */
 const WALK: Walk = [String(STEPS), '16000000', '7'];
 
 /** Fields of the coordinator's log lines with this text. */

@@ -12,7 +12,7 @@ export async function startTestGrid(options: GridOptions = {}): Promise<Grid> {
   return grid;
 }
 
-/** Stops everything and looks for what is left: processes of any kind that know the grid's folder, and the folder. */
+/** Stops everything, and checks that neither the grid's folder nor any process that uses it is left. */
 export async function endWithoutLeak(grid: Grid): Promise<void> {
   await grid.end();
   // An attempt's process exits shortly after its agent, when its standard input closes.

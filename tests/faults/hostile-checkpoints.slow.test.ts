@@ -15,7 +15,7 @@ import { startTestGrid, untilPresent } from './grid-under-test.ts';
 const WALK: Walk = ['3', '1000', '7'];
 const bytesOf = (n: number): Buffer => Buffer.alloc(100_000, `checkpoint ${n} `);
 
-it('a hostile agent that sends checkpoints without end fills no disk, spoils no result, and loses its lease', async () => {
+it('a hostile agent that keeps sending checkpoints fills no disk, corrupts no result, and loses its lease', async () => {
   const grid = await startTestGrid();
   const liar = await startLiar(grid, 'mallory');
   onTestFinished(() => liar.leave());

@@ -20,15 +20,15 @@ describe('kill -9 in the middle of a job', () => {
     painted = await paintAlone(PICTURE);
   });
 
-  it('of an agent: its attempt is lost, the agent comes back on its folder, the job is right', async () => {
+  it("of an agent: its attempt is lost, it restarts with its state folder, and the job's result is correct", async () => {
     const grid = await startTestGrid();
     const [first, ...others] = await startAgents(grid, ['a', 'b', 'c']);
     const device = first?.device ?? '';
-    // Each shard needs all three: the job cannot end without the one that is killed.
+    // Each shard needs all three agents, so the job cannot end without the killed one.
     const job = await submitPicture(grid.client, { ...PICTURE, quorum: 3 });
     await untilMidJob(grid.client, job);
     let agent = first;
-    // A kill may fall between a vote and the next lease; then it hit nothing, and the agent is killed again.
+    // A kill between a vote and the next lease interrupts no attempt. In that case the agent is killed again.
     let lost: string[] = [];
     while (lost.length === 0) {
       await waitUntil('the agent is running a shard', async () => (await grid.client.device(device)).running > 0);
@@ -44,7 +44,7 @@ describe('kill -9 in the middle of a job', () => {
     await expectAllWork(grid, agent === undefined ? others : [agent, ...others]);
   });
 
-  it('of the coordinator: restarted on the same data, the agents come back by themselves', async () => {
+  it('of the coordinator: after a restart on the same data, the agents reconnect by themselves', async () => {
     const grid = await startTestGrid();
     const agents = await startAgents(grid, ['a', 'b', 'c']);
     const job = await submitPicture(grid.client, PICTURE);
@@ -66,7 +66,7 @@ describe('kill -9 in the middle of a job', () => {
     await expectAllWork(grid, agents);
   });
 
-  it('of PostgreSQL: it comes back, and nothing that was accepted is lost', async () => {
+  it('of PostgreSQL: it restarts, and no accepted result is lost', async () => {
     const grid = await startTestGrid();
     const agents = await startAgents(grid, ['a', 'b', 'c']);
     const job = await submitPicture(grid.client, PICTURE);

@@ -10,7 +10,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 import { attemptsOf, expectRight, votesOf } from './evidence.ts';
 import { endWithoutLeak, startAgents, untilPresent } from './grid-under-test.ts';
 
-/** Every tile travels inside its vote. */
+/** Every tile is small enough to be sent inside its vote. */
 const PICTURE: Picture = { side: 96, tile: 32, samples: 96 };
 const WRONG = new TextEncoder().encode('not a tile');
 
@@ -65,7 +65,7 @@ describe('an agent that lies', () => {
     return expectRight(grid, job, painted);
   }
 
-  it('altered result, well signed: counts as a vote, is outvoted, and stays visible', async () => {
+  it('altered result with a valid signature: counts as a vote, is outvoted, and stays visible', async () => {
     const { liar, job, command } = await begin('forger');
     liar.send(liar.voteFor(command, WRONG));
     expect(await liar.settled(command.fence)).toMatchObject({ outcome: 'accepted' });

@@ -84,7 +84,7 @@ describe('a stream whose model host is hit', () => {
     return moves() > before ? struck : strikeAndListen(strike);
   }
 
-  /** The machine has its memory back, and uses it for the model again. */
+  /** The machine's memory has been released, and is used for the model again. */
   async function expectRecovery({ agent, host }: Struck): Promise<void> {
     await waitUntil('the model is ready there again, in another process', async () => {
       if (isAlive(host) || childrenOf(agent.pid).length !== 1) return false;

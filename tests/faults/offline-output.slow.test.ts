@@ -17,7 +17,7 @@ it('a large result of a machine that is offline outlives its agent, and is uploa
   const agent = await grid.startAgent('away', { url: line.url });
   const job = await submitPicture(grid.client, { side: 64, tile: 64, samples: 256, quorum: 1 });
   const state = path.join(grid.folder, agent.name);
-  // The module and its input are there: from now on it needs no grid.
+  // The agent has the module and its input, so it no longer needs the grid.
   const started = async (): Promise<boolean> =>
     (await readdir(path.join(state, 'work'), { recursive: true })).some((n) => n.endsWith('output'));
   await waitUntil('its shard runs', started);

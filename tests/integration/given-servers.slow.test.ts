@@ -14,10 +14,10 @@ import { startRedis, type RedisServer } from '#tests/support/redis-server.ts';
 import { startS3, type S3Server } from '#tests/support/s3-server.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-/** Tiles too large to travel inside messages, so that each of them goes through the bucket. */
+/** The tiles are too large to be sent inside messages, so each of them goes through the bucket. */
 const PICTURE = { side: 128, tile: 64, samples: 2 };
 
-describe('a grid on servers that somebody else runs', () => {
+describe('a grid on external servers', () => {
   let postgres: Postgres15;
   let redis: RedisServer;
   let s3: S3Server;

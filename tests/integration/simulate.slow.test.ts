@@ -17,7 +17,7 @@ describe('npm run simulate', () => {
   });
 
   it('simulates a fault-free hour for each given seed', () => {
-    // Not its exit code: that says how long it took.
+    // The exit code is not checked, because it depends on how long the run took.
     const report: unknown = JSON.parse(simulate('--hour', '--seeds', '2..3', '--json').stdout);
     expect(report).toMatchObject({ schedules: 2, violations: [], worlds: ['hour'], from: 2, to: 3, virtualHours: 2 });
   });

@@ -9,7 +9,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 const LAUNCHER = path.join(import.meta.dirname, '../../bin/launcher');
-/** Does what `npm ci` does to the tree, and takes as long as the test wants. */
+/** Changes the tree as `npm ci` does, and takes as long as the test wants. */
 const NPM = `#!/bin/sh
 echo installed >> installs
 rm -rf node_modules
@@ -18,7 +18,7 @@ mkdir node_modules
 cp package-lock.json node_modules/.package-lock.json
 `;
 
-/** A tree with nothing but what starts a command. */
+/** A source tree that contains only the launcher. */
 async function makeTree() {
   const root = await temporaryFolder('with-node');
   const file = (name: string): string => path.join(root, name);
@@ -69,7 +69,7 @@ it.runIf(process.platform !== 'win32')('runs a command in its own process, unles
 });
 
 describe.runIf(process.platform !== 'win32')('the dependencies', () => {
-  it('that somebody installed by hand were installed again', async () => {
+  it('are not installed again after a manual installation', async () => {
     const { file, lockfile, start, installs } = await makeTree();
     await mkdir(file('node_modules'));
     await copyFile(file('package-lock.json'), file('node_modules/.package-lock.json'));
@@ -82,7 +82,7 @@ describe.runIf(process.platform !== 'win32')('the dependencies', () => {
     expect([await start().ended, await installs()]).toEqual([0, 1]);
   });
 
-  it('were installed twice at once, into one folder, by two first commands', async () => {
+  it('are installed once when two first commands run at the same time', async () => {
     const { file, start, installs } = await makeTree();
     await writeFile(file('slow'), '');
     await writeFile(file('.installing'), '999999999');
@@ -94,7 +94,7 @@ describe.runIf(process.platform !== 'win32')('the dependencies', () => {
     expect([await first.ended, await second.ended, await installs()]).toEqual([0, 0, 1]);
   });
 
-  it('were waited for by the very process that the lock of a killed one names: containers give the same pids again', async () => {
+  it('are installed at once if a stale lock names this very process, as happens when a container reuses pids', async () => {
     const { start, startBehind, installs } = await makeTree();
     const again = startBehind('printf $$ > .installing');
     expect([await again.ended, await installs()]).toEqual([0, 1]);
@@ -102,7 +102,7 @@ describe.runIf(process.platform !== 'win32')('the dependencies', () => {
     expect([await start().ended, await installs()]).toEqual([0, 1]);
   });
 
-  it.runIf(process.platform === 'linux')('were waited for while another process had the pid of a killed one', async () => {
+  it.runIf(process.platform === 'linux')('are installed at once if the pid in a stale lock now belongs to another process', async () => {
     const { file, start, installs } = await makeTree();
     await writeFile(file('.installing'), `${process.pid} 1`);
     await mkdir(file('node_modules/.in-use'), { recursive: true });
@@ -112,7 +112,7 @@ describe.runIf(process.platform !== 'win32')('the dependencies', () => {
     expect(again.said()).not.toContain('waiting for it');
   });
 
-  it('were taken for complete when only some were there', async () => {
+  it('are not treated as complete when only some are installed', async () => {
     const { file, start, installs } = await makeTree();
     const one = { version: '1', integrity: '1' };
     const all = { '': {}, 'node_modules/a': one, 'node_modules/b': one, 'node_modules/for-others': { ...one, optional: true } };
@@ -125,7 +125,7 @@ describe.runIf(process.platform !== 'win32')('the dependencies', () => {
     expect([await start().ended, await installs()]).toEqual([0, 1]);
   });
 
-  it('were deleted under a running coordinator by any command after an update', async () => {
+  it('are not deleted under a running coordinator by a command after an update', async () => {
     const { lockfile, start, installs } = await makeTree();
     const coordinator = start('stay');
     await waitUntil('it runs', () => coordinator.said().includes('hello'));

@@ -1,9 +1,9 @@
 import type { Mutation } from './mutation.ts';
 
-/** A defect, the world that has to notice it, and a seed by which it was noticed. */
+/** A defect, the scenario that must detect it, and a seed that has detected it. */
 export interface KnownMutation extends Mutation {
   readonly world: string;
-  /** Tried first; when the world has changed since, others are. */
+  /** This seed is tried first. If the scenario has changed since, others are tried. */
   readonly seed: number;
 }
 

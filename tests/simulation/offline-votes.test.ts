@@ -18,7 +18,7 @@ it('votes of a machine that was offline for a day count when it is back, each on
       // Every shard needs both machines.
       await grid.submit(JOB, 2, 2);
       for (let ms = 0; ms < 1_000 && (await grid.store.attemptsOf(JOB, null)).length < 4; ms++) await host.advance(1);
-      // It has its work, and no vote of it has arrived.
+      // The agent has its attempts, and none of its votes has arrived.
       away.cut({ loseWork: false });
       expect((await grid.store.votesOf(JOB, null)).filter(({ device }) => device === away.id)).toEqual([]);
       for (let hours = 0; hours < 24; hours++) {

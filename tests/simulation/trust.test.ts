@@ -300,7 +300,7 @@ describe('a job whose second machine has left permanently', () => {
 });
 
 describe('a device that keeps sending refused votes', () => {
-  it('is answered each time and fills no table', async () => {
+  it('is answered each time, and adds no rows', async () => {
     await play(51, async (stage, grid) => {
       const flood = await grid.addDevice('flood', () => null);
       await grid.addDevice('core', honest, { trusted: true });

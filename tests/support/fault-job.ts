@@ -14,7 +14,7 @@ import { isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-/** A picture small enough for a test, in tiles slow enough that a fault hits in the middle of one. */
+/** A picture that is small enough for a test, with tiles that take long enough for a fault to interrupt one. */
 export interface Picture {
   readonly side: number;
   readonly tile: number;

@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-/** What Linux shows of a machine with a battery, which is plugged in. */
+/** The files that Linux exposes for a machine whose battery is plugged in. */
 export async function laptop(systemRoot: string): Promise<{ readonly systemRoot: string; readonly plug: (into: 0 | 1) => Promise<void> }> {
   const supplies = path.join(systemRoot, 'sys/class/power_supply');
   for (const [name, type] of Object.entries({ AC: 'Mains', BAT0: 'Battery' })) {

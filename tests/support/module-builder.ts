@@ -1,6 +1,6 @@
 import { leb } from '#contract/wasm/wasm-reader.ts';
 
-/** Assembles WebAssembly modules byte by byte, also ones that no compiler would make. */
+/** Assembles WebAssembly modules byte by byte, including ones that no compiler would produce. */
 
 export type Bytes = readonly number[];
 
@@ -77,7 +77,7 @@ export function vector(items: readonly Bytes[]): number[] {
 
 export const HEADER: Bytes = [0, 0x61, 0x73, 0x6d, 1, 0, 0, 0];
 
-/** A module of `_start`, what else it is given, and the memory that it exports. */
+/** A module with `_start`, any further given parts, and an exported memory. */
 export function buildModule(parts: ModuleParts = {}): Uint8Array<ArrayBuffer> {
   const imports = parts.imports ?? [];
   const functions = parts.functions ?? [];

@@ -35,7 +35,7 @@ export interface WorkerStats {
   readonly waiting: number;
 }
 
-/** Commands that travel on the stream. */
+/** Commands that arrive through the stream. */
 export type StreamCommand = Extract<ToHost, { type: 'generate' | 'compute' | 'cancel' | 'credit' | 'threads' }>;
 
 export async function serve({ control, stream }: WorkerPorts): Promise<void> {

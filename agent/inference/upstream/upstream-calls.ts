@@ -22,7 +22,8 @@ export class UpstreamCalls {
     for (const { index, id, function: call } of deltas) {
       const { name, arguments: json } = { name: call?.name ?? '', arguments: call?.arguments ?? '' };
       let known = index == null ? this.#calls.at(-1) : this.#at.get(index);
-      // Ollama has one index for all calls and Gemini none; vLLM has had another id for each piece, but the name only in the first.
+      // Ollama uses one index for all calls, and Gemini sends none. Some versions of vLLM send a new id with each fragment, and the name
+      // only with the first.
       if (known === undefined || (name !== '' && (index == null || (id && id !== known.id)))) {
         known = { id, name: '', arguments: '' };
         this.#calls.push(known);

@@ -64,7 +64,7 @@ export interface BubblewrapOptions {
 
 /**
  * Isolates programs with bubblewrap (https://github.com/containers/bubblewrap), which needs no privileges: a file system of only the named
- * files, no network, no other process in sight, and a seccomp filter.
+ * files, no network, no other visible process, and a seccomp filter.
  *
  * @param bubblewrap its executable
  */

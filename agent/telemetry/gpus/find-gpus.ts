@@ -17,7 +17,7 @@ export interface GpuSearch {
 export interface GpusFound {
   /** NVIDIA's first, and each vendor's in the order of their PCI addresses. */
   readonly gpus: readonly FoundGpu[];
-  /** What could not be found out, and why. */
+  /** What could not be detected, and why. */
   readonly problems: readonly string[];
 }
 

@@ -47,7 +47,7 @@ const MIN_STEPS = 50;
 const CELLS_IN_STEP = 10;
 
 /**
- * @param patterns regular expressions as JSON Schema means them: found anywhere unless they are anchored
+ * @param patterns regular expressions with JSON Schema's semantics: they match anywhere unless they are anchored
  * @throws UnreadPattern; TooComplex
  */
 export function automatonOf(patterns: readonly string[], effort: Effort): Automaton {
@@ -88,7 +88,7 @@ function numberOf<T>(one: T, met: Map<T, number>): number {
   return number;
 }
 
-/** Characters that no pattern tells apart are one class. */
+/** Characters that no pattern distinguishes form one class. */
 class Alphabet {
   readonly classes: readonly (readonly Range[])[];
   readonly everything: bigint;

@@ -38,7 +38,10 @@ function anyDigits(min: number, max: number): string {
   return min === max ? ` [0-9]{${min}}` : ` [0-9]{${min},${max}}`;
 }
 
-/** Numbers between two of the same length: those that begin like the lower one, those that begin like the upper one, and all between. */
+/**
+ * Splits a range whose bounds have the same length into the numbers that share a prefix with the lower bound, those that share one with the
+ * upper bound, and those between.
+ */
 function digits(from: string, to: string): string {
   const rest = from.length - 1;
   const [low, high] = [Number(from[0]), Number(to[0])];

@@ -1,9 +1,9 @@
 import { type Effort, TooComplex } from './effort.ts';
 
 /**
- * Regular languages as terms, and their derivatives: the derivative of a language by a character is what may follow it. All derivatives of a term
- * are the states of an automaton (Brzozowski 1964; Owens, Reppy and Turon, "Regular-expression derivatives re-examined", 2009). Unlike the
- * textbook's construction it has "and" and "not", which is how a pattern, a format and a length hold together.
+ * Regular languages as terms, and their derivatives: the derivative of a language by a character is what may follow it. All derivatives of
+ * a term are the states of an automaton (Brzozowski 1964; Owens, Reppy and Turon, "Regular-expression derivatives re-examined", 2009). It
+ * also has intersection and complement, which are needed to combine a pattern, a format and a length.
  */
 
 /** A language. Terms that are recognized as equal are the same object. */
@@ -13,7 +13,7 @@ export interface Language {
   readonly parts: readonly Language[];
   /** Classes of characters, one bit each. */
   readonly set: bigint;
-  /** The empty text is in it. */
+  /** Whether the language contains the empty string. */
   readonly hasEmpty: boolean;
   readonly next: Map<number, Language>;
 }

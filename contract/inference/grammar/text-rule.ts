@@ -7,7 +7,7 @@ const ESCAPED: readonly (readonly [code: number, written: string])[] = [
   [0x09, String.raw`"\\t"`], [0x0a, String.raw`"\\n"`], [0x0d, String.raw`"\\r"`], [0x22, String.raw`"\\\""`], [0x5c, String.raw`"\\\\"`],
 ]; // prettier-ignore
 const QUOTE = String.raw`"\""`;
-/** A set that is longer is written once, as a rule. */
+/** A longer character set is written once, as a rule of its own. */
 const LONG_SET = 200;
 
 /**

@@ -155,7 +155,7 @@ function finishOf(reason: 'stop' | 'length', reader: CallReader): FinishReason {
 
 export function chatCompletion(head: ChatHead, choices: readonly WholeChoice[], usage: Usage): object {
   const { id, created, model, tier, fingerprint } = head;
-  // As plain objects: a `toJSON` on the way takes V8 off its fast path.
+  // Plain objects only, because a `toJSON` method disables the fast path of V8's JSON.stringify.
   const plain = choices.map((choice) => choice.toJSON());
   return { id, object: 'chat.completion', created, model, choices: plain, usage, system_fingerprint: fingerprint, service_tier: tier };
 }
@@ -167,7 +167,7 @@ export class ChoiceStream {
   readonly #reading: ChoiceReading;
   readonly #reader: CallReader;
 
-  /** @param withUsage the client asked for usage: every chunk but the last says null */
+  /** @param withUsage the client asked for usage: it is null in every chunk but the last */
   constructor(head: ChatHead, index: number, { reading, withUsage }: { reading: ChoiceReading; withUsage: boolean }) {
     // The constant parts of a chunk are serialized once, so a token costs only its own text.
     this.#before = `data: ${chunkHead(head)},"choices":[{"index":${index},"delta":`;

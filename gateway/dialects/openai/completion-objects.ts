@@ -76,7 +76,7 @@ export class TextStream {
   readonly #head: AnswerHead;
   readonly #choice: TextChoice;
   readonly #echoes: boolean;
-  /** The client asked for usage: every chunk but the last says null. */
+  /** The client asked for usage, which is then null in every chunk but the last. */
   readonly #usage: null | undefined;
 
   constructor(head: AnswerHead, index: number, { withUsage, ...choice }: { logprobs: boolean; echo: string; withUsage: boolean }) {

@@ -20,7 +20,7 @@ export interface OpenAiErrorReply {
   readonly body: OpenAiErrorBody;
 }
 
-/** OpenAI's names for the refusals that have one there; the rest keep theirs, in lower case. */
+/** OpenAI's codes for the errors that have one there. Other errors keep the grid's code, in lower case. */
 const CODES: Readonly<Record<string, string>> = {
   UNAUTHENTICATED: 'invalid_api_key',
   FORBIDDEN: 'permission_denied',

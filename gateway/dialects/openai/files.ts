@@ -46,7 +46,7 @@ function fileObject({ id, size, createdAt, filename, purpose }: FileRow): FileOb
 /** `read` is for content that is too large for memory, and is called twice. */
 type FileContent = { readonly bytes: Uint8Array } | { readonly read: () => AsyncIterable<Uint8Array> };
 
-/** Keeps bytes as a file of a tenant. */
+/** Stores bytes as a file of a tenant. */
 export async function saveFile(
   { args }: InferenceContext,
   { tenant, apiKey, purpose, filename, ...content }: { tenant: string; apiKey: string; purpose: string; filename: string } & FileContent,
@@ -135,7 +135,7 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
     scope.delete('/v1/files/:id', async (request) => {
       const by = await callerOf(request);
       const { id } = await findFile(context, parse(Params, request.params).id, by);
-      // The bytes stay: other files, and jobs, may name the same object.
+      // The object is not deleted, because other files and jobs may refer to it.
       return { id, object: 'file', deleted: await services.store.deleteFile(id) };
     });
   });

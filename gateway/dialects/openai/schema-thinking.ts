@@ -12,7 +12,7 @@ export const ThinkingFields = {
   reasoning_effort: optional(Effort),
   /** OpenRouter's. */
   reasoning: optional(z.strictObject({ effort: optional(Effort), enabled: optional(z.boolean()) })),
-  /** Qwen's, and that of GLM, Kimi and DeepSeek. */
+  /** Qwen has `enable_thinking`. GLM, Kimi and DeepSeek have `thinking`. */
   enable_thinking: optional(z.boolean()),
   thinking: optional(z.strictObject({ type: z.enum(['enabled', 'adaptive', 'disabled']) })),
   /** llama.cpp's and vLLM's: variables for the chat template. These three control reasoning in every engine. */

@@ -171,7 +171,7 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
 
 /**
  * @param body the parsed JSON of the request
- * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that brings none
+ * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that has none
  * @throws BadChatRequest that names the first field that is invalid or not supported
  */
 export function parseChatRequest(body: unknown, randomSeed: () => number): ChatRequest {

@@ -5,7 +5,7 @@ import { startTask } from '#gateway/inference/task.ts';
 import { BadChatRequest, openAiError, type OpenAiErrorReply } from './errors.ts';
 import { parseEmbeddingRequest, parseRerankRequest } from './schema-others.ts';
 
-/** `POST /v1/embeddings` and `POST /v1/rerank`: work whose result is numbers. */
+/** `POST /v1/embeddings` and `POST /v1/rerank`: tasks that return numbers instead of text. */
 
 /** This error is known only once the model has returned a vector. */
 function tooManyDimensions(max: number, requestId: string): OpenAiErrorReply {

@@ -38,7 +38,7 @@ function innermost(issue: Issue): Issue {
   return deepest === undefined || (fitting.length === 0 && deepest.path.length === issue.path.length) ? issue : deepest;
 }
 
-/** An enum's values as a sentence shows them. */
+/** Formats an enum's values for a sentence. */
 function choices(values: readonly unknown[]): string {
   return values.map((value) => JSON.stringify(value)).join(', ');
 }
@@ -61,7 +61,7 @@ function amount(bound: number | bigint, of: string): string {
 }
 
 /**
- * @param body the request, to tell what is missing from what is wrong
+ * @param body the request, to distinguish a missing field from an invalid one
  * @param issues what the schema found; the first decides
  */
 export function badChatRequest(body: unknown, issues: readonly Issue[]): BadChatRequest {

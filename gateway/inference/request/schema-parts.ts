@@ -85,7 +85,7 @@ function withinLimit(tokens: number): number {
 
 /**
  * @param ignored receives the fields that have no effect
- * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that brings none
+ * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that has none
  * @param logprobs alternatives to report with each token; undefined: no log-probabilities
  */
 export function samplingOf(

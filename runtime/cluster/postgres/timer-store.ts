@@ -2,7 +2,7 @@ import { sql, type Kysely } from 'kysely';
 
 import type { TimerStore } from '../cluster-store.ts';
 
-/** Timers in `cluster_timers`. Setting one holds its partition at the owner's epoch, as every write of an owner does. */
+/** Timers in `cluster_timers`. Like every write of an owner, setting one is fenced by the epoch of its partition. */
 export function createPostgresTimerStore(db: Kysely<unknown>): TimerStore {
   return {
     async set({ entity: { kind, id, partition }, timer, inMs, payload }, epoch) {

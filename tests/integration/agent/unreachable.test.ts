@@ -12,7 +12,7 @@ import { logRecord } from '#tests/support/log-record.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-it('an agent that cannot connect says why, once: it said nothing', async () => {
+it('an agent that cannot connect logs the reason once', async () => {
   let calls = 0;
   const nobody = createServer((_request, response) => {
     calls += 1;

@@ -129,7 +129,7 @@ it.runIf(linux)('a lock file that names another process is ignored, even if that
   await (await foreign.server.connect()).close();
 });
 
-it('a server on our port with our password, but other data, is refused', async () => {
+it('a server with the expected port and password, but other data, is refused', async () => {
   const [ours, theirs] = [await temporaryFolder('token'), await temporaryFolder('imposter')];
   const foreign = await start(theirs);
   const state = await readClusterState(clusterFolder(theirs).state);

@@ -94,7 +94,7 @@ describe('the agent endpoints', () => {
         { ...good, proof: '00'.repeat(64) },
       ];
       for (const body of bad) expect(await enrol(body)).toMatchObject({ status: 400, body: { code: 'BAD_REQUEST', path: 'proof' } });
-      // The neutral element: anybody could sign for it.
+      // The neutral element of the curve, for which anyone could forge a signature.
       const small = { ...good, publicKey: `01${'00'.repeat(31)}` };
       expect(await enrol(small)).toMatchObject({ status: 400, body: { code: 'BAD_REQUEST', path: 'publicKey' } });
       expect(await enrol({ ...good, proof: 'abc' })).toMatchObject({ status: 400, body: { path: 'proof' } });
@@ -110,7 +110,7 @@ describe('the agent endpoints', () => {
       readonly events: string[];
       readonly sockets: WebSocket[];
     }
-    /** Dials as `device` with this key until the test ends. */
+    /** Connects as `device` with this key until the test ends. */
     function dial(device: string, key: KeyPair, options: { serverKey?: string; hello?: unknown } = {}): Caller {
       const events: string[] = [];
       const sockets: WebSocket[] = [];
@@ -162,7 +162,7 @@ describe('the agent endpoints', () => {
       expect(events).not.toContain('open');
     });
 
-    it('refuses another key than the enrolled one', async () => {
+    it('refuses a key other than the enrolled one', async () => {
       const device = await enrolled(generateKeyPair());
       const { events } = dial(device, generateKeyPair());
       await waitUntil('the agent is refused permanently', () => events.at(-1) === 'refused permanently: unauthenticated');

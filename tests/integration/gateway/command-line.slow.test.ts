@@ -71,7 +71,7 @@ describe('the command line', () => {
     const ended = await run(args, env);
     expect({ ...ended, code: ended.code }).toMatchObject({ code, stdout: '' });
     for (const word of words) expect(ended.stderr).toMatch(word);
-    // A stack trace is for defects.
+    // Stack traces are printed only for defects.
     expect(ended.stderr).not.toMatch(/^\s+at /m);
     expect(await kept()).toEqual(before);
     expect((await readdir(desk, { recursive: true })).sort()).toEqual(files);
@@ -235,7 +235,7 @@ describe('the command line', () => {
     await expectRefusal(['explode'], 2, [/explode/]);
   });
 
-  it('an agent that cannot join leaves neither a folder nor a spent token', async () => {
+  it('an agent that cannot join creates no folder and does not use up its token', async () => {
     const agent = (...args: string[]): string[] => ['agent', '--state', file('state'), ...args];
     await expectRefusal(agent('--jobs', 'wasm,docker'), 2, [/--jobs: "wasm,docker"/, /fix: give wasm, process or kernel/]);
     await expectRefusal(agent('--url', 'nonsense'), 2, [/--url/, /fix: /]);

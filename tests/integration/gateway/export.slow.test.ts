@@ -16,7 +16,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { upload } from './visitors.ts';
 
-// Tiles that are objects, not parts of their votes.
+// The tiles are large enough to be stored as objects, and not inside their votes.
 const PICTURE = { side: 80, tile: 40, samples: 1 };
 
 /** Writes into a pipe once it has a reader. Calls `before` first, if given. */

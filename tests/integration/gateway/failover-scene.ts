@@ -16,7 +16,7 @@ export const ANSWER = ['one', ' two', ' three', ' four', ' five', ' six'];
 export const WHOLE = ANSWER.join('');
 /** A longer wait for the end counts as a hang. */
 const HANG_MS = 600_000;
-/** As an agent names the model of an upstream. */
+/** The name that an agent gives to the model of an upstream. */
 const FILE = sha256Hex(new TextEncoder().encode(`upstream:${MODEL}`));
 
 /** What an agent does with a request. */

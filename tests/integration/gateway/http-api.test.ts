@@ -178,7 +178,7 @@ describe('the HTTP API', () => {
       request(new URL('/v1/files', grid.url), { method: 'POST', headers: { ...headers, 'content-length': 200 * 1024 * 1024 } }),
     );
     for (const one of started) one.on('error', () => undefined).flushHeaders();
-    // One that is too large in any case is answered at once.
+    // A body that exceeds the limit in any case is refused at once.
     const answer = async (): Promise<number> => (await announce('/v1/files', ours.key, 10 ** 12)).status;
     await waitUntil('the limit is reached', async () => (await answer()) === 429);
     for (const one of started) one.destroy();
@@ -202,7 +202,7 @@ describe('the HTTP API', () => {
     expect((await ask('GET', `/api/jobs/${id}`, { key: ours.key })).status).toBe(404);
   });
 
-  it('makes one job of a submission that is sent twice, and keeps its id from others', async () => {
+  it('creates one job for a submission that is sent twice, and refuses its id to others', async () => {
     const submission = await endless();
     const answers = await Promise.all([submit(submission), submit(submission), submit(submission)]);
     expect(answers.map(({ status, body }) => [status, body['id']])).toEqual(Array.from({ length: 3 }, () => [201, submission.id]));
@@ -253,7 +253,7 @@ describe('the HTTP API', () => {
     const output = await fetch(new URL(`/api/jobs/${submission.id}/shards/0/output`, grid.url), {
       headers: { authorization: `Bearer ${ours.key}` },
     });
-    // Whatever a program wrote must not run as a page of the grid.
+    // A program's output must never be rendered as a page of the grid.
     expect(output.headers.get('content-disposition')).toBe('attachment');
     expect(output.headers.get('content-security-policy')).toContain('sandbox');
     expect((await output.text()).length).toBeGreaterThan(0);
@@ -288,7 +288,7 @@ describe('the HTTP API', () => {
     expect(await ask('POST', `/api/keys/${first?.id}/revoke`, { key: grid.adminKey })).toMatchObject({ status: 409 });
   });
 
-  it('shows administrators what runs inside it', async () => {
+  it('shows administrators the running actors', async () => {
     const { body } = await ask('GET', '/api/actors', { key: grid.adminKey });
     const { tree } = body as unknown as { tree: { children: { path: string; children: { path: string }[] }[] } };
     expect(tree.children.map((child) => child.path)).toEqual(expect.arrayContaining(['/tenants', '/jobs', '/devices', '/placement']));

@@ -11,7 +11,7 @@ import { EXAMPLES } from './visitors.ts';
 /** Of eight in a row. */
 const TILES = [27, 34];
 
-/** The same in whole 4096ths, as whole numbers are in JavaScript. */
+/** The same computation in units of 1/4096, with JavaScript's integers. */
 function mandelbrot(x: number, y: number): number {
   const [x0, y0] = [-2 * 4096 - 819 + x * 24, -6144 + y * 24];
   let [a, b] = [0, 0];

@@ -8,7 +8,7 @@ import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { newKey } from './visitors.ts';
 
-describe('embeddings and rerankings by real models', () => {
+describe('embeddings and reranking with real models', () => {
   let grid: Grid;
   let key = '';
 

@@ -90,7 +90,7 @@ describe('files and batches', () => {
       .map((each) => JSON.parse(each) as Line);
   }
 
-  it('keeps files by name, byte for byte, for their own tenant', async () => {
+  it('stores files by name, byte for byte, for their tenant only', async () => {
     const bytes = Buffer.from([0, 255, 13, 10, 45, 45, 13, 10, 13, 10, 7]);
     const file = await openai.files.create({ file: await toFile(bytes, 'Ärger "x".bin'), purpose: 'user_data' });
     expect(file).toMatchObject({ object: 'file', bytes: bytes.length, purpose: 'user_data', status: 'processed' });
@@ -116,14 +116,14 @@ describe('files and batches', () => {
     expect(listed).toEqual(ids);
   });
 
-  it('are deleted by clients that name JSON as the type of no body at all, as the official one for Python does', async () => {
+  it('are deleted by clients that send a JSON content type without a body, as the official Python client does', async () => {
     const file = await openai.files.create({ file: await toFile(Buffer.from('x'), 'x'), purpose: 'user_data' });
     const headers = { 'content-type': 'application/json' };
     const answer = await call(grid.url, 'DELETE', `/v1/files/${file.id}`, { key: writer.key, raw: '', headers });
     expect(answer).toMatchObject({ status: 200, body: { id: file.id, deleted: true } });
   });
 
-  it('parses no JSON as large as files may be', async () => {
+  it('does not apply the size limit of files to JSON bodies', async () => {
     const raw = `[${'{},'.repeat(3_000_000)}{}]`;
     const answer = await call(grid.url, 'POST', '/v1/files', { key: writer.key, raw, headers: { 'content-type': 'application/json' } });
     expect(answer.status).toBe(413);
@@ -153,7 +153,7 @@ describe('files and batches', () => {
     expect((await call(grid.url, 'GET', '/v1/files')).status).toBe(401);
   });
 
-  it('answers each line of a batch once, failures apart', async () => {
+  it('answers each line of a batch once, with failures in a separate file', async () => {
     const lines = [...Array.from({ length: 60 }, (_, n) => line(`n${n}`, `number ${n}`)), line('bad', 'x', { temperature: 9 })];
     const created = await batchOf(lines);
     expect(created).toMatchObject({ object: 'batch', status: 'validating', metadata: { of: 'test' } });

@@ -107,7 +107,7 @@ describe('limits, usage and retained streams', () => {
       expect((await call(grid.url, 'PUT', at, { key: grid.adminKey, body })).status).toBe(400);
   });
 
-  it('counts usage by key and model, once, whole or streamed or broken off', async () => {
+  it('counts usage once by key and model, for whole, streamed and aborted responses', async () => {
     const { openai, visitor } = await client('counted');
     await openai.chat.completions.create(ASK);
     for await (const _ of await openai.chat.completions.create({ ...ASK, stream: true }));
@@ -155,7 +155,7 @@ describe('limits, usage and retained streams', () => {
     const id = first.headers.get('x-corpgrid-stream') ?? '';
     const reader = (first.body ?? new ReadableStream<Uint8Array>()).getReader();
     let seen = '';
-    // Until the whole event is there: a piece of the stream may end in the middle of one.
+    // Reads until the event is complete, because a chunk of the stream may end in the middle of one.
     while (!/w9 .*\n\n/.test(seen)) seen += Buffer.from((await reader.read()).value ?? []).toString('utf8');
     await reader.cancel();
     const last = [...seen.matchAll(/^id: (.+)$/gm)].at(-1)?.[1] ?? '';

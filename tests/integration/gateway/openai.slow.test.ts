@@ -108,7 +108,7 @@ describe('the OpenAI API, with the official client', () => {
     const chunks = (await openai.chat.completions.create(long))[Symbol.asyncIterator]();
     expect((await chunks.next()).value).toMatchObject({ service_tier: 'flex' });
     await chunks.next();
-    // There is one sequence, and the other one would have it for a minute.
+    // There is one sequence, which the first request would occupy for a minute.
     const answer = await openai.chat.completions.create({ ...REQUEST, max_tokens: 3, service_tier: 'auto' });
     expect(answer).toMatchObject({ service_tier: 'default', usage: { completion_tokens: 3 } });
     for (let more = 0; more < 50; more++) expect((await chunks.next()).done).toBe(false);

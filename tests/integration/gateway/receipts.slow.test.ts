@@ -171,7 +171,7 @@ describe('completion receipts, with every completion audited', () => {
   async function untilQuarantined(device: string): Promise<string> {
     let why: string | null = null;
     await waitUntil('the liar is in quarantine', async () => {
-      // More at once than the others take: some of them go to it.
+      // More concurrent requests than the other devices accept, so that some go to this one.
       await Promise.all(Array.from({ length: 6 }, () => ask()));
       why = (await reputationOf(device))?.quarantine ?? null;
       return why !== null;

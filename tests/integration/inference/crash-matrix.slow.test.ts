@@ -71,7 +71,7 @@ it('a model that gets no memory for loading fails alone, and loads when memory i
   const { model } = trial;
   const loading = model.load().catch((error: unknown) => error);
   await waitUntil('there is a process', () => model.pid !== undefined);
-  // Not one byte of address space more than it has.
+  // The process may not map a single further byte.
   execFileSync('prlimit', ['--pid', String(model.pid), '--as=1048576']);
   expect(await loading).toMatchObject({ code: 'MODEL_FAILED' });
   expect(freeAfter(trial)).toBe(1_000_000_000);

@@ -9,7 +9,7 @@ import { tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 import { sampling } from './model-on-trial.ts';
 
-/** What a test of the port needs of one engine. */
+/** What the contract suite needs from each engine. */
 export interface EngineOnTrial {
   readonly start: StartEngine;
   readonly load: LoadOptions;

@@ -28,7 +28,7 @@ async function tinyFile(): Promise<string> {
   return file;
 }
 
-describe('our own engine', () => {
+describe('the built-in engine', () => {
   engineContract(async (): Promise<EngineOnTrial> => {
     const modelPath = await tinyFile();
     return { start: (events) => forkHost(hostEnvironment(process.env), events), load: { ...LOAD, modelPath }, tokens: true };

@@ -109,7 +109,7 @@ describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
   });
 });
 
-/** The loader takes a driver once: the same one under another name is another GPU. */
+/** The Vulkan loader loads each driver once, so a copy under another name appears as a second GPU. */
 async function twice(description: string, folder: string): Promise<string> {
   const icd = JSON.parse(await readFile(description, 'utf8')) as { ICD: { library_path: string } };
   const library = path.join(folder, 'second-driver.so');

@@ -79,7 +79,7 @@ describe('a model that takes more memory than it may', () => {
   });
 });
 
-describe('a host that falls silent', () => {
+describe('a host that stops responding', () => {
   /** Longer than a busy machine leaves a running process unscheduled. */
   const SILENCE_MS = 1_500;
 

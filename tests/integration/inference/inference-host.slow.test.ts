@@ -36,7 +36,7 @@ describe('a model in its host', () => {
     }
   });
 
-  it('never cuts a character in two, whatever the batches', async () => {
+  it('never splits a character between two batches of tokens', async () => {
     const { model, generate } = await modelOnTrial({ recite: '😀日é' });
     await model.load();
     const answer = generate('hello', { maxTokens: 180 });
@@ -186,8 +186,8 @@ describe('sampling', () => {
   });
 });
 
-describe('the process of a host', () => {
-  it('has nothing of the environment that it does not need', async () => {
+describe('a host process', () => {
+  it('gets only the environment variables that it needs', async () => {
     const { model } = await modelOnTrial({}, { environment: { ...process.env, CORPGRID_KEY: 'secret', NODE_OPTIONS: '--no-warnings' } });
     await model.load({ engine: false, gpus: [], visible: { CUDA_VISIBLE_DEVICES: '' } });
     const names = environmentOf(model.pid ?? 0).map((entry) => entry.split('=')[0]);

@@ -83,7 +83,7 @@ function collect(model: InferenceHost, messages: ChatMessage[], options: Samplin
 /** All hosts of the running test: none may be left when the processes are counted. */
 const onTrial = new Set<InferenceHost>();
 
-/** A host for a model file of its own. When the test ends it is unloaded, and no process may be left. */
+/** A host with its own model file. It is unloaded when the test ends, and no process may be left. */
 export async function modelOnTrial(
   tiny: TinyLlamaOptions | string = {},
   options: Partial<InferenceHostOptions> = {},
@@ -103,7 +103,7 @@ export async function modelOnTrial(
     await Promise.all([...onTrial].map((each) => each.unload()));
     onTrial.clear();
     expect(model.pid).toBeUndefined();
-    // The guard of a served engine is killed when that one has ended, and takes a moment to go.
+    // The guard process of a served engine is killed after the engine has ended, and takes a moment to exit.
     await waitUntil('no process is left', () => childrenOf(process.pid).every((pid) => before.has(pid)), 20_000);
   });
   return {

@@ -212,7 +212,7 @@ function crash(grid: Grid, dead: SimulatedCoordinator, forMs: number): void {
   if (grid.chance() < 0.2) after(grid, 100 + forMs + grid.chance() * 2_500, () => failOver(grid));
 }
 
-/** A replica takes over that had not seen the last commits, whatever they were. */
+/** A replica takes over that has not received the last commits. */
 function failOver(grid: Grid): void {
   const before = [...grid.database.tables.jobs.keys()];
   const votes = signaturesOnRecord(grid);

@@ -304,7 +304,7 @@ function anyOf({ coordinators, host }: Grid): SimulatedCoordinator | undefined {
   return all[Math.floor(host.random() * all.length)];
 }
 
-/** A client that sends its job, under the same id, for as long as the grid does not know it. */
+/** A client that resubmits its job, with the same id, for as long as the grid does not have it. */
 async function submitUntilThere(grid: Grid, { id, spec }: PlannedJob): Promise<void> {
   while (!grid.over) {
     const coordinator = anyOf(grid);

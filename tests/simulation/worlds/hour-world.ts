@@ -20,7 +20,7 @@ import { Violations, type Outcome, type World } from './world.ts';
 export interface Calm {
   readonly devices: number;
   readonly minutes: number;
-  /** One job a minute, with so many shards. */
+  /** One job per minute, with this many shards. */
   readonly shards: number;
   /** Votes that each of them needs. */
   readonly quorum: number;
@@ -28,12 +28,12 @@ export interface Calm {
 
 const HOUR: Calm = { devices: 100, minutes: 60, shards: 5, quorum: 2 };
 
-/** One hour at the office. */
+/** One hour of an office's workload. */
 export const hourWorld: World = (seed) => playCalm(seed, HOUR);
 
 const ADDRESS = 'grid-1';
 const MINUTE_MS = 60_000;
-/** A shard computes for at most so long. */
+/** The maximum time that a shard computes. */
 const COMPUTES_MS = 1_000;
 
 /**

@@ -12,7 +12,10 @@ export function randomFrom(seed: number): () => number {
   };
 }
 
-/** `count` weights around 0 with about the given deviation. A sum of three draws: near enough to normal, and exact everywhere. */
+/**
+ * `count` weights around 0, with about the given standard deviation. Each is a sum of three draws, which is close to normal and identical
+ * on every machine.
+ */
 export function randomWeights(count: number, random: () => number, deviation: number): Float32Array {
   const weights = new Float32Array(count);
   for (let i = 0; i < count; i++) weights[i] = (random() + random() + random() - 1.5) * 2 * deviation;

@@ -9,7 +9,7 @@ it('a coordinator says what it does not share with the others, and when they can
   expect(notShared({ ...SHARED, redisUrl: undefined }, [])).toEqual([]);
   expect(notShared(SHARED, [two])).toEqual([]);
   expect(notShared({ ...SHARED, redisUrl: undefined }, [two])).toMatchObject([expect.stringContaining('REDIS_URL')]);
-  // Beside each other on one machine its own addresses are enough.
+  // Coordinators on one machine can reach each other at loopback addresses.
   const here = { address: 'http://127.0.0.1:7071', host: 'one' };
   expect(notShared({ ...SHARED, address: 'http://127.0.0.1:7070' }, [here])).toEqual([]);
   expect(notShared(SHARED, [{ ...here, host: 'two' }])).toMatchObject([expect.stringContaining('http://127.0.0.1:7071: start each')]);

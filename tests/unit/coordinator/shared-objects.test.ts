@@ -18,7 +18,7 @@ async function countOf(objects: Objects): Promise<number> {
   return count;
 }
 
-it('a coordinator that stores files goes to others only when they have its files, and leaves no mark', async () => {
+it('a coordinator that stores objects as files joins others only if they share its files, and leaves no marker file', async () => {
   const asked: string[] = [];
   const shared = scene(true, async (url, method) => (asked.push(`${method} ${url.origin}`), 200));
   expect(await shared.checked).toEqual([]);
@@ -33,11 +33,11 @@ it('a coordinator that stores files goes to others only when they have its files
   expect(await countOf(elsewhere.objects)).toBe(0);
 });
 
-it('a coordinator with S3 does not go to others that store files', async () => {
+it('a coordinator with S3 does not join others that store objects as files', async () => {
   await expect(scene(false, async () => 403).checked).rejects.toMatchObject({ code: 'BAD_CONFIGURATION' });
   expect(await scene(false, async () => 404).checked).toEqual([]);
 });
 
-it('others that do not answer are named and hold nobody up: they may be dead', async () => {
+it('coordinators that do not respond are named but do not block the start, because they may be dead', async () => {
   expect(await scene(true, async ({ host }) => (host === 'one:7070' ? null : 200)).checked).toEqual(['http://one:7070']);
 });

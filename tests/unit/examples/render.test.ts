@@ -27,7 +27,7 @@ function merge(size: Size, tiles: readonly Uint8Array[]): Buffer {
   return run.output;
 }
 
-/** Cuts a picture into tiles as the shards would paint them. */
+/** Cuts a picture into the tiles that the shards would render. */
 function cut({ width, height, tile }: Size, pixels: Buffer): Buffer[] {
   const tiles: Buffer[] = [];
   for (let y = 0; y < height; y += tile) {
@@ -60,7 +60,7 @@ describe('a tile', () => {
     expect(createHash('sha256').update(bytes).digest('hex')).toBe('b17c1422e226f7f501dc67d856faad20cab9ab8dc0827597ba991098fcd4b61b');
   });
 
-  it('is the same piece of the picture however the picture is cut', () => {
+  it('has the same pixels however the picture is tiled', () => {
     const whole = tile({ ...size, tile: 80 }, 0, 2);
     expect(cut(size, whole).map((part, shard) => part.equals(tile(size, shard, 2)))).toEqual(Array.from({ length: 20 }, () => true));
   });
@@ -70,7 +70,7 @@ describe('a tile', () => {
     expect([0, 1].map((shard) => tile(small, shard, 1).length)).toEqual([16 * 10 * 3, 4 * 10 * 3]);
   });
 
-  it('loses noise with more samples', () => {
+  it('has less noise with more samples', () => {
     const reference = tile(size, 12, 256);
     const error = (samples: number): number => tile(size, 12, samples).reduce((sum, byte, i) => sum + (byte - (reference[i] ?? 0)) ** 2, 0);
     expect(error(64)).toBeLessThan(error(4) / 2);
@@ -99,7 +99,7 @@ describe('the picture', () => {
     expect(readPng(png)).toEqual({ width: size.width, height: size.height, pixels });
   });
 
-  it('is small where there is little to tell', () => {
+  it('is small for a picture with little detail', () => {
     const size = { width: 300, height: 200, tile: 64 };
     expect(merge(size, cut(size, Buffer.alloc(300 * 200 * 3, 0x55))).length).toBeLessThan(4000);
   });
@@ -120,7 +120,7 @@ function rareSymbols(length: number): Buffer {
   const bytes = Buffer.alloc(length);
   let at = 0;
   for (let symbol = 0, a = 1, b = 1; at < length; symbol++, [a, b] = [b, a + b]) {
-    // Neighbours differ, so that neither runs nor predictors swallow them.
+    // Adjacent bytes differ, so that neither runs nor predictors remove them.
     for (let i = 0; i < a && at < length; i++, at++) bytes[at] = symbol % 2 === 0 ? symbol * 7 : 255 - symbol * 5;
   }
   return shuffled(bytes);

@@ -29,10 +29,10 @@ function expected(text: string): string {
     .join('');
 }
 
-/** Text of few letters, so that words repeat and share beginnings. */
+/** Text with few different letters, so that words repeat and share prefixes. */
 const TEXT = fc.string({ unit: fc.constantFrom('a', 'b', 'B', 'Z', ' ', '\n', '-', '0', 'é', '@', '[', '`', '{'), maxLength: 2000 });
 
-/** About `size` bytes of words that come unevenly often; the same each time. */
+/** About `size` bytes of words with uneven frequencies, always the same. */
 function prose(size: number): string {
   const words: string[] = [];
   let state = 1;
@@ -66,7 +66,7 @@ describe('count', () => {
     expect(count(text).equals(theirs)).toBe(true);
   });
 
-  it('answers nothing for nothing', () => {
+  it('writes nothing for an empty input', () => {
     expect(count('').toString()).toBe('');
     expect(count('1234 ... \n').toString()).toBe('');
   });
@@ -76,7 +76,7 @@ describe('count', () => {
     expect(count(`${long} y ${long}z ${long}`).toString()).toBe(`${long}\t2\n${long}z\t1\ny\t1\n`);
   });
 
-  it('sorts words that begin alike', () => {
+  it('sorts words with a common prefix', () => {
     const words = ['aaaaaaaab', 'aaaaaaaa', 'aaaaaaa', 'aaaaaaaaa', 'aaaaaaaaab', 'b'];
     expect(count(words.join(' ')).toString()).toBe(expected(words.join(' ')));
   });
@@ -87,7 +87,7 @@ describe('count', () => {
 });
 
 describe('merge', () => {
-  it('gives the count of the whole from the counts of its parts, in any cut', () => {
+  it('merges the counts of parts into the count of the whole, for any split', () => {
     fc.assert(
       fc.property(fc.array(TEXT, { maxLength: 6 }), (texts) => merge(...texts.map(count)).equals(count(texts.join('\n')))),
       { numRuns: 100, seed: 12 },
@@ -111,7 +111,7 @@ describe('merge', () => {
   });
 });
 
-it('says how it is used when its arguments are wrong', () => {
+it('prints its usage when its arguments are wrong', () => {
   for (const args of [[], ['sum'], ['count', 'count']]) {
     expect(runModule(MODULE, args)).toMatchObject({ code: 1, log: 'usage: word-count count|merge\n' });
   }

@@ -35,14 +35,14 @@ export const CELL_LABELS: Record<CellKind, string> = {
   draining: 'draining',
 };
 
-/** The job ended before all of its shards did: none of them runs or waits any more, whatever state it was left in. */
+/** The job ended before all of its shards did. None of them is running or waiting any more, whatever its stored state is. */
 export function isStopped(state: JobState | undefined): boolean {
   return state === 'failed' || state === 'cancelled';
 }
 
 const STOPPED = { blocked: 'stopped', waiting: 'not run' };
 
-/** What the cells of a job in this state are called. */
+/** The labels of the cells for a job in this state. */
 export function labelsOf(state: JobState | undefined): Record<CellKind, string> {
   return isStopped(state) ? { ...CELL_LABELS, ...STOPPED } : CELL_LABELS;
 }

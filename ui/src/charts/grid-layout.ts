@@ -1,20 +1,20 @@
 /**
- * Where the cells of a grid stand. All lengths are device pixels, so that edges are sharp.
+ * The positions of the cells in a grid. All lengths are device pixels, so that edges are sharp.
  *
- * Cells shrink until all of them fit; when a cell for each shard would be too small to see (or there are more than
- * MAX_CELLS), one cell stands for `perCell` neighbouring shards, a round number. Large cells share the whole width, and
- * their gaps differ by a pixel at most; small ones keep a whole pitch, since a varying gap would show as stripes.
+ * Cells shrink until all of them fit. If one cell per shard would be too small to see, or there are more than MAX_CELLS, each cell
+ * represents `perCell` adjacent shards, a round number. Large cells share the whole width, and their gaps differ by at most a pixel. Small
+ * cells keep an integer pitch, because varying gaps would look like stripes.
  */
 export interface GridLayout {
   /** Shards in the grid, and the index of the first one. */
   readonly count: number;
   readonly first: number;
-  /** Shards that one cell stands for. */
+  /** The number of shards that one cell represents. */
   readonly perCell: number;
   readonly cells: number;
   readonly columns: number;
   readonly rows: number;
-  /** From one cell to the next; not always whole. */
+  /** The distance from one cell to the next, which may be fractional. */
   readonly pitch: number;
   /** Edge of a cell, without its gap. */
   readonly side: number;
@@ -36,7 +36,7 @@ export interface GridRoom {
 export const MAX_CELLS = 20_000;
 const MIN_PITCH = 4;
 const MAX_PITCH = 30;
-/** Below this many device pixels a pitch is whole. */
+/** Below this many device pixels, the pitch is an integer. */
 const WHOLE_BELOW = 12;
 const GAP_SHARE = 0.11;
 const ROUND_STEPS = [1, 2, 5];
@@ -56,7 +56,7 @@ export function layoutGrid({ first, count, width, height, ratio }: GridRoom): Gr
   const cells = Math.ceil(count / perCell);
   const ideal = Math.max(smallest, Math.min(largest, Math.sqrt((width * height) / Math.max(1, cells))));
   let columns = Math.max(1, Math.round(width / ideal));
-  // Rounding may have cost a row too many: one more column at a time, while the cells stay visible.
+  // Rounding may have added a row. Add one column at a time, as long as the cells stay visible.
   while (Math.ceil(cells / columns) * pitchFor(columns, width) > height && width / (columns + 1) >= smallest) columns += 1;
   let pitch = Math.min(largest, pitchFor(columns, width));
   if (Number.isInteger(pitch)) columns = Math.max(1, Math.floor(width / pitch));
@@ -126,6 +126,6 @@ export function moveCursor(layout: GridLayout, cell: number, key: string): numbe
   if (step === undefined) return null;
   const next = cell + step;
   if (next >= 0 && next < layout.cells) return next;
-  // A vertical step out of the grid stays where it is; the others stop at the ends.
+  // A vertical step that would leave the grid does not move the cursor. Other steps stop at the first or last cell.
   return key === 'ArrowUp' || key === 'ArrowDown' ? cell : Math.max(0, Math.min(layout.cells - 1, next));
 }

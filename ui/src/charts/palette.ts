@@ -1,4 +1,4 @@
-/** The tokens that canvases paint with, read from the style sheet so that both themes stay in one place. */
+/** The design tokens for canvases. They are read from the style sheet, so that both themes are defined in one place. */
 export interface Palette {
   readonly bg: string;
   readonly line: string;
@@ -13,7 +13,7 @@ export interface Palette {
   readonly sky: string;
 }
 
-/** `read` answers the value of a custom property, as `getComputedStyle(element).getPropertyValue` does. */
+/** `read` returns the value of a custom property, as `getComputedStyle(element).getPropertyValue` does. */
 export function readPalette(read: (property: string) => string): Palette {
   const token = (name: string): string => read(`--${name}`).trim();
   return {

@@ -1,6 +1,6 @@
 import type { View } from '#contract/jobs/job-spec.ts';
 
-/** Where one shard paints in the picture, in the picture's own pixels. Tiles at the right and lower edge are smaller. */
+/** The position of one shard's tile, in the picture's pixels. Tiles at the right and bottom edges may be smaller. */
 export interface Tile {
   readonly x: number;
   readonly y: number;
@@ -21,7 +21,7 @@ export function tileOf(view: View, shard: number): Tile | null {
   return { x, y, width: Math.min(view.tile, view.width - x), height: Math.min(view.tile, view.height - y) };
 }
 
-/** 8-bit RGB rows to the RGBA that a canvas takes; null when the bytes are not one tile's. */
+/** Converts 8-bit RGB rows to the RGBA of a canvas. Null if the bytes do not have the size of one tile. */
 export function rgbToRgba(rgb: Uint8Array, tile: Tile): Uint8ClampedArray<ArrayBuffer> | null {
   const pixels = tile.width * tile.height;
   if (rgb.length !== pixels * 3) return null;
@@ -35,7 +35,7 @@ export function rgbToRgba(rgb: Uint8Array, tile: Tile): Uint8ClampedArray<ArrayB
   return rgba;
 }
 
-/** How much smaller than the picture its canvas is: browsers refuse or stutter on canvases of hundreds of megapixels. */
+/** The factor by which the canvas is smaller than the picture, because browsers refuse or slow down on hundreds of megapixels. */
 export function canvasScale(view: View): number {
   return Math.min(1, 4096 / Math.max(view.width, view.height));
 }

@@ -30,7 +30,7 @@ export interface GridHttp {
   /** The receipt as JSON, unchecked; null before the job is sealed. */
   receipt(job: string, shard: number): Promise<unknown>;
   models(): Promise<readonly ModelReport[]>;
-  /** Of times from `from` to before `to`, in milliseconds since 1970. */
+  /** Covers the time from `from` until before `to`, in milliseconds since 1970. */
   usage(span: { readonly from: number; readonly to: number }): Promise<readonly UsageReport[]>;
   /** Posts JSON, and returns before the response body has arrived. */
   stream(path: string, body: unknown, signal: AbortSignal): Promise<Response>;

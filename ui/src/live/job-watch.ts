@@ -29,7 +29,7 @@ export interface JobWatch {
 
 const EMPTY = new Uint8Array(0);
 
-/** socket.io hands a browser ArrayBuffers where the contract says Uint8Array. */
+/** In a browser, socket.io delivers an ArrayBuffer where the contract has a Uint8Array. */
 function withBytes(raw: unknown): unknown {
   if (typeof raw !== 'object' || raw === null || !('states' in raw)) return raw;
   return raw.states instanceof ArrayBuffer ? { ...raw, states: new Uint8Array(raw.states) } : raw;
@@ -74,7 +74,7 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
       const early = waiting.sort((a, b) => a.seq - b.seq);
       waiting = null;
       ({ life: incarnation, seq } = snapshot);
-      // A copy: the received bytes may be a view into a pool, and deltas write into ours.
+      // The bytes are copied, because they may be a view into a shared pool, and deltas modify them.
       show({ phase: 'live', summary: snapshot.summary, states: snapshot.states.slice(), problem: null });
       if (!early.every(follow)) behind();
     } catch (error) {

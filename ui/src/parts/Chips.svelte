@@ -1,5 +1,5 @@
 <script lang="ts" generics="T extends string">
-  /** Filter chips: links, since each choice has an address of its own. */
+  /** Filter chips. They are links, because each choice has its own URL. */
   interface Props {
     label: string;
     chips: readonly { value: T; text: string; count: number | null }[];

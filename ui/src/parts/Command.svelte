@@ -33,7 +33,7 @@
     color: var(--ink-3);
     user-select: none;
   }
-  /* Browsers break lines at hyphens: `--name` read as `--` and `name`. */
+  /* Browsers break lines at hyphens, which would split `--name` into `--` and `name`. */
   b {
     display: inline-block;
     max-width: 100%;

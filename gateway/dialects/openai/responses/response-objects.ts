@@ -9,9 +9,9 @@ import { type Namespaces, unqualified } from './tool-namespaces.ts';
 
 /** The objects and events of OpenAI's Responses API, as its published schema has them. */
 
-/** What a request says about the form of its response. */
+/** The output format that a request asks for. */
 export interface ResponseForm {
-  /** What the response repeats of its request. */
+  /** The request fields that the response echoes. */
   readonly echo: Readonly<Record<string, unknown>>;
   readonly namespaces: Namespaces;
   /** Reasoning is also returned as `encrypted_content`. */

@@ -13,7 +13,7 @@ export function qualified(name: string, namespace: string | null | undefined): s
   return namespace == null ? name : `${namespace}${BETWEEN}${name}`;
 }
 
-/** What the client calls a function that the model has called. */
+/** The client's name for a function that the model has called. */
 export function unqualified(called: string, namespaces: Namespaces): { name: string; namespace?: string } {
   const namespace = Object.hasOwn(namespaces, called) ? namespaces[called] : undefined;
   return namespace === undefined ? { name: called } : { name: called.slice(namespace.length + BETWEEN.length), namespace };

@@ -57,7 +57,7 @@ it('a device that streams past the token limit is stopped, and the excess is not
     await stage.host.settle();
     expect(answer).toMatchObject({ text: WHOLE, devices: ['a', 'b'], result: { completionTokens: 6 } });
 
-    // In pieces without tokens, which some servers cut finer.
+    // The text arrives in fragments without tokens, which some servers make smaller than a token.
     const cut = play.ask(2);
     await stage.host.settle();
     for (let n = 0; n < 50; n++) cut.ref.tokens({ generation: uuid(2), from: 0, tokens: [], text: '.' });

@@ -57,7 +57,7 @@ describe('usage', () => {
       expect(await store.usageSums({ ...ALL, from: 13_000 })).toMatchObject([{ apiKey: 'ann', requests: 1 }]);
     }));
 
-  it('counts once what was written before the connection was lost, also when more came meanwhile', () =>
+  it('counts a write once if its connection was lost after the commit, even if more usage arrived meanwhile', () =>
     withSystem(async (stage) => {
       const { usage, store, written, lose } = open(stage);
       lose(2);
@@ -80,7 +80,7 @@ describe('usage', () => {
       expect(await store.usageSums(ALL)).toMatchObject([{ requests: 3, completionTokens: 198 }]);
     }));
 
-  it('never asks the store for more tokens in one entry than it can count', () =>
+  it('never writes an entry with more tokens than the store can count', () =>
     withSystem(async (stage) => {
       const { usage, store, written } = open(stage);
       for (let n = 0; n < 9; n++) usage.record({ ...ANSWER, id: `a${n}`, completionTokens: 2 ** 29 });

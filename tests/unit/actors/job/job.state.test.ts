@@ -23,7 +23,7 @@ const merging: JobSpec = { ...plain, merge: { module, args: [] } };
 const tableOf = (...states: ShardState[]): ShardTable => new ShardTable(Uint8Array.from(states, (state) => SHARD_STATES.indexOf(state)));
 
 describe('the table of shards', () => {
-  it('keeps its tally while states change, and hands out each change once', () => {
+  it('keeps its counts as states change, and reports each change once', () => {
     const table = tableOf('pending', 'leased', 'pending');
     table.set(0, 'provisional');
     table.set(1, 'leased');

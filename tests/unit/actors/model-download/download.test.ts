@@ -120,7 +120,7 @@ describe('a download', () => {
     expect(readFileSync(part).equals(next)).toBe(true);
   });
 
-  it('takes the hash that a hub names, and refuses a file that has another', async () => {
+  it('uses the hash that a hub reports, and refuses a file with another hash', async () => {
     expect(await download(order({ url: `${server.url}/linked/x.gguf` }))).toEqual({ sha256, size: file.length });
     await forget(part);
     server.spoil = (bytes) => bytes.map((byte, at) => (at === 77 ? byte ^ 1 : byte));

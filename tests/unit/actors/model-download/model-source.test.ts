@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';
 
-describe('where a model comes from', () => {
-  it('reads the name of a file of a hub, with its revision and its folders', () => {
+describe('the source of a model', () => {
+  it('parses the name of a file on a hub, with its revision and folders', () => {
     expect(parseModelSource('hf:Qwen/Qwen3-8B-GGUF/Qwen3-8B-Q4_K_M.gguf')).toEqual({
       text: 'hf:Qwen/Qwen3-8B-GGUF/Qwen3-8B-Q4_K_M.gguf',
       url: 'https://huggingface.co/Qwen/Qwen3-8B-GGUF/resolve/main/Qwen3-8B-Q4_K_M.gguf',
@@ -28,7 +28,7 @@ describe('where a model comes from', () => {
     expect(() => parseModelSource('hf:a/b', hubOf('mirror.example').url)).toThrow('HF_ENDPOINT');
   });
 
-  it('reads an address', () => {
+  it('parses a URL', () => {
     expect(parseModelSource('https://files.example/models/tiny.Q8_0.gguf?x=1')).toMatchObject({
       url: 'https://files.example/models/tiny.Q8_0.gguf?x=1',
       name: 'tiny.Q8_0',
@@ -55,7 +55,7 @@ describe('where a model comes from', () => {
     expect(() => parseModelSource(text)).toThrow(expect.objectContaining({ code: 'BAD_REQUEST', path: 'source' }));
   });
 
-  it('does not repeat a password', () => {
+  it('does not echo a password', () => {
     expect(() => parseModelSource('https://me:secret@a/b.gguf')).not.toThrow(/secret/);
   });
 });

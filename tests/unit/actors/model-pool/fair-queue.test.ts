@@ -29,7 +29,7 @@ describe('the fair queue', () => {
     expect(queue.keys(new Map([['a', 2]]))).toEqual(['b', 'c', 'a']);
   });
 
-  it('lets a higher priority go before others of its key, and of no other key', () => {
+  it('serves a higher priority before other requests of its key, but not before other keys', () => {
     const queue = new FairQueue<string>();
     queue.push('a', 'a1');
     queue.push('a', 'a2', 1);

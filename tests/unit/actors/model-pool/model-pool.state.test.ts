@@ -43,7 +43,7 @@ describe('choosing a replica', () => {
     expect(bestFor([...instructions, ...blocks(24, 200)], [full, warm('b', {})], [])?.device).toBe('a');
   });
 
-  it('takes the ready one with fewest generations, the lower id among equals', () => {
+  it('takes the ready replica with the fewest generations, and the lower id on a tie', () => {
     const replicas = [warm('c', { active: 1 }), warm('b', {}), warm('a', {}), warm('0', { state: 'loading' })];
     expect(bestFor([], replicas, [])?.device).toBe('a');
     expect(bestFor([], replicas, ['a'])?.device).toBe('b');
@@ -58,7 +58,7 @@ describe('choosing a replica', () => {
     expect([0, 7, 9].map((active) => bestFor([], busy(active), [])?.device)).toEqual(['b', 'b', 'a']);
   });
 
-  it('loads where GPUs hold the model, else where the machine does, and there on the largest', () => {
+  it('prefers a machine whose GPUs hold the model, then one whose memory does, and among those the largest', () => {
     const free = { draining: false, avoided: false };
     const laptop = { device: 'a', memoryBytes: 32, gpuBytes: 4, ...free };
     const server = { device: 'b', memoryBytes: 64, gpuBytes: 0, ...free };

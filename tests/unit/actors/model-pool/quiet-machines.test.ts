@@ -184,7 +184,7 @@ describe('a machine that is needed for other work', () => {
     });
   });
 
-  it('is given a model last when it runs on its battery, is hot or has its owner back', async () => {
+  it('is given a model last while it is on battery, hot or in use', async () => {
     await withSystem(async (stage) => {
       const { pool, reported, say } = await setUp(stage);
       await say('large', 8, { avoided: true });

@@ -134,7 +134,7 @@ describe('replicas of a model', () => {
     });
   });
 
-  it('are not changed by bursts that are over before a load would be', async () => {
+  it('are not changed by bursts that are shorter than a load', async () => {
     await withSystem(async (stage) => {
       const { reported, ask } = await setUp(stage);
       for (const generation of ask(1)) {

@@ -165,7 +165,7 @@ describe('a model that has to be fetched first', () => {
     });
   });
 
-  it('is fetched by another machine when the first one gets no further', async () => {
+  it('is downloaded by another machine when the first one stalls', async () => {
     await withSystem(async (stage) => {
       const { coordinator, ask } = await setUp(stage);
       const { connect } = await coordinator('one');
@@ -233,7 +233,7 @@ describe('a model that has to be fetched first', () => {
       const [here, there] = [await coordinator('here'), await coordinator('there')];
       await here.connect('has it', { memoryGib: 8, bytesPerSecond: wired, has: true });
       await there.connect('desktop', { memoryGib: 32, bytesPerSecond: wired });
-      // Its fifth death in a row: it comes back after four seconds.
+      // After its fifth crash in a row, it restarts after four seconds.
       for (let deaths = 0; deaths < 5; deaths++)
         for (const state of ['ready', 'failed'] as const) here.pool.state({ device: 'has it', state, memoryBytes: 0 });
       const asked = await ask();

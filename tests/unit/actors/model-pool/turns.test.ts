@@ -8,7 +8,7 @@ import { type End, heldDevice, REQUEST, setUp, uuid } from '../generation/scene.
 
 const HICCUP: Partial<End> = { outcome: 'failed', code: 'ENGINE', reason: 'hiccup', retryable: true };
 
-/** A machine that begins to load the model and is never done. */
+/** A machine that starts to load the model and never finishes. */
 function slowDevice({ system }: Stage): DeviceRef {
   const nothings = Object.fromEntries(DeviceProtocol.kinds.map((kind) => [kind, () => {}])) as unknown as Handlers<typeof DeviceProtocol>;
   const actor = defineActor({ protocol: DeviceProtocol, start: () => nothings });

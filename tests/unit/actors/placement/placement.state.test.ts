@@ -119,7 +119,7 @@ describe('placement', () => {
     expect(state.place([candidate('j', 1, ['a'])], { at: 0, random: () => 0.99 })).toMatchObject([{ device: 'c' }]);
   });
 
-  it('takes the better trusted, the nearer and the cooler machine', () => {
+  it('prefers the more trusted, the nearer and the cooler machine', () => {
     const state = stateOf(node('a'), node('b'), node('c', { site: 'oslo' }, { celsius: 60 }), node('d', { site: 'oslo' }, { celsius: 40 }));
     state.openJob(job('j', { constraints: { nearSites: ['oslo'] } }));
     expect(state.place([candidate('j')], NOW)).toMatchObject([{ device: 'd' }]);
@@ -362,7 +362,7 @@ describe('tenants', () => {
 
   it('get equal shares of their dominant resources', () => {
     const state = stateOf(node('a', { slots: 90, cores: 90, memoryBytes: 90 * 2 ** 30 }));
-    // The example of the paper: <1 CPU, 4 GB> and <3 CPU, 1 GB> on <9, 18>, ten times as large.
+    // The example of the paper on dominant resource fairness, scaled by ten: <1 CPU, 4 GB> and <3 CPU, 1 GB> on <9, 18>.
     state.openJob(job('memory', { resources: { cores: 1, memoryMiB: 2048 } }, { tenant: 'memory' }));
     state.openJob(job('cores', { resources: { cores: 3, memoryMiB: 512 } }, { tenant: 'cores' }));
     const shards = Array.from({ length: 200 }, (_, i) => candidate(i % 2 === 0 ? 'memory' : 'cores'));

@@ -37,7 +37,7 @@ class BusyFleet {
     this.state.openJob(one);
   }
 
-  /** As its actor drives it, with a store that answers at once. */
+  /** Runs a round as the placement actor does, with a store that responds at once. */
   place(): void {
     for (let draws = this.state.draws(100, this.at); draws.length > 0; draws = this.state.draws(100, this.at)) {
       const candidates = draws.flatMap(({ jobs, limit }) =>

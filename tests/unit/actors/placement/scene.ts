@@ -55,7 +55,7 @@ export function stateOf(...nodes: FleetNode[]): PlacementState {
 
 let seq = 0;
 
-/** The leases that a store would make of these assignments. */
+/** The leases that a store would create from these assignments. */
 export function leasesOf(candidates: readonly Candidate[], assignments: readonly Assignment[]): Lease[] {
   return assignments.map(({ shardId, device }) => {
     const of = candidates.find((c) => c.shardId === shardId) ?? candidate('?');

@@ -36,7 +36,7 @@ const context: VoteContext = {
 };
 
 describe('a vote is checked by its lease', () => {
-  it('passes when everything fits', () => {
+  it('passes when all fields match', () => {
     expect(refusalByLease(vote(), context)).toBeNull();
   });
 
@@ -72,7 +72,7 @@ describe('then by its hash', () => {
     expect(refusalByHash(large, large.output)).toBeNull();
   });
 
-  it('refuses inline bytes above the limit, however well they fit', () => {
+  it('refuses inline bytes above the limit, even if their hash matches', () => {
     const big = new Uint8Array(5_000);
     expect(refusalByHash(vote({ bytes: big, output: { sha256: sha256Hex(big), size: big.length } }), null)).toMatch(/larger than/);
   });
@@ -150,7 +150,7 @@ describe('a whole batch', () => {
   const message: VotesMessage = { type: 'votes', job: JOB, signature: Buffer.from(key.sign(signed.bytes)).toString('hex'), votes };
   const claimOf = (): typeof claim => claim;
 
-  it('is proven by its one signature, and leaves each vote a proof of its own', () => {
+  it('is verified with one signature, and gives each vote its own proof', () => {
     const opened = openBatch(message, key.publicKey, claimOf);
     expect(opened.proven).toBe(true);
     for (const [index, one] of votes.entries()) {
@@ -177,7 +177,7 @@ describe('a whole batch', () => {
     expect(openBatch(message, key.publicKey, () => ({ ...claim, module: 'c'.repeat(64) })).proven).toBe(false);
   });
 
-  it('is bounded: one vote is no batch, and thousands are too many', () => {
+  it('is bounded: it has more than one vote, and fewer than thousands', () => {
     expect(VotesMessage.safeParse({ ...message, votes: votes.slice(1, 2) }).success).toBe(false);
     expect(VotesMessage.safeParse({ ...message, votes: Array.from({ length: 4_097 }, () => votes[0]) }).success).toBe(false);
     expect(VotesMessage.safeParse(message).success).toBe(true);

@@ -30,7 +30,7 @@ describe('an API key', () => {
     expect(makeApiKey(bytesOf(0, 61, 62, 247), sha256).key).toBe(`cg_${'0z0z'.repeat(4)}_${'0z0z'.repeat(8)}`);
   });
 
-  it('uses no byte that would favour some characters', () => {
+  it('discards the bytes that would cause modulo bias', () => {
     expect(makeApiKey(bytesOf(248, 255, 1), sha256).id).toBe('1'.repeat(16));
     const counts = new Map<string, number>();
     for (let i = 0; i < 1000; i++)

@@ -43,7 +43,7 @@ async function scene(play: (tenants: TenantRef, database: Database) => Promise<v
       id: 'tenants',
       actor: tenantActor,
       restart: 'permanent',
-      // This actor asks nothing else of its services.
+      // The actor uses no other service.
       args: {
         services: { store } as unknown as Services,
         knownKeys: new KnownKeys(),

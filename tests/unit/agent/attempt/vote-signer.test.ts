@@ -43,7 +43,7 @@ describe('the signer of votes', () => {
     expect((await answers[0])?.batch).toMatchObject({ size: 3, index: 0 });
   });
 
-  it('signs a lone vote as itself, at once when nothing else can finish', async () => {
+  it('signs a single vote directly, and at once if no other attempt can finish', async () => {
     const alone = signer(1);
     expect(await alone.sign(7)).toEqual({ signature: Buffer.from(key.sign(vote(7))).toString('hex') });
     expect(alone.timers).toHaveLength(0);

@@ -17,7 +17,7 @@ const [firstOne] = content.tensors;
 if (firstOne === undefined) throw new Error('the model has no tensors');
 /** Where the tensor infos begin: just before the first tensor's name. */
 const tensorsAt = sound.indexOf('token_embd.weight') - 8;
-/** From a tensor's name to the fields behind it: dimensions' number, dimensions, type, offset. */
+/** The offsets from a tensor's name to the fields after it: number of dimensions, dimensions, type, offset. */
 const firstTensor = { dimensions: tensorsAt + 8 + 17, type: tensorsAt + 8 + 17 + 4 + 16, offset: tensorsAt + 8 + 17 + 4 + 16 + 4 };
 
 let file = '';

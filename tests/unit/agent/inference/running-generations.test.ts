@@ -13,7 +13,7 @@ function setUp() {
 }
 
 describe('the registry of running generations', () => {
-  it('hands tokens on in their order and notices a gap', () => {
+  it('forwards tokens in order and detects a gap', () => {
     const { state, seen } = setUp();
     expect(state.tokens('a', { from: 0, ids: [1, 2], text: 'x' })).toBe(true);
     expect(state.tokens('a', { from: 2, ids: [3], text: 'y' })).toBe(true);

@@ -154,7 +154,7 @@ describe('a full disk', () => {
   it('fails only the attempt whose vote cannot be written', async () => {
     const { folder, session, events, reported } = await openScene();
     for (const seq of [1, 2]) await events.onMessage(run(seq));
-    // A name that is taken fails as a full disk does.
+    // Writing to a name that is taken fails, as it would on a full disk.
     await mkdir(path.join(folder, 'votes', '1.1.vote'));
     session.finished({ vote: vote(1) });
     expect(await running(session)).toBe(1);

@@ -28,7 +28,7 @@ describe('progress', () => {
     expect(written).toEqual(['job \ufffd]52;c;cm0gLXJm\ufffd \ufffd2J, 1 of 2\n']);
   });
 
-  it('on a terminal rewrites one line, and leaves it when it ends', () => {
+  it('on a terminal rewrites one line, and keeps it at the end', () => {
     const { written, stream } = recorded(true);
     const progress = createProgress(stream, () => 0);
     progress.update('1 of 2');

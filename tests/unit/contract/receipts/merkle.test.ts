@@ -22,7 +22,7 @@ const ROOTS = [
 ];
 const vectors = INPUTS.map((input) => leafHash(fromHex(input), sha256));
 
-/** The definition of RFC 6962, 2.1, word for word. */
+/** A literal implementation of the definition in RFC 6962, 2.1. */
 function rootByDefinition(hashes: readonly Uint8Array[]): Uint8Array {
   const [only] = hashes;
   if (only === undefined) return sha256(new Uint8Array(0));
@@ -110,7 +110,7 @@ describe('the root', () => {
     expect(toHex(merkleRoot(vectors.slice(0, count), sha256))).toBe(root);
   });
 
-  it('is the definition, for every size up to 70', () => {
+  it('matches the definition for every size up to 70', () => {
     const leaves = leavesOf(70);
     for (let size = 0; size <= 70; size++)
       expect(toHex(merkleRoot(leaves.slice(0, size), sha256))).toBe(toHex(rootByDefinition(leaves.slice(0, size))));
@@ -131,7 +131,7 @@ describe('the root', () => {
 });
 
 describe('an inclusion proof', () => {
-  it('is the known one', () => {
+  it('matches the test vectors', () => {
     expect(inclusionProof(vectors, 0, sha256).map(toHex)).toEqual([
       '96a296d224f285c67bee93c30f8a309157f0daa35dc5b87e410b78630a09cfc7',
       '5f083f0a1a33ca076a95279832580db3e0ef4584bdff1f54c8a360f50de3031e',
@@ -183,7 +183,7 @@ describe('an inclusion proof', () => {
     expect(verifyInclusion({ leafHash: b, index: 1, size: 2, proof: [a], root }, sha256)).toBe(true);
   });
 
-  it('refuses places that do not exist', () => {
+  it('refuses indexes that do not exist', () => {
     const root = merkleRoot(vectors, sha256);
     const leaf = vectors[0] ?? new Uint8Array();
     for (const [index, size] of [

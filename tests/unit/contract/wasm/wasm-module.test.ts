@@ -70,7 +70,7 @@ describe('modules that run', () => {
 });
 
 describe('non-deterministic features', () => {
-  // Each of these is valid for the engine: the refusal is ours.
+  // The engine accepts each of these, so the refusal comes from the validator.
   it.each([
     ['an atomic fence', [0xfe, 3, 0], /threads/],
     ['an atomic load', [...i32(0), 0xfe, 0x10, 2, 0, 0x1a], /threads/],
@@ -201,7 +201,7 @@ describe('damage', () => {
     expect(reasonFor(bytes)).toMatch(reason);
   });
 
-  it('never throws and never lets the engine disagree, whatever bytes are changed', () => {
+  it('never throws and never disagrees with the engine, whatever bytes are changed', () => {
     const whole = exampleModule('word-count');
     const change = fc.tuple(fc.nat(whole.length - 1), fc.nat(255));
     fc.assert(

@@ -22,7 +22,7 @@ describe('accounting', () => {
     });
   });
 
-  it('balances at any moment, in the middle of a handler and in the hooks too', async () => {
+  it('balances at any moment, also inside a handler and in the hooks', async () => {
     const host = virtualHost(1);
     let looked = 0;
     const look = (): void => {

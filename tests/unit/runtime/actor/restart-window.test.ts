@@ -10,7 +10,8 @@ interface Case {
   readonly admits: readonly boolean[];
 }
 
-// After OTP's supervisor:add_restart/3: in_period(Now, Since, Period) is Since >= Now - Period, and CurI =< I goes on.
+// Follows OTP's supervisor:add_restart/3: in_period(Now, Since, Period) is Since >= Now - Period, and the supervisor continues while CurI
+// =< I.
 const CASES: readonly Case[] = [
   { name: 'intensity 0 never restarts', intensity: 0, periodMs: 1_000, at: [0, 5_000], admits: [false, false] },
   { name: 'intensity 1 restarts once', intensity: 1, periodMs: 1_000, at: [0, 500], admits: [true, false] },

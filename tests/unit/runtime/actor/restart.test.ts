@@ -187,7 +187,7 @@ describe('a restart', () => {
     });
   });
 
-  it('takes its children down first, the last started first', async () => {
+  it('stops its children first, in reverse order of their start', async () => {
     await withSystem(async (stage) => {
       const { log, top } = await family(stage, CALM, permanent);
       top.crash('boom');

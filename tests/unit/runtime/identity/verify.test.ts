@@ -57,7 +57,7 @@ function torsionGenerator(): Point {
 const generator = torsionGenerator();
 const torsion = Array.from({ length: 8 }, (_, i) => generator.multiply(BigInt(i), false));
 
-/** Signs by the textbook, with torsion added to R or to A at will. */
+/** Signs as in the RFC, with optional torsion added to R or A. */
 function signWith({
   message,
   secret = 7n,
@@ -175,7 +175,7 @@ describe('keys of small order', () => {
         expect(verdict(signature, message, hex(key))).toBe(false);
       }
     }
-    // Anybody can make these: the reason for refusing such keys.
+    // Anyone can forge these signatures, which is why such keys are refused.
     expect(solved).toBeGreaterThan(16);
   });
 

@@ -40,10 +40,10 @@ describe('the handshake of the client', () => {
     expect(pair.client.state()).toBe('connecting');
   });
 
-  it('sends nothing but the hello to a server that shows the right key and does not have it', async () => {
+  it('sends only the hello to a server that presents the pinned key without having its private key', async () => {
     const pinned = otherKey.publicKey;
     const pair = await openPair({
-      // The challenge of an impostor: the pinned public key is no secret.
+      // An impostor can send this challenge, because the pinned public key is not secret.
       server: { key: { publicKey: pinned, sign: (bytes) => serverKey.sign(bytes) } },
       client: { serverKey: pinned, key: peerKey },
     });

@@ -58,7 +58,7 @@ describe('the codec', () => {
     );
   });
 
-  it('writes the bytes that msgpackr writes, as the releases before did', () => {
+  it('writes the same bytes as msgpackr, which earlier releases used', () => {
     const edges = [0x1f, 0x20, 0x3f, 0x40, 0x7f, 0x80, 0x81, 0xff, 0x100, 0x8000, 0x8001, 0xffff, 0x10000];
     const plain = [
       ...[...edges, 2 ** 31, 2 ** 31 + 1, 2 ** 32 - 1, 2 ** 32, 0.5, Infinity].flatMap((n) => [n, -n]),
@@ -150,7 +150,7 @@ describe('messageSize', () => {
     }
   });
 
-  it('ends on a message that contains itself, also when it does so many times', () => {
+  it('terminates on a cyclic message, also one with many cycles', () => {
     const loop: unknown[] = [];
     loop.push(loop, loop, loop);
     expect(() => messageSize(loop, LIMIT)).toThrow('nesting deeper');

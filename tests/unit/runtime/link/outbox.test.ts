@@ -16,7 +16,7 @@ function filled(count: number, bytes = 1): Outbox<number> {
 }
 
 describe('Outbox', () => {
-  it('numbers messages from 1 and hands each out once per connection', () => {
+  it('numbers messages from 1 and returns each once per connection', () => {
     const outbox = filled(5);
     expect(outbox.take(100, 3)).toMatchObject({ first: 1, messages: [1, 2, 3] });
     expect(outbox.take(100, 3)).toMatchObject({ first: 4, messages: [4, 5] });
@@ -42,7 +42,7 @@ describe('Outbox', () => {
     expect([count.offer(1, 1), count.offer(2, 1), count.offer(3, 1)]).toEqual([true, true, false]);
   });
 
-  it('sends everything above the peer again after a rewind, in order, before anything new', () => {
+  it("after a rewind, resends everything beyond the peer's position in order, before any new message", () => {
     const outbox = filled(4);
     outbox.take(100, 100);
     outbox.offer(5, 1);

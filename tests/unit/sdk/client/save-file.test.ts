@@ -8,7 +8,7 @@ import { describe, expect, it } from 'vitest';
 import { saveFile } from '#sdk/client/save-file.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-it('makes the folder, and leaves what was there when the content breaks off', async () => {
+it('creates the folder, and keeps the existing file if the content is interrupted', async () => {
   const folder = await temporaryFolder('save');
   const file = path.join(folder, 'deep', 'file');
   await saveFile(file, 'old', '--out');

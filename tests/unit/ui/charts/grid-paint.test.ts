@@ -52,7 +52,7 @@ describe('paintGrid', () => {
     expect(strokes).toEqual(['verdigris', 'bg', 'line-strong']);
   });
 
-  it('does not paint unverified results in the colour of trust', () => {
+  it('does not draw unverified results in the colour of verified ones', () => {
     const { filled } = paint(['sealed', 'provisional'], { verified: false });
     expect(filled('verdigris')).toBe(0);
     expect(filled('ink-3')).toBe(2);

@@ -30,7 +30,7 @@ describe('segmentsOf', () => {
   });
 });
 
-it('a job that failed or was cancelled went on showing shards that run and wait', () => {
+it('a job that failed or was cancelled shows no running or waiting shards', () => {
   const left = segmentsOf({ ...counts, failed: 1 }, true, isStopped('failed'));
   expect(segmentsText(left, labelsOf('failed'))).toBe('Shards: 9 accepted, 1 failed, 3 stopped, 4 not run');
   const kinds = (['leased', 'pending', 'sealed'] as const).map((state) => kindOfState(state, true, isStopped('cancelled')));
@@ -56,7 +56,7 @@ describe('nextShardIn', () => {
   ])('after %s comes %i', (from, next) => {
     expect(nextShardIn(states, 'failed', from)).toBe(next);
   });
-  it('answers null when there is none', () => {
+  it('returns null when there is none', () => {
     expect(nextShardIn(states, 'sealed', 2)).toBeNull();
   });
 });
@@ -117,7 +117,7 @@ describe('attemptChart', () => {
     expect(attemptChart(withAttempts(attempt({})), 500)).toMatchObject({ lines: [{ milliseconds: 0, from: 0, to: 0 }] });
   });
 
-  it('answers null without attempts', () => {
+  it('returns null without attempts', () => {
     expect(attemptChart(withAttempts(), 0)).toBeNull();
   });
 });

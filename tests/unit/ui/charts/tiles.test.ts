@@ -87,7 +87,7 @@ describe('createTileQueue', () => {
     expect(arrived).toEqual([5, 4, 6, 7]);
   });
 
-  it('fetches a tile that failed again by itself: the picture of a finished job stayed incomplete', async () => {
+  it('fetches a failed tile again, so that the picture of a finished job is complete', async () => {
     const { queue, open, arrived, failed, end, timing } = setUp(2);
     queue.want(new Set([1, 2, 3]));
     await end(1, new Error('no'));
@@ -99,7 +99,7 @@ describe('createTileQueue', () => {
     expect([arrived, timing.waiting]).toEqual([[3, 1, 2], 0]);
   });
 
-  it('fetches a tile anew whose result was taken back: the picture went on showing the wrong one', async () => {
+  it('fetches a tile again whose result was withdrawn', async () => {
     const { queue, open, arrived, end } = setUp(2);
     queue.want(new Set([1, 2]));
     for (const shard of [1, 2]) await end(shard);
@@ -110,7 +110,7 @@ describe('createTileQueue', () => {
     expect(arrived).toEqual([1, 2, 1]);
   });
 
-  it('leaves out a tile whose result was taken back before it came: the picture stood still while it was asked for', async () => {
+  it('skips a tile whose result was withdrawn before it arrived, and continues with the others', async () => {
     const { queue, open, arrived, failed, end, timing } = setUp(1);
     queue.want(new Set([1, 2, 3]));
     queue.want(new Set([3]));
@@ -120,7 +120,7 @@ describe('createTileQueue', () => {
     expect([arrived, open.size]).toEqual([[3], 0]);
   });
 
-  it('rests longer the longer nothing comes', async () => {
+  it('backs off for longer after each failure', async () => {
     const { queue, open, end, timing } = setUp(1);
     queue.want(new Set([1]));
     const rests: number[] = [];

@@ -60,7 +60,7 @@ describe('watchJob', () => {
     expect(states()).toEqual(['sealed', 'failed', 'leased', 'voting']);
   });
 
-  it('follows deltas in their order and tells the new version', async () => {
+  it('applies deltas in order and reports the new version', async () => {
     await first().answer(snapshot(7));
     const { version } = watch.view.get();
     socket.emit('job', delta(8, [1, 'leased']));
@@ -69,7 +69,7 @@ describe('watchJob', () => {
     expect(watch.view.get()).toMatchObject({ version: version + 2, summary: { votes: 9 } });
   });
 
-  it('watches anew after a gap and keeps what it knows meanwhile', async () => {
+  it('subscribes again after a gap, and keeps its state meanwhile', async () => {
     await first().answer(snapshot(7, ['sealed', 'pending', 'pending', 'pending']));
     socket.emit('job', delta(9, [1, 'leased']));
     expect(watch.view.get().phase).toBe('behind');
@@ -80,7 +80,7 @@ describe('watchJob', () => {
     expect(states()).toEqual(['sealed', 'leased', 'failed', 'pending']);
   });
 
-  it('lays deltas that came before the snapshot on top of it and drops the older ones', async () => {
+  it('applies deltas that arrived before the snapshot, and drops those that are older than it', async () => {
     socket.emit('job', delta(6, [0, 'failed']));
     socket.emit('job', delta(8, [3, 'leased']));
     await first().answer(snapshot(7));
@@ -95,14 +95,14 @@ describe('watchJob', () => {
     expect(asked()).toEqual(['watch']);
   });
 
-  it('does not mind a delta that it has already', async () => {
+  it('ignores a delta that it already has', async () => {
     await first().answer(snapshot(7));
     socket.emit('job', delta(7, [0, 'failed']));
     expect(watch.view.get().phase).toBe('live');
     expect(states()[0]).toBe('pending');
   });
 
-  it('watches anew when another life of the job counts from 1: the page stood still and said that it was live', async () => {
+  it('subscribes again when a new incarnation of the job counts from 1', async () => {
     await first().answer(snapshot(50));
     socket.emit('job', { ...delta(1, [1, 'leased']), life: 'second' });
     expect(watch.view.get().phase).toBe('behind');
@@ -112,7 +112,7 @@ describe('watchJob', () => {
     expect(watch.view.get().phase).toBe('live');
   });
 
-  it('follows an older coordinator, which names no life: the page never came to anything during an upgrade', async () => {
+  it('follows an older coordinator, which sends no incarnation', async () => {
     const { life: _life, ...older } = snapshot(7);
     await first().answer(older);
     const { life: _same, ...next } = delta(8, [1, 'leased']);
@@ -121,7 +121,7 @@ describe('watchJob', () => {
     expect(states()[1]).toBe('leased');
   });
 
-  it('takes a delta that it cannot read for a gap', async () => {
+  it('treats a delta that it cannot parse as a gap', async () => {
     await first().answer(snapshot(7));
     socket.emit('job', { seq: 8, nonsense: true });
     expect(watch.view.get().phase).toBe('behind');
@@ -134,7 +134,7 @@ describe('watchJob', () => {
     expect(watch.view.get().phase).toBe('live');
   });
 
-  it('is behind while the connection is lost and watches anew when it is back', async () => {
+  it('is behind while the connection is lost, and subscribes again after a reconnect', async () => {
     await first().answer(snapshot(7));
     socket.become({ phase: 'lost', since: 0 });
     expect(watch.view.get().phase).toBe('behind');
@@ -145,12 +145,12 @@ describe('watchJob', () => {
     expect(watch.view.get().phase).toBe('live');
   });
 
-  it('fails with the words of the grid when it refuses the job', async () => {
+  it("fails with the grid's message when the grid refuses the job", async () => {
     await first().fail(new GridProblem({ code: 'NOT_FOUND', message: 'no job' }));
     expect(watch.view.get()).toMatchObject({ phase: 'failed', problem: { code: 'NOT_FOUND' } });
   });
 
-  it('asks to reload the page when it cannot read the job any more: nobody was told what to do after an upgrade', async () => {
+  it('asks the user to reload the page when it cannot parse the job, as after an upgrade', async () => {
     await first().answer({ ...snapshot(7), new: true });
     expect(watch.view.get()).toMatchObject({ phase: 'failed', problem: { fix: 'Reload this page: the grid was updated.' } });
   });
@@ -163,7 +163,7 @@ describe('watchJob', () => {
     expect(watch.view.get().phase).toBe('loading');
   });
 
-  it('asks again when the grid was too busy for a moment: it took that for the last word', async () => {
+  it('asks again when the grid was temporarily busy', async () => {
     await first().fail(new GridProblem({ code: 'BUSY', message: 'too many questions' }));
     expect(watch.view.get()).toMatchObject({ phase: 'loading', problem: { code: 'BUSY' } });
     timing.advance(2_000);
@@ -171,7 +171,7 @@ describe('watchJob', () => {
     expect(watch.view.get()).toMatchObject({ phase: 'live', problem: null });
   });
 
-  it('forgets an answer that a newer question overtook', async () => {
+  it('ignores a response that a newer request has superseded', async () => {
     const old = first();
     socket.become({ phase: 'lost', since: 0 });
     socket.become({ phase: 'connected', lagMs: null });
@@ -179,7 +179,7 @@ describe('watchJob', () => {
     expect(watch.view.get().phase).toBe('loading');
   });
 
-  it('leaves the room when it is closed and says nothing more', async () => {
+  it('leaves the socket.io room when it is closed, and emits nothing afterwards', async () => {
     await first().answer(snapshot(7));
     let reported = 0;
     watch.view.subscribe(() => (reported += 1));

@@ -63,7 +63,7 @@ describe('inspectShard', () => {
     expect(fetched).toEqual([]);
   });
 
-  it('asks again when the state of the shard moves, and only then', async () => {
+  it('asks again when the state of the shard changes, and only then', async () => {
     inspector.choose(0);
     await first().answer(detailOf(jobWith('provisional'), 0));
     inspector.touch(byte('provisional'), 2);
@@ -91,7 +91,7 @@ describe('inspectShard', () => {
     expect(inspector.view.get().proof).toMatchObject({ check: { valid: true, reasons: [], votes: [{ valid: true }, { valid: true }] } });
   });
 
-  it('is not content with a sound receipt of another shard', async () => {
+  it('rejects a valid receipt of another shard', async () => {
     const job = jobWith('sealed');
     receipt = async () => receiptOf(job, 1);
     inspector.choose(2);
@@ -100,7 +100,7 @@ describe('inspectShard', () => {
     expect(inspector.view.get().proof).toMatchObject({ check: { valid: false, reasons: ['the receipt is about another shard'] } });
   });
 
-  it('calls signatures recorded while there is no receipt', async () => {
+  it('shows signatures as recorded while there is no receipt', async () => {
     inspector.choose(0);
     await first().answer(detailOf(jobWith('sealed'), 0));
     await untilProof('recorded');
@@ -117,7 +117,7 @@ describe('inspectShard', () => {
     expect(inspector.view.get().proof).toMatchObject({ problem: { code: 'BUSY' } });
   });
 
-  it('asks again for what the lost connection cut off: the panel stayed broken after the reconnect', async () => {
+  it('repeats a request that a lost connection interrupted', async () => {
     inspector.choose(0);
     socket.become({ phase: 'lost', since: 0 });
     await first().fail(new GridProblem(UNREACHABLE));
@@ -130,7 +130,7 @@ describe('inspectShard', () => {
     expect(inspector.view.get()).toMatchObject({ phase: 'ready', problem: null });
   });
 
-  it('reads the shard again after a reconnect: its panel went on showing the votes from before', async () => {
+  it('reads the shard again after a reconnect', async () => {
     inspector.choose(0);
     await first().answer(detailOf(jobWith('voting'), 0));
     inspector.touch(byte('voting'), 1);
@@ -163,13 +163,13 @@ describe('inspectShard', () => {
     expect(inspector.view.get()).toMatchObject({ phase: 'loading', index: 1, detail: null });
   });
 
-  it('asks to reload the page when it cannot read the shard any more: nobody was told what to do after an upgrade', async () => {
+  it('asks the user to reload the page when it cannot parse the shard, as after an upgrade', async () => {
     inspector.choose(0);
     await first().answer({ ...detailOf(jobWith('voting'), 0), new: true });
     expect(inspector.view.get()).toMatchObject({ phase: 'failed', problem: { fix: 'Reload this page: the grid was updated.' } });
   });
 
-  it('fails with the words of the grid, and shows nothing when nothing is chosen', async () => {
+  it("fails with the grid's message, and shows nothing when no shard is selected", async () => {
     inspector.choose(0);
     await first().fail(new GridProblem({ code: 'NOT_FOUND', message: 'no shard 0' }));
     expect(inspector.view.get()).toMatchObject({ phase: 'failed', problem: { message: 'no shard 0' } });

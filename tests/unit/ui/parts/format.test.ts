@@ -109,7 +109,7 @@ describe('windowRows', () => {
     expect(windowRows({ count: 5, rowHeight: 35, scrolled: -200, seen: 900 })).toEqual({ from: 0, to: 5, above: 0, below: 0 });
   });
 
-  it('never loses height, wherever the page stands', () => {
+  it('keeps the total height at every scroll position', () => {
     const any = {
       count: fc.nat(20_000),
       rowHeight: fc.integer({ min: 10, max: 60 }),

@@ -37,7 +37,7 @@ describe('devices', () => {
   ];
   const sorted = (...order: Parameters<typeof deviceOrder>) => [...fleet].sort(deviceOrder(...order)).map((device) => device.name);
 
-  it('are sorted as people count', () => {
+  it('are sorted in natural order', () => {
     expect(sorted('name', false)).toEqual(['node-2', 'node-9', 'node-10', 'win']);
     expect(sorted('name', true)).toEqual(['win', 'node-10', 'node-9', 'node-2']);
     expect(sorted('state', false)).toEqual(['node-10', 'win', 'node-2', 'node-9']);
@@ -47,7 +47,7 @@ describe('devices', () => {
     expect(sorted('load', false)).toEqual(['node-10', 'node-2', 'node-9', 'win']);
     expect(sorted('memory', true)).toEqual(['win', 'node-10', 'node-2', 'node-9']);
   });
-  it('that are here stand before the one that left last: those that had stayed for days counted as long unseen', () => {
+  it('that are connected come before the one that left last, however long they have been connected', () => {
     const seen = fleet.map((device, at) => ({ ...device, lastSeenAt: [2, 8, 1, null][at] ?? null }));
     const order = (descending: boolean) => seen.toSorted(deviceOrder('seen', descending)).map((device) => device.name);
     expect(order(true)).toEqual(['node-2', 'node-10', 'win', 'node-9']);

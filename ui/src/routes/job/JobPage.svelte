@@ -34,7 +34,7 @@
   const shard = $derived(query.current.shard);
 
   const verifier = createVerifier();
-  // The shell makes a new page for each job.
+  // The application shell creates a new page component for each job.
   const id = untrack(() => job);
   const watch = watchJob({ socket, timing, job: id });
   const inspector = inspectShard({ socket, http, timing, verify: (receipt, claim) => verifier.verify(receipt, claim), job: id });

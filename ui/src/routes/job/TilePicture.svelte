@@ -16,7 +16,7 @@
   import { saveFile } from '../../parts/save-file.ts';
   import Section from '../../parts/Section.svelte';
 
-  /** The picture that a job's shards paint, tile by tile, as soon as each is accepted. */
+  /** The picture that a job's shards render. Each tile is drawn as soon as it is accepted. */
   interface Props {
     job: string;
     name: string;

@@ -68,7 +68,7 @@ describe('the environment of a module', () => {
 });
 
 describe('the three streams', () => {
-  /** Reads into two buffers of 3 and 5 bytes, then writes how much came and both. */
+  /** Reads into two buffers of 3 and 5 bytes, then writes the number of bytes read and both buffers. */
   const readTwice = buildModule({
     imports: [fd_write, fd_read],
     start: [
@@ -94,7 +94,7 @@ describe('the three streams', () => {
     expect(runModule(buildModule({ imports: [fd_write], start }))).toMatchObject({ code: 0, output: Buffer.alloc(0), log: '!hi' });
   });
 
-  it('refuse to be used the wrong way round', () => {
+  it('refuse reads from an output and writes to the input', () => {
     expect(answerOf(fd_read, [i32(1), i32(0), i32(0), i32(AT)]).errno).toBe(8);
     const start = [...store(AT, call(0, i32(0), i32(0), i32(0), i32(AT + 4))), ...writeOut(0, { from: AT, length: 1 })];
     expect([...runModule(buildModule({ imports: [fd_write], start })).output]).toEqual([8]);

@@ -26,7 +26,7 @@ const SANDBOXES: readonly (readonly [string, Sandbox])[] = [
 ];
 const LIMITS = { memoryMiB: 16, timeoutSeconds: 60, outputMiB: 1 };
 
-/** Writes more than the child buffers, so that the output file tells when the module runs; then never ends. */
+/** Writes more than the child buffers, so that the output file shows when the module is running, and then loops for ever. */
 const SPINNER = buildModule({ imports: [fd_write], memory: [1, 0, 2], start: [...writeOut(0, { from: 0, length: 100_000 }), ...FOREVER] });
 
 async function requestFor(
@@ -110,7 +110,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
     });
 
     it('takes arguments that arrive in several chunks', async () => {
-      // Three bytes each: some piece ends within one.
+      // Each character has three bytes, so some chunk ends inside one.
       const long = '€'.repeat(30_000);
       const start = [...call(1, i32(0), i32(4)), 0x1a, ...writeOut(0, { from: 4, length: 4 })];
       const module = buildModule({ imports: [fd_write, args_sizes_get], start });

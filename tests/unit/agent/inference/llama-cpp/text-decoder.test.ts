@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { createTextDecoder } from '#agent/inference/llama-cpp/text-decoder.ts';
 
-/** Tokens that are bytes, or one of these longer ones, as vocabularies of either kind have them. */
+/** Single-byte tokens and these longer ones, as both kinds of vocabulary have them. */
 const PIECES = ['hello', ' 世', 'é', '\u{1F600}x', 'a\u00e9'].map((text) => Buffer.from(text));
 const CUTTING = [Buffer.from([0x82, 0xac, 0xe2]), Buffer.from([0x98, 0x80, 0xf0, 0x9f]), Buffer.from([0x61, 0xe2, 0x82])];
 const TOKENS: Buffer[] = [...Array.from({ length: 256 }, (_, byte) => Buffer.from([byte])), ...PIECES, ...CUTTING];

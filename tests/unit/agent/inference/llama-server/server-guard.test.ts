@@ -17,7 +17,7 @@ import { groupOf, isAlive } from '#tests/support/process-list.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-/** A program that is started as a llama-server and never answers, and a model for it. */
+/** A program that is started as llama-server and never responds, and a model for it. */
 async function silentServer(script: string): Promise<[program: string, model: string]> {
   const folder = await temporaryFolder('server');
   const [program, model] = [path.join(folder, 'server'), path.join(folder, 'tiny.gguf')];

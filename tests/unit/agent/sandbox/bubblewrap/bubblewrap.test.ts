@@ -14,7 +14,7 @@ const MODULE = path.resolve(import.meta.dirname, '../../../../../agent/sandbox/b
 it.runIf(process.platform === 'linux')(
   'a program ran for ever when its agent was killed while bubblewrap was about to begin it',
   async () => {
-    // For some milliseconds bubblewrap does not notice that its agent dies. This one never does.
+    // Real bubblewrap misses its agent's death only during a few milliseconds. This stand-in always does.
     const bubblewrap = path.join(await temporaryFolder('bubblewrap'), 'bwrap');
     writeFileSync(bubblewrap, '#!/bin/sh\nexec sleep 600');
     chmodSync(bubblewrap, 0o700);

@@ -6,7 +6,7 @@ const ALLOWED = 0x7fff0000;
 const KILLED = 0x80000000;
 const [EPERM, ENOMEM, ENOSYS, EOPNOTSUPP, EAFNOSUPPORT] = [1, 12, 38, 95, 97].map((errno) => 0x00050000 | errno);
 
-/** What the kernel's machine answers: https://www.kernel.org/doc/html/latest/networking/filter.html. */
+/** Interprets a BPF program as the kernel does: https://www.kernel.org/doc/html/latest/networking/filter.html. */
 function answer(
   filter: Buffer,
   call: { number: number; architecture: number; first?: number; second?: number; third?: number; fourth?: number },
@@ -36,7 +36,7 @@ function answer(
 const X64 = 0xc000003e;
 const ARM64 = 0xc00000b7;
 
-/** Numbers as `man 2 syscalls` and the headers of both machines have them. */
+/** The numbers are from `man 2 syscalls` and the headers of both architectures. */
 const CALLS: readonly [what: string, answer: number | undefined, x64: number | null, arm64: number | null, first?: number][] = [
   ['read', ALLOWED, 0, 63],
   ['mmap', ALLOWED, 9, 222],

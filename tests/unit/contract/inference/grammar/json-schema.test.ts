@@ -163,7 +163,7 @@ describe('the grammar of a completion with tools', () => {
     }
   });
 
-  it('keeps as text what only looks like a call, and what breaks off', () => {
+  it('keeps as text what only looks like a call, and an incomplete call', () => {
     const broken = new ToolCallReader();
     const parts = [...broken.push('<tool_call>\nno JSON'), ...broken.end()];
     expect(parts.map((part) => (part.type === 'content' ? part.text : '')).join('')).toBe('<tool_call>\nno JSON');

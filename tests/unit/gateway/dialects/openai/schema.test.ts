@@ -183,7 +183,7 @@ describe('a chat request', () => {
     expect(thinking({ thinking: { type: 'adaptive' } })).toBe('auto');
     expect(thinking({ thinking: { type: 'adaptive' }, reasoning_effort: 'low' })).toBe('low');
     expect(thinking({ reasoning_effort: 'minimal' })).toBe('low');
-    // Refused until now, though OpenAI's client knows them.
+    // OpenAI's client can send these fields.
     for (const max of ['xhigh', 'max']) expect(thinking({ reasoning_effort: max })).toBe('high');
     expect(thinking({ reasoning: { effort: 'high', enabled: true } })).toBe('high');
     expect(thinking({ chat_template_kwargs: { enable_thinking: false } })).toBe('none');
