@@ -182,8 +182,10 @@ describe('a shared folder', () => {
 
 describe('the grid’s models', () => {
   it('stream to a job that holds no key, within the submitter’s scopes', async () => {
+    // The model writes its fixed text only after a newline.
+    const request = { prompt: 'Say\n', temperature: 0, max_tokens: 4, stream: true };
     const ask = (model: string): string =>
-      `curl -sN -H 'content-type: application/json' -d '${JSON.stringify({ model, prompt: 'Say', max_tokens: 4, stream: true })}' $OPENAI_BASE_URL/completions`;
+      `curl -sN -H 'content-type: application/json' -d '${JSON.stringify({ model, ...request })}' $OPENAI_BASE_URL/completions`;
     const status = "-o /dev/null -w '%{http_code} '";
     const script = `${ask('unscoped')} ${status}; curl -s ${status} $OPENAI_BASE_URL/files; env | grep -c 'cga*_'; ${ask('tiny')}`;
     expect(stdoutOf(await run(['--grid-models', '--mount', 'sets'], script))).toMatch(/^404 403 0\n.*data: .* two.*data: \[DONE\]/s);
