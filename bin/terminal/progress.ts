@@ -30,7 +30,8 @@ export function createProgress(
   return {
     update(given) {
       const text = onOneLine(shown(given));
-      if (text === last) return;
+      // A line that came too early to be written is written when it is repeated.
+      if (text === last && (stream.isTTY || !open)) return;
       last = text;
       open = true;
       if (stream.isTTY) stream.write(`\r\x1b[2K${text.slice(0, Math.max(20, (stream.columns || 80) - 1))}`);
