@@ -14,6 +14,7 @@ import { openUsageJournal } from '#actors/generation/usage-journal.ts';
 import { historyActor } from '#actors/history/history.actor.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import { freeBytesOf } from '#actors/model-download/disk-space.ts';
+import type { ModelConverter } from '#actors/model-download/model-converter.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
@@ -68,6 +69,7 @@ export interface CoordinatorOptions {
   readonly modelHubUrl: string | undefined;
   /** The access token for that hub. */
   readonly modelHubToken?: string | undefined;
+  readonly modelConverter: ModelConverter;
   /** The share of completions that another device recomputes, from 0 to 1; undefined for the default. */
   readonly auditShare?: number | undefined;
   /** How long finished work is kept; undefined: for ever. */
@@ -257,6 +259,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
         freeBytes: () => freeBytesOf(dataFolder),
         hubUrl: options.modelHubUrl,
         hubToken: options.modelHubToken,
+        converter: options.modelConverter,
         randomId: randomUUID,
         models: () => allModels,
       },

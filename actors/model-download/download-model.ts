@@ -37,17 +37,27 @@ export async function downloadModel(session: HttpSession, wanted: ModelDownload)
     wanted.onChecking();
     const file = await joinFiles(files);
     if (wanted.kind === 'model') await checkModel(file);
-    const sha256 = (files.length === 1 ? hashes[0] : undefined) ?? (await hashOf(bytesOf(file, session.signal), session.signal));
-    if ((wanted.sha256 ?? sha256) !== sha256) {
-      throw new GridError('HASH_MISMATCH', `the joined file's SHA-256 is ${sha256}, expected ${wanted.sha256}`, { path: 'sha256' });
-    }
-    const ref = { sha256, size: file.size };
-    await wanted.store(bytesOf(file, session.signal), ref);
-    return ref;
+    return await storeFile(session, wanted, file, files.length === 1 ? hashes[0] : undefined);
   } catch (error) {
     if (error instanceof GridError && error.code === 'BAD_MODEL') for (const index of remotes.keys()) await forget(wanted.partOf(index));
     throw error;
   }
+}
+
+/** Stores a downloaded file, or one that was made of downloads. @throws GridError HASH_MISMATCH */
+export async function storeFile(
+  { signal }: HttpSession,
+  wanted: Pick<ModelDownload, 'sha256' | 'store'>,
+  file: ByteFile,
+  knownHash?: string,
+): Promise<ObjectRef> {
+  const sha256 = knownHash ?? (await hashOf(bytesOf(file, signal), signal));
+  if ((wanted.sha256 ?? sha256) !== sha256) {
+    throw new GridError('HASH_MISMATCH', `the resulting file's SHA-256 is ${sha256}, expected ${wanted.sha256}`, { path: 'sha256' });
+  }
+  const ref = { sha256, size: file.size };
+  await wanted.store(bytesOf(file, signal), ref);
+  return ref;
 }
 
 /** Finds a missing part, and the total size, before anything is downloaded. */
@@ -110,7 +120,7 @@ async function* bytesOf(file: ByteFile, signal: AbortSignal): AsyncGenerator<Uin
   }
 }
 
-function totalSize(remotes: readonly Remote[]): number {
+export function totalSize(remotes: readonly Remote[]): number {
   return remotes.reduce((sum, { size }) => sum + size, 0);
 }
 

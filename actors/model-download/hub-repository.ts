@@ -1,13 +1,29 @@
 import { z } from 'zod';
 
+import { Quantization } from '#contract/inference/quantization.ts';
+import { isWeightFile } from '#contract/inference/safetensors-folder.ts';
+import { Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import type { Remote } from './download.ts';
 import { type Attempt, get, type HttpSession, withRetries } from './http-session.ts';
 import { type ModelSource, type RepositorySource, resolveUrl } from './model-source.ts';
-import { chooseModelFile, chooseProjector } from './quantizations.ts';
+import { chooseModelFile, chooseProjector, hasModelFile } from './quantizations.ts';
+import type { SafetensorsRepository } from './safetensors-pull.ts';
 
 /** A page of `GET /api/models/{repository}/tree/{revision}` (https://huggingface.co/docs/hub/api). */
-const TreePage = z.array(z.object({ type: z.string(), path: z.string() }));
+const TreePage = z.array(
+  z.object({
+    type: z.string(),
+    path: z.string(),
+    size: z.number().int().nonnegative().catch(0),
+    /** Git's hash of the file. */
+    oid: z.string().catch(''),
+    /** For a large file. A gated repository hides its hash from users without access. */
+    lfs: z.object({ oid: Sha256 }).optional().catch(undefined),
+  }),
+);
+type Entry = z.infer<typeof TreePage>[number];
 
 /** The hub lists 1,000 entries per page. */
 const MAX_PAGES = 100;
@@ -20,7 +36,8 @@ export interface RemoteFile {
 }
 
 /**
- * The file to download. From a repository, that is a model with its projector if it has one, or with `asProjector` only the projector.
+ * What to download. From a repository, that is a GGUF model with its projector if it has one, or with `asProjector` only the projector.
+ * If it has no such GGUF model, it is the repository's safetensors.
  *
  * @throws GridError BAD_REQUEST when the repository is not accessible or has no matching file; MODEL_FAILED when the hub fails
  */
@@ -28,11 +45,23 @@ export async function resolveSource(
   session: HttpSession,
   source: ModelSource,
   asProjector = false,
-): Promise<RemoteFile & { readonly projector?: RemoteFile }> {
+): Promise<(RemoteFile & { readonly projector?: RemoteFile }) | SafetensorsRepository> {
   if ('url' in source) return { url: source.url };
   const { hubUrl, repository, revision, quantization } = source;
   const remote = (file: string): RemoteFile => ({ url: resolveUrl(hubUrl, repository, revision, file), file });
-  const paths = await listFiles(session, source);
+  const entries = await listFiles(session, source);
+  const paths = entries.map(({ path }) => path);
+  if (!asProjector && !hasModelFile(paths, quantization) && paths.some(isWeightFile)) {
+    // The hashes of the listing also ensure that all weights belong to one commit.
+    const remoteOf = ({ path, size, oid, lfs }: Entry): Remote => ({
+      url: remote(path).url,
+      size,
+      etag: oid,
+      ...(lfs && { sha256: lfs.oid }),
+    });
+    const files = new Map(entries.filter(({ size }) => size > 0).map((entry) => [entry.path, remoteOf(entry)]));
+    return { repository, files, quantize: conversionType(source) };
+  }
   const model = chooseModelFile(repository, paths, quantization);
   const projector = chooseProjector(paths, model);
   if (!asProjector) return { ...remote(model), ...(projector !== undefined && { projector: remote(projector) }) };
@@ -40,8 +69,18 @@ export async function resolveSource(
   throw new GridError('BAD_REQUEST', `${repository} has no projector (mmproj) file`, { path: 'source', fix: 'give the projector’s file' });
 }
 
-async function listFiles(session: HttpSession, { hubUrl, repository, revision }: RepositorySource): Promise<string[]> {
-  const paths: string[] = [];
+function conversionType({ repository, quantization }: RepositorySource): Quantization | undefined {
+  if (quantization === undefined || quantization === 'latest') return undefined;
+  const known = Quantization.safeParse(quantization.toUpperCase());
+  if (known.success) return known.data;
+  throw new GridError('BAD_REQUEST', `${repository} has no GGUF file of ${quantization}, and its weights cannot be converted to that`, {
+    path: 'source',
+    fix: `choose one of ${Quantization.options.join(', ')}`,
+  });
+}
+
+async function listFiles(session: HttpSession, { hubUrl, repository, revision }: RepositorySource): Promise<Entry[]> {
+  const files: Entry[] = [];
   let url: string | undefined = `${hubUrl}/api/models/${repository}/tree/${encodeURIComponent(revision)}?recursive=true`;
   for (let pages = 0; url !== undefined; pages++) {
     if (pages === MAX_PAGES) {
@@ -49,14 +88,14 @@ async function listFiles(session: HttpSession, { hubUrl, repository, revision }:
     }
     const pageUrl: string = url;
     const page: Page = await withRetries(session, (attempt) => readPage(session, pageUrl, attempt)).catch(asBadSource);
-    paths.push(...page.paths);
+    files.push(...page.files);
     url = page.next;
   }
-  return paths;
+  return files;
 }
 
 interface Page {
-  readonly paths: readonly string[];
+  readonly files: readonly Entry[];
   readonly next: string | undefined;
 }
 
@@ -74,7 +113,7 @@ async function readPage(session: HttpSession, pageUrl: string, attempt: Attempt)
   const link = /<([^>]+)>\s*;\s*rel="?next"?/.exec(response.headers.get('link') ?? '')?.[1];
   // Only the cursor is used: a mirror passes on links that point to the hub behind it.
   const next = link === undefined ? undefined : new URL(new URL(link, url).search, url).href;
-  return { paths: entries.data.filter(({ type }) => type === 'file').map(({ path }) => path), next };
+  return { files: entries.data.filter(({ type }) => type === 'file'), next };
 }
 
 /** A refusal that blames the source is bad input, not a failed download. */

@@ -10,15 +10,17 @@ import type { ObjectRef } from '#runtime/objects/objects.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { missingSpace } from './disk-space.ts';
-import { downloadModel } from './download-model.ts';
+import { downloadModel, type ModelDownload, storeFile } from './download-model.ts';
 import type { HttpSession } from './http-session.ts';
 import { type RemoteFile, resolveSource } from './hub-repository.ts';
 import { inspectRemoteModel } from './inspect-remote.ts';
+import type { ModelConverter } from './model-converter.ts';
 import { ModelDownloadProtocol, type RemoteModel, type Uploader } from './model-download.protocol.ts';
-import { ModelRegistry, nameTaken, type RegistryServices, UPLOADED } from './model-registry.ts';
-import { hubOf, type ModelSource, parseModelSource } from './model-source.ts';
-import { deletePartialFiles, partialFile, sweepPartialFiles } from './partial-files.ts';
+import { checkContext, ModelRegistry, nameTaken, type RegistryServices, UPLOADED } from './model-registry.ts';
+import { hubOf, type ModelSource, parseModelSource, withQuantization } from './model-source.ts';
+import { deletePartialFiles, partialFile, sweepPartialFiles, workFolder } from './partial-files.ts';
 import { refreshHeaders } from './refresh-headers.ts';
+import { type ConversionPlace, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
 
 export interface ModelDownloadArgs {
   readonly services: RegistryServices;
@@ -30,6 +32,7 @@ export interface ModelDownloadArgs {
   /** The URL of the model hub that `hf:` refers to. */
   readonly hubUrl: string | undefined;
   readonly hubToken?: string | undefined;
+  readonly converter: ModelConverter;
   readonly randomId: () => string;
   readonly models: () => ModelsRef;
 }
@@ -44,24 +47,26 @@ const REFRESH_RETRY_MS = 300_000;
 const MAX_PREVIEWS = 4;
 
 /**
- * A pull is downloading → checking → done, or failed. A failed pull keeps its partial files, and the next pull of the same source resumes
+ * A pull is downloading → checking → done, or failed; one of safetensors is also checking before its weights are downloaded. A failed
+ * pull keeps its partial files, and the next pull of the same source resumes
  * them within a day; a cancelled pull fails and deletes them. A model is listed only once all its bytes are stored and its header is checked.
  */
 export const modelDownloadActor = defineActor({
   protocol: ModelDownloadProtocol,
-  start(context, { services, host, folder, freeBytes, hubUrl, hubToken, randomId, models }: ModelDownloadArgs) {
+  start(context, { services, host, folder, freeBytes, hubUrl, hubToken, converter, randomId, models }: ModelDownloadArgs) {
     const { store, objects, log } = services;
     const registry = new ModelRegistry(services, context.clock, models);
     const hub = hubOf(hubUrl, hubToken);
     const pulls = new Map<string, PullReport>();
     /** The abort controllers of the running pulls. */
     const cancellers = new Map<string, AbortController>();
-    let previews = 0;
+    /** The names under which the running previews keep their files. */
+    const previews = new Set<string>();
     const stopping = new AbortController();
     context.onStop(() => stopping.abort(new Error('the coordinator stops')));
     // The sweep blocks the mailbox, so that no pull starts meanwhile.
     context.every(SWEEP_EVERY_MS, () => {
-      const busy = new Set([...pulls.values()].filter(isRunning).map(({ name }) => name));
+      const busy = new Set([...previews, ...[...pulls.values()].filter(isRunning).map(({ name }) => name)]);
       return sweepPartialFiles(folder, context.clock.wall() - PARTIAL_FILE_TTL_MS, busy).catch((error: unknown) =>
         log.warn({ error }, 'the leftovers of failed pulls were not deleted'),
       );
@@ -88,7 +93,7 @@ export const modelDownloadActor = defineActor({
      */
     async function missingFor(id: string, received: number, size: number): Promise<number> {
       const before = [...pulls.values()].slice(0, [...pulls.keys()].indexOf(id));
-      return missingSpace(await freeBytes(), [...before.filter(isRunning), { received, size }]);
+      return missingSpace(await freeBytes(), [...before.filter(isRunning), { ...pulls.get(id), received, size }]);
     }
 
     function update(id: string, change: Partial<PullReport>): PullReport {
@@ -108,15 +113,24 @@ export const modelDownloadActor = defineActor({
       return { hub, signal, after: (ms, run) => host.scheduler.after(ms, run), random: () => host.random() };
     }
 
-    async function inspect({ source, withProjector = true }: PreviewModel): Promise<RemoteModel> {
-      if (previews >= MAX_PREVIEWS) throw new GridError('BUSY', `${MAX_PREVIEWS} previews are running`, { fix: 'try again in a moment' });
-      previews += 1;
+    function placeOf(name: string): Omit<ConversionPlace, 'onStep'> {
+      return { converter, partOf: (index) => partialFile(folder, name, index), workFolder: workFolder(folder, name) };
+    }
+
+    async function inspect({ source: text, quantize, withProjector = true }: PreviewModel): Promise<RemoteModel> {
+      if (previews.size >= MAX_PREVIEWS)
+        throw new GridError('BUSY', `${MAX_PREVIEWS} previews are running`, { fix: 'try again in a moment' });
+      const source = withQuantization(parseModelSource(text, hub.url), quantize);
+      // No model has a space in its name.
+      const name = `preview ${randomId()}`;
+      previews.add(name);
       try {
-        const model = await inspectRemoteModel(sessionOf(stopping.signal), parseModelSource(source, hub.url), withProjector);
-        const downloads = [...[...pulls.values()].filter(isRunning), { received: 0, size: model.size }];
+        const model = await inspectRemoteModel(sessionOf(stopping.signal), source, withProjector, placeOf(name));
+        const downloads = [...[...pulls.values()].filter(isRunning), { ...model, received: 0 }];
         return { ...model, missingDiskBytes: missingSpace(await freeBytes(), downloads) };
       } finally {
-        previews -= 1;
+        previews.delete(name);
+        await deletePartialFiles(folder, name);
       }
     }
 
@@ -130,7 +144,9 @@ export const modelDownloadActor = defineActor({
         ...sessionOf(signal),
         onRateLimit: (ms) => void update(id, { resumesAt: ms === null ? undefined : context.clock.wall() + ms }),
       };
-      const { projector, ...remote } = await resolveSource(session, source, wanted.asProjector);
+      const found = await resolveSource(session, source, wanted.asProjector);
+      if ('files' in found) return register(session, wanted, fetchConverted(id, session, wanted, found));
+      const { projector, ...remote } = found;
       const row = await fetchFile(id, session, wanted, remote);
       if (projector === undefined || wanted.withProjector === false || wanted.base !== undefined) return row;
       try {
@@ -154,25 +170,62 @@ export const modelDownloadActor = defineActor({
     ): Promise<StoredModelRow> {
       const { name, sha256, base } = wanted;
       update(id, { state: 'downloading', received: 0, size: null, ...(chosen !== undefined && { file: chosen }) });
-      const file = await downloadModel(session, {
+      const stored = downloadModel(session, {
         url,
         sha256,
         kind: wanted.asProjector === true ? 'projector' : base === undefined ? 'model' : 'adapter',
-        partOf: (index) => partialFile(folder, name, index),
+        partOf: placeOf(name).partOf,
+        ...progressOf(id),
+        onChecking: () => void update(id, { state: 'checking' }),
+        store: storeObject,
+      });
+      return register(session, wanted, stored);
+    }
+
+    async function fetchConverted(
+      id: string,
+      session: HttpSession,
+      { name, sha256, base, contextSize }: PullModel & { name: string },
+      repository: SafetensorsRepository,
+    ): Promise<ObjectRef> {
+      if (base !== undefined)
+        throw new GridError('BAD_REQUEST', `${repository.repository} holds a model, not an adapter`, { path: 'base' });
+      update(id, { isConverted: true });
+      const onStep = (step: string): void => void update(id, { state: 'checking', step });
+      const model = await inspectSafetensors(session, repository, { ...placeOf(name), onStep });
+      checkContext(model.header, contextSize ?? null);
+      update(id, { state: 'downloading', step: undefined });
+      const file = await model.convert(progressOf(id));
+      update(id, { step: undefined });
+      return storeFile(session, { sha256, store: storeObject }, file);
+    }
+
+    function progressOf(id: string): Pick<ModelDownload, 'missingSpace' | 'onProgress'> {
+      return {
         missingSpace: (received, size) => missingFor(id, received, size),
         onProgress: (received, size) => void update(id, { received, size }),
-        onChecking: () => void update(id, { state: 'checking' }),
-        async store(bytes, ref) {
-          await store.recordObjects([ref], context.clock.wall());
-          await objects.put(bytes, ref);
-        },
-      });
-      const row = await registry.add({ ...wanted, file }, wanted.source, session.signal).catch(async (error: unknown) => {
-        if (error instanceof GridError && error.code === 'BAD_MODEL') await deletePartialFiles(folder, name);
+      };
+    }
+
+    async function storeObject(bytes: AsyncIterable<Uint8Array>, ref: ObjectRef): Promise<void> {
+      await store.recordObjects([ref], context.clock.wall());
+      await objects.put(bytes, ref);
+    }
+
+    /** Registers a file once it is stored. Partial files remain only if a retry could use them. */
+    async function register(
+      { signal }: HttpSession,
+      wanted: PullModel & { name: string },
+      stored: Promise<ObjectRef>,
+    ): Promise<StoredModelRow> {
+      try {
+        const row = await registry.add({ ...wanted, file: await stored }, wanted.source, signal);
+        await deletePartialFiles(folder, wanted.name);
+        return row;
+      } catch (error) {
+        if (error instanceof GridError && error.code === 'BAD_MODEL') await deletePartialFiles(folder, wanted.name);
         throw error;
-      });
-      await deletePartialFiles(folder, name);
-      return row;
+      }
     }
 
     /** Joins the uploaded parts, and deletes them once the whole file is stored. After a failure, the sweep deletes them. */
@@ -250,13 +303,13 @@ export const modelDownloadActor = defineActor({
 
     return {
       async pull(given) {
-        const source = parseModelSource(given.source, hub.url);
-        const wanted = { ...given, name: given.name ?? source.name };
+        const source = withQuantization(parseModelSource(given.source, hub.url), given.quantize);
+        const wanted = { ...given, source: source.text, name: given.name ?? source.name };
         // Many owners publish a repository of the same name, so the name alone does not show that the model is already stored.
         if (
           'repository' in source &&
           given.asProjector !== true &&
-          ((await registry.find(wanted.name))?.source ?? given.source) !== given.source
+          ((await registry.find(wanted.name))?.source ?? source.text) !== source.text
         )
           throw nameTaken(wanted.name);
         return start(wanted, (id, signal) => fetchModel(id, signal, wanted, source));
@@ -301,7 +354,7 @@ export const modelDownloadActor = defineActor({
       log.warn({ pull: id, error }, 'a model could not be pulled');
       const listed = error instanceof GridError ? error : null;
       const reason = Refusal.is(error) ? error.message : 'the file could not be stored; see the coordinator’s log';
-      update(id, { state: 'failed', reason, fix: listed?.fix ?? null, ...(listed !== null && { code: listed.code }) });
+      update(id, { state: 'failed', step: undefined, reason, fix: listed?.fix ?? null, ...(listed !== null && { code: listed.code }) });
       trim();
     }
   },

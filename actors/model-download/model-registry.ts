@@ -4,6 +4,7 @@ import { claimObjects } from '#actors/ownership/claim-objects.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { Services } from '#actors/services.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import type { AddModel, PullModel } from '#contract/inference/models.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -101,14 +102,8 @@ export class ModelRegistry {
   }
 
   async register(row: StoredModelRow): Promise<void> {
-    const { name, header, contextSize } = row;
-    if (contextSize !== null && contextSize > (header.contextLength ?? contextSize)) {
-      throw new GridError('BAD_REQUEST', `the model supports a context of ${header.contextLength} tokens, not ${contextSize}`, {
-        path: 'contextSize',
-        fix: `ask for a context of at most ${header.contextLength} tokens`,
-      });
-    }
-    if (!(await refuseWhileUnavailable(() => this.#services.store.storeModel(row)))) throw nameTaken(name);
+    checkContext(row.header, row.contextSize);
+    if (!(await refuseWhileUnavailable(() => this.#services.store.storeModel(row)))) throw nameTaken(row.name);
     this.#models().stored(row);
   }
 
@@ -178,6 +173,15 @@ export class ModelRegistry {
     const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;
     return Math.max(chooseContext(files, DEFAULT_SETTINGS, machines), offered);
   }
+}
+
+/** @throws GridError BAD_REQUEST */
+export function checkContext({ contextLength }: GgufHeader, contextSize: number | null): void {
+  if (contextSize === null || contextSize <= (contextLength ?? contextSize)) return;
+  throw new GridError('BAD_REQUEST', `the model supports a context of ${contextLength} tokens, not ${contextSize}`, {
+    path: 'contextSize',
+    fix: `ask for a context of at most ${contextLength} tokens`,
+  });
 }
 
 export function nameTaken(name: string): GridError {

@@ -67,6 +67,23 @@ export function parseModelSource(text: string, hubUrl: string = DEFAULT_HUB): Mo
   return { text, url: url.href, name: nameOfFile(text, decoded(text, url.pathname)) };
 }
 
+/**
+ * The source with the type of `--quantize`, which means the same as `:QUANT`.
+ *
+ * @throws GridError BAD_REQUEST unless the source is a repository
+ */
+export function withQuantization(source: ModelSource, quantize: string | undefined): ModelSource {
+  if (quantize === undefined) return source;
+  if ('url' in source || (source.quantization ?? quantize).toUpperCase() !== quantize) {
+    throw new GridError('BAD_REQUEST', `${JSON.stringify(source.text.slice(0, 200))} already names a GGUF file or a quantization`, {
+      path: 'quantize',
+      fix: 'give hf:OWNER/REPOSITORY, or download the file and give its path',
+    });
+  }
+  const text = `${source.text} --quantize ${quantize}`;
+  return fromRepository(text, source.hubUrl, `${source.repository}:${quantize}`, source.revision);
+}
+
 /** The URL that downloads a file of a repository. */
 export function resolveUrl(hubUrl: string, repository: string, revision: string, path: string): string {
   return `${hubUrl}/${repository}/resolve/${encodeURIComponent(revision)}/${path.split('/').map(encodeURIComponent).join('/')}`;

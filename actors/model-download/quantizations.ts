@@ -42,6 +42,12 @@ export function chooseModelFile(repository: string, paths: readonly string[], wa
   throw refusal(`${repository} has ${missing}; it has ${listed(names)}`, `choose one, as in hf:${repository}:${names[0]}`);
 }
 
+/** Whether the repository has any GGUF model, or one with this quantization. */
+export function hasModelFile(paths: readonly string[], wanted: string | undefined): boolean {
+  const all = candidatesOf(paths);
+  return (wanted === undefined || wanted === 'latest' ? all : matching(all, wanted)).length > 0;
+}
+
 /** The path of the vision projector in the model's folder, or else in the nearest folder above it. */
 export function chooseProjector(paths: readonly string[], model: string): string | undefined {
   const folderOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
@@ -79,12 +85,13 @@ function matching(all: readonly Candidate[], wanted: string): Candidate[] {
 }
 
 function noModel(repository: string, paths: readonly string[]): GridError {
-  if (!paths.some((path) => path.endsWith('.safetensors')))
-    return refusal(`${repository} has no GGUF model`, 'check the repository’s name');
-  return refusal(
-    `${repository} has safetensors weights but no GGUF model`,
-    `pull a GGUF repository of this model, or run \`hf download ${repository} --local-dir FOLDER\` and \`corpgrid models pull FOLDER\``,
-  );
+  if (paths.includes('adapter_config.json'))
+    return refusal(`${repository} holds a PEFT adapter`, 'convert it with llama.cpp’s convert_lora_to_gguf.py, and pull it with --base');
+  if (paths.some((path) => /\.(?:bin|pth?|ckpt)$/.test(path))) {
+    const why = `${repository} has no GGUF model and no safetensors; its weights are pickled, and loading them could run code`;
+    return refusal(why, 'pull a version of the model in one of those formats');
+  }
+  return refusal(`${repository} has no GGUF model, and no safetensors in its top folder`, 'check the repository’s name');
 }
 
 function fileNameOf(path: string): string {

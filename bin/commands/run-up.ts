@@ -1,5 +1,6 @@
 import path from 'node:path';
 
+import { modelConverter } from '#bin/conversion/converter.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
@@ -63,6 +64,7 @@ export async function runUp(options: UpOptions): Promise<void> {
       redisUrl: process.env['REDIS_URL'],
       modelHubUrl: process.env['HF_ENDPOINT'],
       modelHubToken: process.env['HF_TOKEN'],
+      modelConverter,
       auditShare,
       keepMs,
       keepAnswersMs,

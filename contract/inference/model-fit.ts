@@ -18,7 +18,7 @@ export const FitQuery = z.strictObject({
 });
 export type FitQuery = z.infer<typeof FitQuery>;
 
-export const PreviewModel = PullModel.pick({ source: true, contextSize: true, withProjector: true });
+export const PreviewModel = PullModel.pick({ source: true, contextSize: true, withProjector: true, quantize: true });
 export type PreviewModel = z.infer<typeof PreviewModel>;
 
 export interface DeviceFit {
@@ -51,6 +51,8 @@ export interface ModelPreview extends ModelFit {
   readonly file: string | null;
   /** The bytes to download, including a projector. */
   readonly size: number;
+  /** Set if the download is safetensors, which the coordinator converts. With a quantization, the memory is an estimate. */
+  readonly isConverted?: true | undefined;
   readonly facts: ModelFacts;
   /** The space that the coordinator's disk lacks for the download; 0 if there is enough. */
   readonly missingDiskBytes: number;

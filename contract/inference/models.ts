@@ -5,6 +5,7 @@ import type { ModelEngine } from '../jobs/requirements.ts';
 import { DeviceId, Label, MODEL_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
 import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
+import { Quantization } from './quantization.ts';
 import { MAX_STAGES, type SplitPreview, type StageReport } from './split-plan.ts';
 
 /** The requests and responses of `/api/models`. */
@@ -33,6 +34,8 @@ export const PullModel = z.strictObject({
   ...AsProjector,
   /** False: do not download the projector that the repository has for the model. */
   withProjector: z.boolean().optional(),
+  /** For a repository: its GGUF file of this type, or else its safetensors converted to this type. */
+  quantize: Quantization.optional(),
 });
 export type PullModel = z.infer<typeof PullModel>;
 
@@ -116,6 +119,10 @@ export interface PullReport {
   readonly fix: string | null;
   /** The file that was chosen from a repository; the first part of a multi-part model. */
   readonly file?: string;
+  /** Set if the download is safetensors. `size` is theirs until the pull is done. */
+  readonly isConverted?: true | undefined;
+  /** What the converter is doing, such as "quantizing to Q8_0". The state is `checking` meanwhile. */
+  readonly step?: string | undefined;
   /** Set while the pull waits for the server's rate limit: when it continues (wall clock, ms). */
   readonly resumesAt?: number | undefined;
   /** The error code of a failed pull, if it has one. */

@@ -17,6 +17,14 @@ const PROGRAMS = {
   micromamba: { title: 'micromamba', major: 2, conda: 'micromamba' },
   uv: { title: 'uv', major: 0, conda: 'uv' },
   crane: { title: 'crane', major: 0, conda: 'crane' },
+  // What llama.cpp's converter imports, with the Transformers that its release requires, and git to unpack it. The generic build of PyTorch
+  // needs no MKL, which would double the size.
+  converter: {
+    title: 'Python',
+    major: 3.12,
+    conda: 'python',
+    with: ['pytorch=2.*=cpu_generic*', 'transformers=4.57.6', 'sentencepiece', 'protobuf', 'git'],
+  },
 };
 
 /** The tools that can install from conda-forge. Their shell setup sets the first two variables. The last is where micromamba's installer puts it. */
@@ -104,14 +112,17 @@ export function installProgram(name) {
 }
 
 function fromConda(name) {
-  const { title, major, conda } = PROGRAMS[name];
+  const { title, major, conda, with: others = [] } = PROGRAMS[name];
   const tool = findConda();
   if (tool === undefined) return false;
   const place = placeOf(name);
   process.stderr.write(`Installing ${title} ${major} from conda-forge (once) ...\n`);
   rmSync(place, { recursive: true, force: true });
   const from = ['--override-channels', '--channel', 'conda-forge'];
-  return succeeds(name, spawnSync(tool, ['create', '--yes', '--quiet', '--prefix', place, ...from, `${conda}=${major}`], OUTPUT));
+  return succeeds(
+    name,
+    spawnSync(tool, ['create', '--yes', '--quiet', '--prefix', place, ...from, `${conda}=${major}`, ...others], OUTPUT),
+  );
 }
 
 function fromNpm(name) {

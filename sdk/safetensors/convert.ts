@@ -2,6 +2,7 @@ import { type ByteFile, encodeEntry, type MetadataValue, writeGguf } from '#cont
 
 import { readChatTemplates } from './chat-templates.ts';
 import { readModelConfig } from './model-config.ts';
+import { UnknownKind } from './model-folder.ts';
 import { GGML_TYPE, mapTensors } from './tensor-map.ts';
 import { readVocabulary } from './vocabulary.ts';
 import { readTensors } from './weight-files.ts';
@@ -13,9 +14,17 @@ const FILE_TYPE = { [GGML_TYPE.F32]: 0, [GGML_TYPE.F16]: 1, [GGML_TYPE.BF16]: 32
  * A folder of Hugging Face Transformers as a GGUF file. Only headers and JSON files are read now; the weights are converted whenever
  * the result is read. The same content gives the same bytes, whatever the folder is called and however the weights are sharded.
  *
+ * @returns null for a model that needs llama.cpp's converter
  * @throws GridError BAD_MODEL for a damaged or unsupported model, also while the result is read
  */
-export async function convertSafetensors(folder: string): Promise<ByteFile> {
+export function convertKnownModel(folder: string): Promise<ByteFile | null> {
+  return convert(folder).catch((error: unknown) => {
+    if (error instanceof UnknownKind) return null;
+    throw error;
+  });
+}
+
+async function convert(folder: string): Promise<ByteFile> {
   const config = await readModelConfig(folder);
   const tensors = mapTensors(config, await readTensors(folder));
   const metadata: Record<string, MetadataValue> = {

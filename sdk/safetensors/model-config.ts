@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import type { MetadataValue } from '#contract/gguf/gguf-writer.ts';
 
-import { checked, damaged, readJson, sizeOf, unsupported } from './model-folder.ts';
+import { checked, damaged, readJson, sizeOf, UnknownKind, unsupported } from './model-folder.ts';
 import { RopeSettings, translateRope } from './rope.ts';
 
 /** What distinguishes the supported architectures. */
@@ -51,7 +51,8 @@ export const TokenIds = z.union([z.number().int(), z.array(z.number().int())]).n
 const Kind = z.looseObject({
   architectures: z.array(z.string()).nullish(),
   model_type: z.string().nullish(),
-  quantization_config: z.looseObject({ quant_method: z.string().nullish() }).nullish(),
+  is_encoder_decoder: z.boolean().nullish(),
+  quantization_config: z.unknown().optional(),
   // MLX marks quantized weights with this field.
   quantization: z.unknown().optional(),
 });
@@ -79,33 +80,24 @@ const Config = z.object({
 });
 type Config = z.infer<typeof Config>;
 
-/** @throws GridError BAD_MODEL for a damaged file, another architecture, quantized weights, or options that the engine lacks */
+/** @throws GridError BAD_MODEL for a damaged file, or what the engine lacks; UnknownKind for another architecture or quantized weights */
 export async function readModelConfig(folder: string): Promise<ModelConfig> {
   const given = await readJson(folder, FILE, Kind);
   if (given === null) {
     if ((await sizeOf(folder, 'adapter_config.json')) === null) throw damaged(FILE, 'the file is missing');
     throw unsupported('adapter_config.json', 'the folder holds a PEFT adapter; llama.cpp’s convert_lora_to_gguf.py converts it for --base');
   }
-  const family = familyOf(given);
-  if ((given.quantization_config ?? given.quantization ?? null) !== null) {
-    const method = given.quantization_config?.quant_method ?? 'an unknown method';
-    throw unsupported(FILE, `the weights are quantized with ${method}; only unquantized weights (F32, F16, BF16) can be converted`);
-  }
-  if ((await sizeOf(folder, 'modules.json')) !== null) {
-    throw unsupported('modules.json', 'this is a Sentence Transformers model; only models that generate text can be converted');
-  }
-  return translate(family, checked(FILE, Config, given));
-}
-
-function familyOf({ architectures, model_type: modelType }: z.infer<typeof Kind>): Family {
-  const [name] = architectures ?? [];
-  const family = Object.entries(FAMILIES).find(([known, family]) =>
-    name === undefined ? family.modelType === modelType : known.toLowerCase() === name.toLowerCase(),
+  const name = given.architectures?.[0] ?? given.model_type;
+  if (name === null || name === undefined) throw damaged(FILE, 'architectures: is missing');
+  if (given.is_encoder_decoder === true)
+    throw unsupported(FILE, `${name} has an encoder and a decoder, and the grid cannot serve such models`, 'choose another model');
+  if ((given.quantization ?? null) !== null) throw unsupported(FILE, 'the weights are quantized with MLX', 'pull the original model');
+  const family = Object.entries(FAMILIES).find(
+    ([known, { modelType }]) => known.toLowerCase() === name.toLowerCase() || modelType === name,
   );
-  if (family !== undefined) return family[1];
-  const what = name ?? modelType;
-  if (what === null || what === undefined) throw damaged(FILE, 'architectures: is missing');
-  throw unsupported(FILE, `the architecture ${what} cannot be converted; supported are ${Object.keys(FAMILIES).join(', ')}`);
+  const isPlain = (given.quantization_config ?? null) === null && (await sizeOf(folder, 'modules.json')) === null;
+  if (family === undefined || !isPlain) throw new UnknownKind();
+  return translate(family[1], checked(FILE, Config, given));
 }
 
 function translate(family: Family, config: Config): ModelConfig {

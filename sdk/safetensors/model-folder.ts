@@ -18,12 +18,13 @@ export function damaged(file: string, why: string): GridError {
   return new GridError('BAD_MODEL', why, { path: file, fix: 'download the model’s folder again, completely' });
 }
 
-export function unsupported(file: string, why: string): GridError {
-  return new GridError('BAD_MODEL', why, {
-    path: file,
-    fix: 'pull a GGUF version of the model, or convert it with llama.cpp’s convert_hf_to_gguf.py',
-  });
+/** For what the engine would compute wrongly, whichever converter wrote the file. */
+export function unsupported(file: string, why: string, fix = 'pull a GGUF version of the model, if there is one'): GridError {
+  return new GridError('BAD_MODEL', why, { path: file, fix });
 }
+
+/** The model is of a kind that only llama.cpp's converter may know. */
+export class UnknownKind extends Error {}
 
 /** The size of a file, or null if there is none. */
 export async function sizeOf(folder: string, name: string): Promise<number | null> {

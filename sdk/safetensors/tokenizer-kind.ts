@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { unsupported } from './model-folder.ts';
+import { UnknownKind, unsupported } from './model-folder.ts';
 
 /** Recognises the pipeline of a tokenizer.json. The engine cannot run an arbitrary one: a GGUF file names one that is built in. */
 
@@ -64,11 +64,13 @@ const BYTE_LEVEL = [
 /** SentencePiece's sign for a space. */
 export const SPACE = '▁';
 
-/** @throws GridError BAD_MODEL when the engine would tokenize differently */
+/** @throws UnknownKind; GridError BAD_MODEL when the engine would tokenize differently */
 export function tokenizerKindOf(pipeline: Pipeline): TokenizerKind {
   const kind = pipeline.model.byte_fallback ? sentencePiece(pipeline) : byteLevel(pipeline);
   if (kind !== null) return kind;
   const steps = [...pipeline.normalizer, ...pipeline.pre_tokenizer].map(({ type }) => type).join(', ') || 'none';
+  // llama.cpp's converter recognises more byte-level pipelines by their output. It takes any other for Llama's without checking.
+  if (!pipeline.model.byte_fallback) throw new UnknownKind();
   throw unsupported('tokenizer.json', `its normalizer and pre-tokenizer (${steps}) are not those of a Llama, Mistral or Qwen tokenizer`);
 }
 

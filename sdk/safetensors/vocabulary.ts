@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { MetadataValue } from '#contract/gguf/gguf-writer.ts';
 
 import { type ModelConfig, TokenIds } from './model-config.ts';
-import { checked, damaged, readJson, unsupported } from './model-folder.ts';
+import { checked, damaged, readJson, UnknownKind, unsupported } from './model-folder.ts';
 import { SPACE, Steps, tokenizerKindOf } from './tokenizer-kind.ts';
 
 /** Translates tokenizer.json and the special tokens into GGUF metadata. */
@@ -53,8 +53,7 @@ interface Vocabulary {
 /** The `tokenizer.ggml.*` entries. @throws GridError BAD_MODEL */
 export async function readVocabulary(folder: string, model: ModelConfig): Promise<Record<string, MetadataValue>> {
   const given = await readJson(folder, FILE, TokenizerType);
-  if (given === null) throw unsupported(FILE, 'the file is missing; tokenizer.model, tekken.json and vocab.json are not read');
-  if (given.model.type !== 'BPE') throw unsupported(FILE, `the tokenizer model ${given.model.type} is not supported, BPE is`);
+  if (given?.model.type !== 'BPE') throw new UnknownKind();
   const tokenizer = checked(FILE, Tokenizer, given);
   const kind = tokenizerKindOf(tokenizer);
   const config = (await readJson(folder, 'tokenizer_config.json', TokenizerConfig)) ?? {};

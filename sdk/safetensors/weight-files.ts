@@ -34,11 +34,11 @@ const Index = z.object({ weight_map: z.record(z.string(), z.string().regex(/^[^/
 const Entry = z.object({ dtype: z.string(), shape: z.array(Count), data_offsets: z.tuple([Count, Count]) });
 const Header = z.object({ __metadata__: z.unknown().optional() }).catchall(Entry);
 
-/** The tensors of a folder by name, from one file or from shards. @throws GridError BAD_MODEL */
-export async function readTensors(folder: string): Promise<Map<string, StoredTensor>> {
+/** The wanted tensors of a folder by name, from one file or from shards. Others may have any type. @throws GridError BAD_MODEL */
+export async function readTensors(folder: string, isWanted: (name: string) => boolean = () => true): Promise<Map<string, StoredTensor>> {
   const tensors = new Map<string, StoredTensor>();
   for (const file of await weightFiles(folder)) {
-    for (const tensor of await readWeightFile(folder, file)) {
+    for (const tensor of await readWeightFile(folder, file, isWanted)) {
       const other = tensors.get(tensor.name);
       if (other !== undefined) throw damaged(file, `the tensor ${tensor.name} is also in ${other.file}`);
       tensors.set(tensor.name, tensor);
@@ -57,7 +57,7 @@ async function weightFiles(folder: string): Promise<string[]> {
   return files;
 }
 
-async function readWeightFile(folder: string, name: string): Promise<StoredTensor[]> {
+async function readWeightFile(folder: string, name: string, isWanted: (name: string) => boolean): Promise<StoredTensor[]> {
   const size = await sizeOf(folder, name);
   if (size === null) throw damaged(name, `the file is missing, although ${INDEX} lists it`);
   const file = diskFile(path.join(folder, name), size);
@@ -72,7 +72,11 @@ async function readWeightFile(folder: string, name: string): Promise<StoredTenso
   const { __metadata__: _, ...entries } = checked(name, Header, parseJson(name, text));
   const inOrder = Object.entries(entries).sort(([, a], [, b]) => a.data_offsets[0] - b.data_offsets[0]);
   let position = 0;
-  const tensors = inOrder.map(([tensor, { dtype, shape, data_offsets: offsets }]): StoredTensor => {
+  const tensors = inOrder.flatMap(([tensor, { dtype, shape, data_offsets: offsets }]): StoredTensor | [] => {
+    if (!isWanted(tensor)) {
+      position = offsets[1];
+      return [];
+    }
     if (!Object.hasOwn(VALUE_BYTES, dtype)) {
       throw unsupported(name, `the tensor ${tensor} has the type ${dtype}; only unquantized weights (F32, F16, BF16) can be converted`);
     }

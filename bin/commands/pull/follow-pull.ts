@@ -22,8 +22,8 @@ export async function followPull(client: GridClient, { id }: PullReport, doing: 
   throw new GridError(code, report.reason ?? 'the model could not be pulled', report.fix === null ? {} : { fix: report.fix });
 }
 
-function pullLine({ state, received, size, file, resumesAt }: PullReport, doing: string): string {
-  if (state === 'checking') return 'verifying the checksum';
+function pullLine({ state, received, size, file, step, resumesAt }: PullReport, doing: string): string {
+  if (state === 'checking') return step ?? 'verifying the checksum';
   if (resumesAt !== undefined) return `the server's rate limit is reached; waiting until ${new Date(resumesAt).toTimeString().slice(0, 8)}`;
   if (size === null) return 'contacting the server';
   return `${doing} ${gib(received)} of ${gib(size)} (${Math.floor((100 * received) / size)} %)${file === undefined ? '' : `: ${file}`}`;

@@ -1,41 +1,74 @@
-import { readdir, stat } from 'node:fs/promises';
+import { rmSync } from 'node:fs';
+import { mkdir, mkdtemp, readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import { joinFiles, type NamedFile } from '#actors/model-download/check-model.ts';
+import { modelConverter } from '#bin/conversion/converter.ts';
+import { openLocalGguf } from '#bin/conversion/local-gguf.ts';
+import { EXIT } from '#bin/terminal/print.ts';
+import { withProgress } from '#bin/terminal/progress.ts';
 import { partPathsOf, stemOf } from '#contract/gguf/gguf-split.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
+import type { Quantization } from '#contract/inference/quantization.ts';
 import { GridError } from '#runtime/errors.ts';
-import { diskFile } from '#runtime/files/disk-file.ts';
-import { convertSafetensors } from '#sdk/safetensors/convert.ts';
+import { CACHE_FOLDER } from '#runtime/programs/locations.js';
+import { convertKnownModel } from '#sdk/safetensors/convert.ts';
 
-/** A model of this machine as one GGUF file. A joined or converted file is generated while it is read, and takes no disk space. */
+/** A model of this machine: a GGUF file, any part of a multi-part one, or a safetensors folder. */
 export interface LocalModel {
   /** The default name. */
   readonly name: string;
-  readonly file: ByteFile;
+  readonly path: string;
+  readonly isSafetensors: boolean;
 }
 
 const FIX = 'give hf:OWNER/REPOSITORY, an http(s) address, or a .gguf file or a safetensors folder on this machine';
 
-/**
- * Opens a GGUF file, any part of a multi-part GGUF model, a safetensors folder, or a folder with one GGUF model.
- *
- * @throws GridError BAD_REQUEST when there is no model, BAD_MODEL when it is damaged or unsupported
- */
-export async function openLocalModel(source: string): Promise<LocalModel> {
+/** The source may also be a folder with one GGUF model. @throws GridError BAD_REQUEST when there is no model */
+export async function findLocalModel(source: string): Promise<LocalModel> {
   const stats = await stat(source).catch(() => null);
-  if (stats?.isDirectory() === true) return openFolder(source);
+  if (stats?.isDirectory() === true) return findInFolder(source);
   if (stats?.isFile() !== true) throw new GridError('BAD_REQUEST', `there is no file ${source}`, { path: 'source', fix: FIX });
-  return source.endsWith('.safetensors') ? openFolder(path.dirname(source)) : openGguf(source);
+  return source.endsWith('.safetensors') ? findInFolder(path.dirname(source)) : ggufModel(source);
 }
 
-async function openFolder(folder: string): Promise<LocalModel> {
+/**
+ * The model as one GGUF file that is generated while it is read, and takes no disk space. Null if it needs `convertLocalModel`.
+ *
+ * @throws GridError BAD_MODEL when it is damaged or unsupported
+ */
+export function openLocalModel(model: LocalModel): Promise<ByteFile | null> {
+  return model.isSafetensors ? convertKnownModel(model.path) : openLocalGguf(model.path);
+}
+
+/** Converts into the cache, because the system's temporary folder may be in memory. The result is deleted when the process exits. */
+export async function convertLocalModel(model: LocalModel, quantize: Quantization | undefined): Promise<ByteFile> {
+  await mkdir(CACHE_FOLDER, { recursive: true });
+  const workFolder = await mkdtemp(path.join(CACHE_FOLDER, 'conversion-'));
+  const stopping = new AbortController();
+  process.once('exit', () => {
+    stopping.abort();
+    rmSync(workFolder, { recursive: true, force: true, maxRetries: 3 });
+  });
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(EXIT.interrupted));
+  const conversion = { source: path.resolve(model.path), quantize, workFolder };
+  return withProgress(async (progress) => {
+    function onStep(step: string): void {
+      progress.update(step);
+      progress.end();
+    }
+    const events = { signal: stopping.signal, onStep };
+    if (model.isSafetensors) await modelConverter.inspect(conversion, events);
+    return openLocalGguf(await modelConverter.convert(conversion, events));
+  });
+}
+
+async function findInFolder(folder: string): Promise<LocalModel> {
   const entries = (await readdir(folder)).filter((name) => !name.startsWith('.')).sort();
   const [first, ...others] = entries.filter((name) => /\.gguf$/i.test(name) && partPathsOf(name)[0] === name);
   if (entries.some((name) => name.endsWith('.safetensors')) || (first === undefined && entries.includes('config.json')))
-    return { name: nameOfFolder(folder), file: await convertSafetensors(folder) };
+    return { name: nameOfFolder(folder), path: folder, isSafetensors: true };
   if (first === undefined) throw new GridError('BAD_REQUEST', `${folder} has no .gguf or .safetensors file`, { path: 'source', fix: FIX });
-  if (others.length === 0) return openGguf(path.join(folder, first));
+  if (others.length === 0) return ggufModel(path.join(folder, first));
   throw new GridError('BAD_REQUEST', `${folder} has several GGUF models: ${[first, ...others].slice(0, 20).join(', ')}`, {
     path: 'source',
     fix: 'give the path of one of them',
@@ -48,14 +81,6 @@ function nameOfFolder(folder: string): string {
   return /[\\/]models--[^\\/]+?--([^\\/]+)[\\/]snapshots[\\/][^\\/]+$/.exec(absolute)?.[1] ?? path.basename(absolute);
 }
 
-async function openGguf(source: string): Promise<LocalModel> {
-  const files: NamedFile[] = [];
-  for (const name of partPathsOf(source)) {
-    const stats = await stat(name).catch(() => null);
-    if (stats?.isFile() !== true) {
-      throw new GridError('BAD_MODEL', `the part ${name} is missing`, { path: 'source', fix: 'put all parts of the model in one folder' });
-    }
-    files.push({ name, file: diskFile(name, stats.size) });
-  }
-  return { name: stemOf(path.basename(source)), file: await joinFiles(files) };
+function ggufModel(file: string): LocalModel {
+  return { name: stemOf(path.basename(file)), path: file, isSafetensors: false };
 }

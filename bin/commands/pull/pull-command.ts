@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { print, printJson } from '#bin/terminal/print.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import type { ModelReport, PullModel } from '#contract/inference/models.ts';
+import { Quantization } from '#contract/inference/quantization.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
@@ -18,6 +19,7 @@ interface PullOptions extends GridOptions {
   readonly scale?: number;
   readonly context?: string;
   readonly projector?: string | false;
+  readonly quantize?: Quantization;
   readonly dryRun?: boolean;
 }
 
@@ -29,6 +31,7 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
   withGrid(models.command('pull').argument('<source>', SOURCES))
     .description('add a model to the grid; devices download it from there')
     .option('--name <name>', 'model name used in requests (default: the name of the repository, file or folder)')
+    .option('--quantize <type>', `store the weights as ${Quantization.options.join(', ')}, with llama.cpp’s quantizer`, parseQuantization)
     .option('--sha256 <hex>', 'expected SHA-256 of the file; for a multi-part or converted model, of the resulting file')
     .option('--context <tokens>', 'context size for prompt and completion together (default: up to 65536, as fits the connected devices)')
     .option('--base <model>', 'add the file as a LoRA adapter for this base model')
@@ -59,6 +62,7 @@ async function preview(source: string, options: PullOptions): Promise<void> {
     source,
     contextSize: contextOf(options),
     withProjector: options.projector !== false,
+    quantize: options.quantize,
   });
   const named = { ...found, name: options.name ?? found.name };
   if (options.json) printJson(named);
@@ -86,7 +90,8 @@ async function pull(source: string, options: PullOptions): Promise<ModelReport> 
   const client = clientOf(options);
   const contextSize = contextOf(options);
   // Undefined fields are not sent.
-  const wanted = { source, name: options.name, sha256: options.sha256, contextSize, base: options.base, scale: options.scale };
+  const { sha256, base, scale, quantize } = options;
+  const wanted = { source, name: options.name, sha256, contextSize, base, scale, quantize };
   const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false });
   if (typeof options.projector === 'string') await addFile(client, { source: options.projector, name, asProjector: true });
   const model = ((await client.get('/api/models')) as ModelReport[]).find((m) => m.name === name);
@@ -99,6 +104,15 @@ async function addFile(client: GridClient, wanted: PullModel): Promise<string> {
   return REMOTE.test(wanted.source)
     ? followPull(client, await client.pullModel(wanted), 'downloading')
     : (await import('./upload-model.ts')).uploadModel(client, wanted);
+}
+
+function parseQuantization(text: string): Quantization {
+  const type = Quantization.safeParse(text.trim().toUpperCase());
+  if (type.success) return type.data;
+  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a type that weights can be converted to`, {
+    path: '--quantize',
+    fix: `give one of ${Quantization.options.join(', ')}`,
+  });
 }
 
 function parseScale(text: string): number {

@@ -10,6 +10,7 @@ const FITS: Readonly<Record<FitKind, string>> = { gpu: 'GPU', offload: 'GPU and 
 export function printPreview({
   name,
   file,
+  isConverted,
   size,
   facts,
   contextSize,
@@ -22,7 +23,7 @@ export function printPreview({
   const needs = [...new Set([gib(minBytes), gib(needsBytes)])].join(' to ');
   printTable(
     ['MODEL', 'KIND', 'FILE', 'DOWNLOAD', 'NEEDS', 'CONTEXT'],
-    [[name, `${kindOf(facts)} (${facts.architecture})`, file, gib(size), needs, contextSize]],
+    [[name, `${kindOf(facts)} (${facts.architecture})`, isConverted ? 'safetensors' : file, gib(size), needs, contextSize]],
   );
   print('');
   if (devices.length === 0) print('no connected device serves models');

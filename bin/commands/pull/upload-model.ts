@@ -9,27 +9,29 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { type CutFile, cutFile, uploadParts } from '#sdk/client/upload-parts.ts';
 
 import { followPull } from './follow-pull.ts';
-import { openLocalModel } from './local-model.ts';
+import { convertLocalModel, findLocalModel, openLocalModel } from './local-model.ts';
 
 /** Uploads a model from this machine and returns its name. Everything that is quick to check is checked before the weights are read. */
 export async function uploadModel(client: GridClient, given: PullModel): Promise<string> {
-  const { source, sha256, withProjector: _withProjector, ...wanted } = given;
+  const { source, sha256, quantize, withProjector: _withProjector, ...wanted } = given;
   if (wanted.scale !== undefined && wanted.base === undefined) {
     throw new GridError('BAD_REQUEST', 'a scale applies only to an adapter', {
       path: '--scale',
       fix: 'give the adapter’s base model with --base',
     });
   }
-  const local = await openLocalModel(source);
-  if (local.file.size > MODEL_LIMIT)
+  const local = await findLocalModel(source);
+  const opened = await openLocalModel(local);
+  if (opened !== null && opened.size > MODEL_LIMIT)
     throw new GridError('TOO_LARGE', `a model file can be at most ${gib(MODEL_LIMIT)}`, { path: 'source' });
-  const name = checkedName(wanted.name ?? local.name);
+  const name = checkedName(wanted.name ?? (quantize === undefined ? local.name : `${local.name}:${quantize}`));
   // Only the grid knows whether an adapter or a projector fits its model.
-  if (wanted.base === undefined && wanted.asProjector !== true) await checkModel(local.file);
+  if (opened !== null && wanted.base === undefined && wanted.asProjector !== true) await checkModel(opened);
   if ((await client.whoami()).role !== 'admin') {
     throw new GridError('FORBIDDEN', 'adding a model requires an admin key', { fix: 'ask an administrator of the grid' });
   }
-  const { file, parts } = await sendFile(client, local.file, sha256);
+  const whole = opened === null || quantize !== undefined ? await convertLocalModel(local, quantize) : opened;
+  const { file, parts } = await sendFile(client, whole, sha256);
   const model = { ...wanted, name, file };
   if (parts.length > 1) return followPull(client, (await client.post('/api/models/parts', { ...model, parts })) as PullReport, 'joining');
   await client.postLong('/api/models', model);

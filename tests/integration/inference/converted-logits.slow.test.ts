@@ -4,7 +4,7 @@ import path from 'node:path';
 import { getLlama, type Llama, LlamaLogLevel, type Token } from 'node-llama-cpp';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { convertSafetensors } from '#sdk/safetensors/convert.ts';
+import { convertKnownModel } from '#sdk/safetensors/convert.ts';
 import { type FloatType, type FolderOptions, writeModelFolder } from '#tests/support/safetensors/model-folder.ts';
 import { logSoftmax, referenceLogits } from '#tests/support/safetensors/reference-forward.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -54,7 +54,7 @@ async function engineLogProbabilities(modelPath: string): Promise<Map<Token, num
 it.each(Object.entries(MODELS))('a converted %s gives the logits of the original weights', async (_, options) => {
   const folder = await temporaryFolder('converted');
   writeModelFolder(folder, options);
-  const converted = await convertSafetensors(folder);
+  const converted = await convertKnownModel(folder);
   const file = path.join(folder, 'converted.gguf');
   await writeFile(file, converted.read(0, converted.size));
   const actual = await engineLogProbabilities(file);

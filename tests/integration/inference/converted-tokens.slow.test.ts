@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { getLlama, type Llama, LlamaLogLevel, readGgufFileInfo } from 'node-llama-cpp';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { convertSafetensors } from '#sdk/safetensors/convert.ts';
+import { convertKnownModel } from '#sdk/safetensors/convert.ts';
 import { llamaCppModels } from '#tests/support/llama-source.ts';
 import { writeModelFolder } from '#tests/support/safetensors/model-folder.ts';
 import { type Pipeline, PIPELINES, tokenizerJson, type Tokens } from '#tests/support/safetensors/tokenizers.ts';
@@ -62,7 +62,7 @@ async function differences(pipeline: Pipeline, tokens: Tokens, inputs: readonly 
   const folder = await temporaryFolder('tokens');
   const shape = { vocab_size: tokens.tokens.length + 16, hidden_size: 8, num_attention_heads: 2, tie_word_embeddings: true };
   writeModelFolder(folder, { config: shape, tokenizer: tokenizerJson(pipeline, tokens) });
-  const converted = await convertSafetensors(folder);
+  const converted = await convertKnownModel(folder);
   const modelPath = path.join(folder, 'converted.gguf');
   await writeFile(modelPath, converted.read(0, converted.size));
   const output = execFileSync(PYTHON, ['-c', ENCODE, path.join(folder, 'tokenizer.json')], { input: JSON.stringify(inputs) });

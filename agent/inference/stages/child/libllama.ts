@@ -48,6 +48,13 @@ struct(
   ['size_t', 'n_samplers'],
   ['void *', 'ctx_other'],
 );
+struct(
+  'llama_model_quantize_params',
+  ['int32_t', 'nthread ftype output_tensor_type token_embedding_type'],
+  ['bool', 'allow_requantize quantize_output_tensor only_copy pure keep_split dry_run'],
+  ['void *', 'imatrix kv_overrides tt_overrides prune_layers'],
+  ['size_t', 'max_buf_size'],
+);
 struct('llama_batch', ['int32_t', 'n_tokens'], ['void *', 'token embd pos n_seq_id seq_id logits']);
 struct('llama_token_data_array', ['void *', 'data'], ['size_t', 'size'], ['int64_t', 'selected'], ['bool', 'sorted']);
 struct(
@@ -60,6 +67,7 @@ struct(
 );
 
 export const CALLBACKS = {
+  log: koffi.pointer(koffi.proto('void ggml_log_callback(int, const char *, void *)')),
   progress: koffi.pointer(koffi.proto('bool llama_progress_callback(float, void *)')),
   node: koffi.pointer(koffi.proto('bool ggml_backend_sched_eval_callback(void *, bool, void *)')),
 };
@@ -116,7 +124,12 @@ function bind(base: LibraryHandle, ggml: LibraryHandle, llama: LibraryHandle) {
     device: ofGgml<[number], P>('void *ggml_backend_dev_get(size_t)'),
 
     initialize: of<[], void>('void llama_backend_init()'),
-    setLogger: of<[null, null], void>('void llama_log_set(void *, void *)'),
+    setLogger: of<[P | null, null], void>('void llama_log_set(void *, void *)'),
+
+    quantizeDefaults: of<[], Params>('llama_model_quantize_params llama_model_quantize_default_params()'),
+    quantize: of<[string, string, Params], number>(
+      'uint32_t llama_model_quantize(const char *, const char *, llama_model_quantize_params *)',
+    ),
 
     modelDefaults: of<[], Params>('llama_model_params llama_model_default_params()'),
     loadModel: of<[string, Params], P | null>('void *llama_model_load_from_file(const char *, llama_model_params)'),

@@ -34,7 +34,8 @@ it.each([
   [UNSLOTH, 'F16', 'no quantization F16; it has BF16, IQ4_XS, Q2_K, Q2_K_L, Q4_K_M, UD-Q4_K_XL'],
   [['a-Q4_K_M.gguf', 'b-Q4_K_M.gguf'], undefined, 'several Q4_K_M files: a-Q4_K_M.gguf, b-Q4_K_M.gguf'],
   [['m-IQ1_S.gguf', 'm-Q2_K.gguf'], undefined, 'none of the default quantizations; it has IQ1_S, Q2_K'],
-  [['config.json', 'model.safetensors'], undefined, 'has safetensors weights but no GGUF model'],
+  [['config.json', 'pytorch_model.bin'], undefined, 'its weights are pickled'],
+  [['adapter_config.json', 'adapter_model.safetensors'], undefined, 'holds a PEFT adapter'],
 ])('does not guess among %j for %s', (paths, wanted, message) => {
   expect(() => chooseModelFile('o/m', paths, wanted)).toThrow(message);
 });

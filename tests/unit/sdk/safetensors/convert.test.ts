@@ -7,7 +7,7 @@ import { checkModel, readHeader } from '#actors/model-download/check-model.ts';
 import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { readRange } from '#contract/gguf/gguf-writer.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { convertSafetensors } from '#sdk/safetensors/convert.ts';
+import { convertKnownModel } from '#sdk/safetensors/convert.ts';
 import { CHAT_TEMPLATE, type FolderOptions, writeJson, writeModelFolder } from '#tests/support/safetensors/model-folder.ts';
 import { smallTokenizer } from '#tests/support/safetensors/tokenizers.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -25,12 +25,12 @@ async function folderWith(options: FolderOptions = {}, change?: Change): Promise
 }
 
 async function hashOf(folder: string): Promise<string> {
-  const file = await convertSafetensors(folder);
+  const file = await convertKnownModel(folder);
   return sha256Hex(await readRange(file, 0, file.size));
 }
 
 async function entriesOf(folder: string): Promise<Record<string, unknown>> {
-  return Object.fromEntries((await readHeader(await convertSafetensors(folder), readGgufFrame)).entries);
+  return Object.fromEntries((await readHeader(await convertKnownModel(folder), readGgufFrame)).entries);
 }
 
 const rewrite =
@@ -40,11 +40,22 @@ const rewrite =
 
 describe('the conversion of a safetensors folder', () => {
   it('gives a model that the grid accepts, of which any range can be read', async () => {
-    const file = await convertSafetensors(await folderWith({ type: 'BF16', config: { attention_bias: true } }));
+    const file = await convertKnownModel(await folderWith({ type: 'BF16', config: { attention_bias: true } }));
     expect(await checkModel(file)).toMatchObject({ architecture: 'llama', contextLength: 512, vocabularySize: 288, hasChatTemplate: true });
     const pieces: Uint8Array[] = [];
     for (let start = 0; start < file.size; start += 333) pieces.push(await readRange(file, start, Math.min(start + 333, file.size)));
     expect(Buffer.concat(pieces).equals(await readRange(file, 0, file.size))).toBe(true);
+  });
+
+  it.each<[string, FolderOptions, Change?]>([
+    ['another architecture', { config: { architectures: ['Gemma3ForCausalLM'] } }],
+    ['quantized weights', { config: { quantization_config: { quant_method: 'fp8' } } }],
+    ['a Sentence Transformers model', {}, (_, folder) => writeJson(folder, 'modules.json', [])],
+    ['a model without tokenizer.json', {}, (at) => rmSync(at('tokenizer.json'))],
+    ['a Unigram tokenizer', { tokenizer: { model: { type: 'Unigram', vocab: [] } } }],
+    ['another byte-level pipeline', { tokenizer: { ...smallTokenizer(), normalizer: { type: 'Lowercase' } } }],
+  ])('leaves %s to llama.cpp’s converter', async (_, options, change) => {
+    expect(await convertKnownModel(await folderWith(options, change))).toBeNull();
   });
 
   it.each<[string, FolderOptions, Change?]>([
@@ -84,8 +95,8 @@ describe('the conversion of a safetensors folder', () => {
   });
 
   it.each<[string, FolderOptions, Change?]>([
-    ['Gemma3ForCausalLM cannot be converted; supported are Llama', { config: { architectures: ['Gemma3ForCausalLM'] } }],
-    ['quantized with awq', { config: { quantization_config: { quant_method: 'awq' } } }],
+    ['T5Model has an encoder and a decoder', { config: { architectures: ['T5Model'], is_encoder_decoder: true } }],
+    ['quantized with MLX', { config: { quantization: { bits: 4 } } }],
     ['has the type I32', {}, rewrite(WEIGHTS, (text) => text.replace('"F32"', '"I32"'), 'latin1')],
     ['rope scaling longrope', { config: { rope_scaling: { rope_type: 'longrope' } } }],
     ['rope_scaling.factor: is missing', { config: { rope_scaling: { rope_type: 'yarn' } } }],
@@ -105,9 +116,6 @@ describe('the conversion of a safetensors folder', () => {
     ['config.json implies [16, 16]', {}, rewrite('config.json', (text) => text.replace('value_heads": 2', 'value_heads": 4'))],
     ['NaN or infinity', { type: 'F16', edit: (all) => void all.get('lm_head.weight')?.values.fill(Number.NaN, -1) }],
     ['NaN or infinity', { edit: (all) => void all.get('model.norm.weight')?.values.fill(Infinity, -1) }],
-    ['tokenizer.model, tekken.json and vocab.json are not read', {}, (at) => rmSync(at('tokenizer.json'))],
-    ['Unigram is not supported', { tokenizer: { model: { type: 'Unigram', vocab: [] } } }],
-    ['(Lowercase, Split, ByteLevel)', { tokenizer: { ...smallTokenizer(), normalizer: { type: 'Lowercase' } } }],
     ['vocab_size in config.json is 260', { config: { vocab_size: 260 } }],
     ['eos_token: "<end>" is not in', {}, (_, folder) => writeJson(folder, 'tokenizer_config.json', { eos_token: '<end>' })],
   ])('refuses with: %s', async (cause, options, change) => {

@@ -5,6 +5,7 @@
   import { kindOf } from '#contract/inference/model-kind.ts';
   import type { PullReport } from '#contract/inference/models.ts';
 
+  import { Quantization } from '#contract/inference/quantization.ts';
   import { useSession } from '../../app/context.ts';
   import { createAction } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
@@ -26,6 +27,7 @@
   let source = $state('');
   let name = $state('');
   let contextSize = $state<number | null>(null);
+  let quantize = $state('');
   let sha256 = $state('');
   let base = $state('');
   let withProjector = $state(true);
@@ -33,7 +35,7 @@
   let columns: HTMLElement;
   onMount(() => columns.querySelector('input')?.focus());
 
-  const wanted = $derived({ source: source.trim(), contextSize: contextSize ?? undefined, withProjector });
+  const wanted = $derived({ source: source.trim(), contextSize: contextSize ?? undefined, quantize: quantize || undefined, withProjector });
   const preview = $derived(last?.of === wanted && base === '' ? last.preview : null);
 
   async function readPreview(): Promise<void> {
@@ -52,7 +54,8 @@
     <!-- A successful preview clears the error of an earlier pull. -->
     {#key last}
       <Form submit="Pull" onsubmit={pull} oncancel={onclose} cancel="Close">
-        <TextField label="Source" name="source" required maxlength={2_000} placeholder="hf:OWNER/REPOSITORY:QUANT" hint="A Hugging Face repository, or the URL of a GGUF file." bind:value={source} />
+        <TextField label="Source" name="source" required maxlength={2_000} placeholder="hf:OWNER/REPOSITORY" hint="A Hugging Face repository with GGUF or safetensors files, or the URL of a GGUF file." bind:value={source} />
+        <SelectField label="Quantization" name="quantize" options={[{ value: '', text: 'The repository’s default' }, ...Quantization.options.map((value) => ({ value, text: value }))]} bind:value={quantize} />
         <div class="pair">
           <TextField label="Name" name="name" maxlength={120} placeholder={preview?.name ?? 'from the source'} bind:value={name} />
           <NumberField label="Context in tokens" name="contextSize" min={64} max={1_048_576} step={1} placeholder={String(preview?.contextSize ?? 'as fits')} bind:value={contextSize} />
@@ -79,7 +82,7 @@
       <div class="preview" aria-live="polite">
         {#if preview}
           {@const { architecture, contextLength } = preview.facts}
-          <p><b>{preview.file ?? preview.name}</b>: {bytes(preview.size)} to download, {kindOf(preview.facts)} ({architecture}){contextLength === null ? '' : `, trained for ${counted(contextLength, 'token')}`}</p>
+          <p><b>{preview.file ?? preview.name}</b>: {bytes(preview.size)} to download{preview.isConverted ? ' and convert' : ''}, {kindOf(preview.facts)} ({architecture}){contextLength === null ? '' : `, trained for ${counted(contextLength, 'token')}`}</p>
           {#if preview.missingDiskBytes > 0}<Notice tone="bad"><p>The coordinator's disk lacks {bytes(preview.missingDiskBytes)} for this download.</p></Notice>{/if}
           <FitTable fit={preview} />
         {/if}

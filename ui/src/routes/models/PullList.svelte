@@ -51,7 +51,7 @@
     if (cancelled) return { kind: 'idle', text: isPulling(pull) ? 'cancelling' : 'cancelled' };
     if (state === 'failed') return { kind: 'failed', text: 'failed' };
     if (state === 'done') return { kind: 'agreed', text: `done, ${bytes(size)}` };
-    if (state === 'checking') return { kind: 'running', text: 'checking' };
+    if (state === 'checking') return { kind: 'running', text: pull.step ?? 'checking' };
     if (resumesAt !== undefined) return { kind: 'retrying', text: `rate limited until ${clock(resumesAt, now.current, 'seconds')}` };
     return { kind: 'running', text: size === null ? 'contacting the server' : `downloading ${bytes(received)} of ${bytes(size)} (${percent(received, size)})` };
   }

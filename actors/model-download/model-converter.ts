@@ -1,0 +1,28 @@
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import type { Quantization } from '#contract/inference/quantization.ts';
+
+export interface Conversion {
+  /** A safetensors folder, or a GGUF file to quantize. It is only read. */
+  readonly source: string;
+  /** Left out: the weights keep their type. */
+  readonly quantize: Quantization | undefined;
+  /** An existing folder for intermediate files and the result. The caller removes it. */
+  readonly workFolder: string;
+}
+
+export interface ConversionEvents {
+  readonly signal: AbortSignal;
+  /** Called with each step as it starts, such as "quantizing to Q8_0". */
+  readonly onStep: (step: string) => void;
+}
+
+/**
+ * Makes GGUF files. It needs the agent's sandbox and engine, so the CLI provides it (`bin/conversion/`). Both methods throw a GridError:
+ * BAD_MODEL for a model that cannot work, and BAD_CONFIGURATION or MODEL_FAILED when this machine cannot convert it.
+ */
+export interface ModelConverter {
+  /** The header that the result would have. Of the weight files it reads only the headers, so the rest may be zeros. */
+  inspect(conversion: Conversion, events: ConversionEvents): Promise<GgufHeader>;
+  /** Returns the path of the result. */
+  convert(conversion: Conversion, events: ConversionEvents): Promise<string>;
+}

@@ -1,0 +1,70 @@
+import { createWriteStream } from 'node:fs';
+import { rm, stat } from 'node:fs/promises';
+import path from 'node:path';
+import { pipeline } from 'node:stream/promises';
+
+import { checkModel, readHeader } from '#actors/model-download/check-model.ts';
+import type { Conversion } from '#actors/model-download/model-converter.ts';
+import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
+import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
+import { layoutOf } from '#contract/gguf/model-layout.ts';
+import { QUANTIZATIONS } from '#contract/inference/quantization.ts';
+import { convertKnownModel } from '#sdk/safetensors/convert.ts';
+import { unsupported } from '#sdk/safetensors/model-folder.ts';
+
+import { openLocalGguf } from './local-gguf.ts';
+import { convertedHeader, runLlamaConverter } from './llama-converter.ts';
+import { quantizeFile } from './quantize-file.ts';
+
+/** The steps of a conversion: our converter or else llama.cpp's, and then llama.cpp's quantizer. `ModelConverter` describes both functions. */
+
+export type OnStep = (step: string) => void;
+
+/** The engine loads these, but they need a decoding loop that the model pool does not have: diffusion, speech and draft models. */
+const UNSERVED = /^(?:dream|llada|llada-moe|rnd1|wavtokenizer-dec|qwen3tts|pockettts|eagle3|dflash|gemma4-assistant)$/;
+
+export async function inspectModel({ source, quantize, workFolder }: Conversion, onStep: OnStep): Promise<GgufHeader> {
+  const file = (await convertKnownModel(source)) ?? (await convertedHeader(source, workFolder, onStep));
+  const header = await checkModel(file);
+  if (UNSERVED.test(header.architecture))
+    throw unsupported('config.json', `the grid cannot serve the architecture ${header.architecture}`, 'choose another model');
+  if (quantize === undefined) return header;
+  const frame = await readHeader(file, readGgufFrame);
+  const bytesOf = (dimensions: readonly number[]): number =>
+    Math.ceil(dimensions.reduce((a, b) => a * b, QUANTIZATIONS[quantize].bits / 8));
+  const tensors = frame.tensors.map((tensor) => (tensor.dimensions.length < 2 ? tensor : { ...tensor, size: bytesOf(tensor.dimensions) }));
+  const weightBytes = tensors.reduce((sum, { size }) => sum + size, 0);
+  return { ...header, weightBytes, layout: layoutOf({ ...frame, tensors, weightBytes }) };
+}
+
+export async function convertModel(conversion: Conversion, onStep: OnStep): Promise<string> {
+  const { source, quantize, workFolder } = conversion;
+  const whole = (await stat(source)).isDirectory() ? await convertFolder(conversion, onStep) : await joinParts(conversion);
+  if (quantize === undefined) return whole;
+  const quantized = path.join(workFolder, 'quantized.gguf');
+  await quantizeFile(whole, quantized, quantize, onStep);
+  if (whole !== source) await rm(whole);
+  return quantized;
+}
+
+async function convertFolder({ source, workFolder }: Conversion, onStep: OnStep): Promise<string> {
+  const known = await convertKnownModel(source);
+  if (known !== null) {
+    onStep('converting the weights');
+    return save(known, workFolder);
+  }
+  return runLlamaConverter(source, workFolder, onStep);
+}
+
+async function joinParts({ source, workFolder }: Conversion): Promise<string> {
+  const file = await openLocalGguf(source);
+  await checkModel(file);
+  return file.size === (await stat(source)).size ? source : save(file, workFolder);
+}
+
+async function save(file: ByteFile, workFolder: string): Promise<string> {
+  const saved = path.join(workFolder, 'model.gguf');
+  await pipeline(file.read(0, file.size), createWriteStream(saved));
+  return saved;
+}

@@ -1,0 +1,24 @@
+import { GridError } from '#runtime/errors.ts';
+
+import { convertModel, inspectModel } from './conversion.ts';
+import type { ConversionReport, ConversionRequest } from './converter.ts';
+
+/** The process of one conversion. `converter.ts` starts it. */
+
+// Under root, the sandbox runs as another user, who must read what is installed.
+process.umask(0o022);
+process.on('disconnect', () => process.exit());
+
+const { method, ...conversion } = JSON.parse(process.argv[2] ?? '') as ConversionRequest;
+const send = (report: ConversionReport): Promise<unknown> => new Promise((resolve) => process.send?.(report, resolve));
+
+await send(
+  await (method === 'inspect' ? inspectModel : convertModel)(conversion, (step) => void send({ step })).then(
+    (result) => ({ result }),
+    (error: unknown) => {
+      if (error instanceof GridError) return { code: error.code, message: error.message, path: error.path, fix: error.fix };
+      return { code: 'MODEL_FAILED', message: `the conversion failed: ${error instanceof Error ? error.message : String(error)}` };
+    },
+  ),
+);
+process.exit();

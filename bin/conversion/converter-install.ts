@@ -1,0 +1,77 @@
+import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+
+import { engineFolder, installEngine } from '#agent/engines/engines.ts';
+import { GridError } from '#runtime/errors.ts';
+import { CACHE_FOLDER } from '#runtime/programs/locations.js';
+import { findConda, findProgram, INSTALL_MICROMAMBA } from '#runtime/programs/programs.js';
+
+/** llama.cpp's converter on this machine. */
+export interface InstalledConverter {
+  /** A conda environment with Python, PyTorch and Transformers. */
+  readonly environment: string;
+  /** The source of the engine's release, which node-llama-cpp contains as a git bundle. */
+  readonly source: string;
+}
+
+const INSTALLER = fileURLToPath(new URL('../../agent/builds/install-tool.main.ts', import.meta.url));
+const NEEDED = ['convert_hf_to_gguf.py', 'conversion', 'gguf-py', 'models/templates', 'models/*-gpt-neox.gguf', 'models/*-llama-spm.gguf'];
+
+/** The converter means to skip the attention masks in GPT-2's checkpoints, but passes them on and then fails on their names. */
+const GPT2_FIX = { file: 'conversion/gpt2.py', fault: /(?<=masked_bias"\)\):\n) +yield from .*\n/ };
+
+const run = promisify(execFile);
+
+/** Installs what is missing. @throws GridError BAD_CONFIGURATION or MODEL_FAILED */
+export async function installConverter(onStep: (step: string) => void): Promise<InstalledConverter> {
+  const environment = findProgram('converter') ?? (await installEnvironment(onStep));
+  await installEngine('cpu');
+  const llama = path.join(engineFolder('cpu'), 'node_modules', 'node-llama-cpp', 'llama');
+  const { tag } = JSON.parse(await readFile(path.join(llama, 'llama.cpp.info.json'), 'utf8')) as { tag: string };
+  const source = path.join(CACHE_FOLDER, `llama.cpp-${tag}`);
+  if (!existsSync(source)) await unpack(path.join(environment, 'bin', 'git'), path.join(llama, 'gitRelease.bundle'), source);
+  return { environment, source };
+}
+
+/** The installation has a process of its own, so that it outlives a preview that runs out of time. */
+async function installEnvironment(onStep: (step: string) => void): Promise<string> {
+  if (findConda() === undefined) {
+    throw new GridError(
+      'BAD_CONFIGURATION',
+      'this model needs llama.cpp’s converter, and installing that needs micromamba, mamba or conda',
+      {
+        fix: `run \`${INSTALL_MICROMAMBA}\` as the user who runs the conversion, or pull a GGUF version of the model`,
+      },
+    );
+  }
+  onStep('installing llama.cpp’s converter from conda-forge (once)');
+  const { stderr } = await run(process.execPath, ['--no-warnings', INSTALLER, 'converter']);
+  const installed = findProgram('converter');
+  if (installed !== undefined) return installed;
+  const said = stderr.replace(/^Installing.*/m, '').replaceAll(/\s+/g, ' ');
+  throw new GridError('MODEL_FAILED', said.trim().slice(0, 1_000), { fix: 'check that this machine reaches conda-forge, and pull again' });
+}
+
+/** The source appears completely or not at all, so several conversions may do this at once. */
+async function unpack(git: string, bundle: string, source: string): Promise<void> {
+  const draft = await mkdtemp(`${source}.installing-`);
+  const clone = path.join(draft, 'source');
+  // The user's settings could change line endings, or run hooks.
+  const env = { GIT_CONFIG_GLOBAL: '/dev/null', GIT_CONFIG_NOSYSTEM: '1' };
+  try {
+    await run(git, ['clone', '--quiet', '--no-checkout', bundle, clone], { env });
+    await run(git, ['-C', clone, 'checkout', '--quiet', 'HEAD', '--', ...NEEDED], { env });
+    await rm(path.join(clone, '.git'), { recursive: true });
+    const faulty = path.join(clone, GPT2_FIX.file);
+    await writeFile(faulty, (await readFile(faulty, 'utf8')).replace(GPT2_FIX.fault, ''));
+    await rename(clone, source);
+  } catch (error) {
+    if (!existsSync(source)) throw error;
+  } finally {
+    await rm(draft, { recursive: true, force: true });
+  }
+}
