@@ -145,6 +145,13 @@ const TOOLS: readonly Tool[] = [
     files: ['tests/integration/inference/converted-tokens.slow.test.ts'],
   },
   {
+    name: 'transformers',
+    command: process.env['CORPGRID_REFERENCE_PYTHON'] ?? 'python3',
+    args: ['-c', 'from importlib.metadata import version; version("torch"); version("sentence-transformers")'],
+    without: 'trained models against transformers and sentence-transformers',
+    files: ['tests/integration/inference/reference-completions.slow.test.ts'],
+  },
+  {
     name: 'ollama',
     command: process.env['CORPGRID_OLLAMA'] ?? 'ollama',
     args: ['--help'],
