@@ -1,4 +1,5 @@
 import { BadGguf, type ByteSource } from './gguf-bytes.ts';
+import { hasEncoderSettings } from './gguf-encoder.ts';
 import { architectureOf, GGUF_TYPE, type GgufFrame, readGgufFrame, textOf } from './gguf-frame.ts';
 import { type ModelPurpose, purposeOf } from './gguf-purpose.ts';
 import { layoutOf, type ModelLayout } from './model-layout.ts';
@@ -15,6 +16,8 @@ export interface GgufHeader {
   readonly hasChatTemplate: boolean;
   /** Missing in headers that an older version stored. */
   readonly purpose?: ModelPurpose;
+  /** Present if the file has settings that only the built-in engine applies (gguf-encoder.ts). */
+  readonly hasEncoderSettings?: true;
   readonly tensorCount: number;
   /** Bytes of all tensors. */
   readonly weightBytes: number;
@@ -89,6 +92,7 @@ export function parseGgufHeader(source: ByteSource): GgufHeader {
     vocabularySize: checkVocabulary(frame),
     hasChatTemplate: (textOf(frame, 'tokenizer.chat_template') ?? '') !== '',
     purpose: purposeOf(frame),
+    ...(hasEncoderSettings(frame) && { hasEncoderSettings: true }),
     tensorCount: tensors.length,
     weightBytes,
     layout: layoutOf(frame),

@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs';
 
 import { encodeGguf, type GgufTensor, type GgufValue } from './gguf-writer.ts';
 import { randomFrom, randomWeights } from './random-weights.ts';
+import { tinyLlama } from './tiny-llama.ts';
 import { FIRST_PIECE_TOKEN, tinyVocabulary } from './tiny-vocabulary.ts';
 
 /**
@@ -13,6 +14,10 @@ export interface TinyBertOptions {
   readonly seed?: number;
   /** Adds the head that scores a document for a query. Default false: the model computes embeddings. */
   readonly reranks?: boolean;
+  /** Leaves out the first layer of that head, as llama.cpp's converter does. */
+  readonly withoutPooler?: boolean;
+  /** A template for a query and a document. The model then has a SentencePiece vocabulary, in which a space belongs to a token. */
+  readonly template?: string;
 }
 
 /** The number of dimensions of an embedding. */
@@ -28,10 +33,10 @@ const CONTROLS = ['[PAD]', '[UNK]', '[CLS]', '[SEP]', '[MASK]'];
 const CONTROL = 3;
 const NORMAL = 1;
 
-function metadata(tokens: readonly string[]): [string, GgufValue][] {
-  const u32 = (value: number): GgufValue => ({ type: 'u32', value });
-  const text = (value: string): GgufValue => ({ type: 'string', value });
-  const idOf = (token: string): GgufValue => u32(tokens.indexOf(token));
+const u32 = (value: number): GgufValue => ({ type: 'u32', value });
+const text = (value: string): GgufValue => ({ type: 'string', value });
+
+function metadata(): [string, GgufValue][] {
   return [
     ['general.architecture', text('bert')],
     ['general.name', text('tiny-bert')],
@@ -43,10 +48,20 @@ function metadata(tokens: readonly string[]): [string, GgufValue][] {
     ['bert.attention.head_count', u32(HEADS)],
     ['bert.attention.layer_norm_epsilon', { type: 'f32', value: 1e-12 }],
     ['bert.attention.causal', { type: 'bool', value: false }],
+    ['tokenizer.ggml.token_type_count', u32(2)],
+  ];
+}
+
+function withTemplate(template: string): (readonly [string, GgufValue])[] {
+  return [...tinyLlama().metadata.filter(([key]) => key.startsWith('tokenizer.ggml.')), ['tokenizer.chat_template.rerank', text(template)]];
+}
+
+function wordPiece(tokens: readonly string[]): [string, GgufValue][] {
+  const idOf = (token: string): GgufValue => u32(tokens.indexOf(token));
+  return [
     ['tokenizer.ggml.model', text('bert')],
     ['tokenizer.ggml.tokens', { type: 'array', of: 'string', values: tokens }],
     ['tokenizer.ggml.token_type', { type: 'array', of: 'i32', values: tokens.map((_, id) => (id < CONTROLS.length ? CONTROL : NORMAL)) }],
-    ['tokenizer.ggml.token_type_count', u32(2)],
     ['tokenizer.ggml.padding_token_id', idOf('[PAD]')],
     ['tokenizer.ggml.unknown_token_id', idOf('[UNK]')],
     ['tokenizer.ggml.bos_token_id', idOf('[CLS]')],
@@ -57,8 +72,8 @@ function metadata(tokens: readonly string[]): [string, GgufValue][] {
 }
 
 /** Writes the model to `path`; the same options always give the same bytes. */
-export function writeTinyBert(path: string, { seed = 1, reranks = false }: TinyBertOptions = {}): void {
-  const tokens = [...CONTROLS, ...tinyVocabulary().tokens.slice(FIRST_PIECE_TOKEN)];
+export function writeTinyBert(path: string, { seed = 1, reranks = false, withoutPooler = false, template }: TinyBertOptions = {}): void {
+  const tokens = template !== undefined ? tinyVocabulary().tokens : [...CONTROLS, ...tinyVocabulary().tokens.slice(FIRST_PIECE_TOKEN)];
   const random = randomFrom(seed * 7919);
   const weights = (name: string, dimensions: readonly [number, number], deviation = 1 / Math.sqrt(dimensions[0])): GgufTensor => ({
     name: `${name}.weight`,
@@ -90,14 +105,17 @@ export function writeTinyBert(path: string, { seed = 1, reranks = false }: TinyB
     ];
   };
   const head = [
-    weights('cls', [BERT_WIDTH, BERT_WIDTH]),
-    bias('cls', BERT_WIDTH),
+    ...(withoutPooler ? [] : [weights('cls', [BERT_WIDTH, BERT_WIDTH]), bias('cls', BERT_WIDTH)]),
     weights('cls.output', [BERT_WIDTH, 1]),
     bias('cls.output', 1),
   ];
   const content = {
     // Rerankers declare no pooling type; their head determines it.
-    metadata: [...metadata(tokens), ...(reranks ? [] : [['bert.pooling_type', { type: 'u32', value: MEAN }] as const])],
+    metadata: [
+      ...metadata(),
+      ...(template === undefined ? wordPiece(tokens) : withTemplate(template)),
+      ...(reranks ? [] : [['bert.pooling_type', { type: 'u32', value: MEAN }] as const]),
+    ],
     tensors: [
       weights('token_embd', [BERT_WIDTH, tokens.length], 0.5),
       weights('position_embd', [BERT_WIDTH, BERT_CONTEXT], 0.1),

@@ -1,0 +1,91 @@
+import path from 'node:path';
+
+import { z } from 'zod';
+
+import { damaged, readJson, unsupported } from './model-folder.ts';
+
+/** Reads how Sentence Transformers runs a model folder, and refuses what the engine cannot reproduce. */
+
+/** llama.cpp's numbers for the pooling modes that it has. */
+export const POOLING = { mean: 1, cls: 2, lasttoken: 3 } as const;
+
+export interface EncoderConfig {
+  /** The values of `POOLING`. Null if the folder has no Pooling module. */
+  readonly pooling: number | null;
+  readonly normalize: boolean;
+  readonly lowercase: boolean;
+  /** The most tokens of one input, if the folder states it. */
+  readonly maxLength: number | null;
+}
+
+const CONFIG = 'config.json';
+const MODULES = 'modules.json';
+const ModelConfig = z.object({
+  architectures: z.array(z.string()).nullish(),
+  model_type: z.string().nullish(),
+  id2label: z.record(z.string(), z.unknown()).nullish(),
+  num_labels: z.int().nullish(),
+  hidden_act: z.unknown().optional(),
+  position_embedding_type: z.string().nullish(),
+  classifier_pooling: z.string().nullish(),
+});
+const Modules = z.array(z.object({ type: z.string(), path: z.string().regex(/^(?!\.)[\w.-]*$/, 'must be the name of a subfolder') }));
+const Pooling = z.looseObject({ pooling_mode: z.union([z.string(), z.array(z.string())]).nullish() });
+const SentenceConfig = z.object({ max_seq_length: z.int().positive().nullish(), do_lower_case: z.boolean().nullish() });
+/** Transformers writes 1e30 for no limit. */
+const TokenizerConfig = z.object({ model_max_length: z.number().positive().nullish() });
+
+/** `LogitScore` reads a reranker's score from the logits of a causal model, which llama.cpp's converter turns into a head. */
+const KNOWN_MODULES: ReadonlySet<string> = new Set(['Transformer', 'Pooling', 'Normalize', 'LogitScore']);
+/** The model types that run on llama.cpp's BERT, which has only GELU and absolute positions. */
+const BERTS: ReadonlySet<unknown> = new Set(['bert', 'roberta', 'xlm-roberta', 'camembert']);
+
+/** Needs only the folder's JSON files. @throws GridError BAD_MODEL */
+export async function readEncoderConfig(folder: string): Promise<EncoderConfig> {
+  checkModelConfig((await readJson(folder, CONFIG, ModelConfig)) ?? {});
+  const listed = (await readJson(folder, MODULES, Modules)) ?? [];
+  const modules = new Map(listed.map((module) => [module.type.split('.').at(-1) ?? '', module.path]));
+  for (const [type, subfolder] of modules) {
+    if (!KNOWN_MODULES.has(type)) throw unsupported(MODULES, `the model has a ${type} module, which the engine would leave out`);
+    if (type === 'Transformer' && subfolder !== '') throw unsupported(MODULES, `the weights are in the subfolder ${subfolder}`);
+  }
+  const pooling = modules.get('Pooling');
+  const sentence = await readJson(folder, 'sentence_bert_config.json', SentenceConfig);
+  const tokenizer = await readJson(folder, 'tokenizer_config.json', TokenizerConfig);
+  return {
+    pooling: pooling === undefined ? null : await readPooling(folder, path.posix.join(pooling, CONFIG)),
+    normalize: modules.has('Normalize'),
+    lowercase: sentence?.do_lower_case ?? false,
+    maxLength: sentence?.max_seq_length ?? tokenizer?.model_max_length ?? null,
+  };
+}
+
+function checkModelConfig(config: z.infer<typeof ModelConfig>): void {
+  const { model_type: type, hidden_act: activation, position_embedding_type: positions } = config;
+  // Jina's BERT has the same model type, and its own implementation in the engine.
+  if (BERTS.has(type) && /^(?:Bert|Roberta|XLMRoberta|Camembert)/.test(config.architectures?.[0] ?? '')) {
+    if (typeof activation === 'string' && !activation.startsWith('gelu'))
+      throw unsupported(CONFIG, `the model uses the activation ${activation}, and the engine's BERT has only GELU`);
+    if (positions?.startsWith('relative') === true)
+      throw unsupported(CONFIG, `the model uses ${positions} positions, and the engine's BERT has only absolute ones`);
+  }
+  if (config.architectures?.[0]?.endsWith('ForSequenceClassification') !== true) return;
+  const labels = config.id2label == null ? (config.num_labels ?? 2) : Object.keys(config.id2label).length;
+  if (labels !== 1)
+    throw unsupported(CONFIG, `the model is a classifier with ${labels} labels; only rerankers, which have one, are served`);
+  if (type === 'distilbert') throw unsupported(CONFIG, 'the head of a DistilBERT classifier uses ReLU, and the engine would use tanh');
+  if (type === 'modernbert' && config.classifier_pooling !== 'mean')
+    throw unsupported(CONFIG, 'the classifier reads the first token, and the engine would average all tokens of a ModernBERT');
+}
+
+async function readPooling(folder: string, name: string): Promise<number> {
+  const config = await readJson(folder, name, Pooling);
+  if (config === null) throw damaged(name, `the file is missing, although ${MODULES} lists its module`);
+  const flagged = Object.entries({ pooling_mode_mean_tokens: true, ...config }).flatMap(([key, value]) =>
+    value === true && key.startsWith('pooling_mode_') ? [key.replace(/^pooling_mode_|_tokens?$/g, '')] : [],
+  );
+  // Several modes are concatenated into a longer vector.
+  const mode = (config.pooling_mode == null ? flagged : [config.pooling_mode].flat()).join(' and ').toLowerCase();
+  if (Object.hasOwn(POOLING, mode)) return POOLING[mode as keyof typeof POOLING];
+  throw unsupported(name, `the pooling mode is ${mode === '' ? 'not set' : mode}; the engine has ${Object.keys(POOLING).join(', ')}`);
+}
