@@ -90,12 +90,12 @@ function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Undefined if the built-in engine runs the model files. */
+/** Undefined if the built-in engine runs all model files. It always runs those whose settings llama-server would ignore. */
 export async function engineOf(
   { llamaServer: program, dedicated: isDedicated = false }: AgentOptions,
   host: Host,
   mayBeUsed: boolean,
-): Promise<((file: ModelFile) => StartEngine) | undefined> {
+): Promise<((file: ModelFile) => StartEngine | undefined) | undefined> {
   if (program === undefined) return undefined;
   await access(program, constants.X_OK).catch(() => {
     throw new GridError('BAD_CONFIGURATION', `there is no program ${program}`, {
@@ -103,7 +103,7 @@ export async function engineOf(
       fix: 'give the path of a llama-server, or leave the option out',
     });
   });
-  return (file) => llamaServer({ host, program, file, isDedicated, mayBeUsed });
+  return (file) => (file.header.hasEncoderSettings ? undefined : llamaServer({ host, program, file, isDedicated, mayBeUsed }));
 }
 
 async function ggufFiles(given: string): Promise<string[]> {

@@ -1,7 +1,13 @@
 import { type FromAgent, GPU_GRANTS, type RunCommand } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
-import { CONTINUED_PROMPTS, type GenerationRequest, type ModelTask, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
+import {
+  CONTINUED_PROMPTS,
+  type GenerationRequest,
+  type ModelTask,
+  NATIVE_TEMPLATES,
+  SEARCH_TASKS,
+} from '#contract/inference/generation.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
@@ -166,6 +172,12 @@ export function receiptOrderFor(request: GenerationRequest, features: ReadonlySe
 export function lacksTokenizer(task: ModelTask, features: ReadonlySet<string>): boolean {
   if (task.kind === 'tokenize-prompt') return !features.has(TOKENIZER) || requestFor(task.request, features) === null;
   return (task.kind === 'tokenize' || task.kind === 'detokenize') && !features.has(TOKENIZER);
+}
+
+/** Whether the task needs the feature `search-tasks`, and the agent lacks it. Such an agent returns an empty vector for an empty text. */
+export function lacksSearchTasks(task: ModelTask, features: ReadonlySet<string>): boolean {
+  const isNeeded = task.kind === 'score-prompt' || 'truncation' in task || (task.kind === 'embedding' && task.inputs.includes(''));
+  return isNeeded && !features.has(SEARCH_TASKS);
 }
 
 /** Adapts a task to the agent: an older auditor checks only the tokens. */

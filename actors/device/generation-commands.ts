@@ -1,6 +1,15 @@
 import type { Handlers } from '#runtime/actor/actor.ts';
 
-import { canAudit, GENERATION_2, lacksTokenizer, receiptOrderFor, requestFor, taskFor, tenantFor } from './agent-features.ts';
+import {
+  canAudit,
+  GENERATION_2,
+  lacksSearchTasks,
+  lacksTokenizer,
+  receiptOrderFor,
+  requestFor,
+  taskFor,
+  tenantFor,
+} from './agent-features.ts';
 import type { DeviceProtocol } from './device.protocol.ts';
 import type { Downlink } from './downlink.ts';
 import { type OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
@@ -22,7 +31,7 @@ export function generationHandlers(generations: OpenGenerations, downlink: Downl
       generations.begin(owner, { type: 'generate', generation, model, ...adapted, ...options }, send, home);
     },
     compute({ generation, model, task, tenant, owner }) {
-      if (lacksTokenizer(task, features)) return refuseAsTooOld(generation, owner);
+      if (lacksTokenizer(task, features) || lacksSearchTasks(task, features)) return refuseAsTooOld(generation, owner);
       if (task.kind === 'audit' && !canAudit(task.request, features, task))
         return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
       generations.begin(owner, { type: 'compute', generation, model, task: taskFor(task, features), ...tenantFor(tenant, features) }, send);

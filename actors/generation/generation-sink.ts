@@ -34,6 +34,7 @@ export interface TaskValues {
   readonly tokens?: readonly number[] | undefined;
   readonly text?: string | undefined;
   readonly gaps?: readonly number[] | undefined;
+  readonly likelihoods?: readonly TokenLogprob[] | undefined;
   readonly prompt?: string | undefined;
   readonly texts?: readonly [before: string, own: string] | undefined;
 }

@@ -50,7 +50,7 @@ export function requestAt(request: GenerationRequest, tokens: readonly number[],
  * audit repeats all of its sampling, and a continuation counts the characters of its text. Null if it needs nothing that older agents lack.
  */
 export function asOlderAgentsDo(work: Work): Work | null {
-  if (!('request' in work)) return null;
+  if (!('request' in work)) return withoutTruncation(work.task);
   if (work.request.nativeTemplate === true) return withGenericTemplate(work.request);
   const { continuesPrompt, ...withoutSpace } = work.request;
   if (continuesPrompt === true) return { request: withoutSpace };
@@ -61,6 +61,13 @@ export function asOlderAgentsDo(work: Work): Work | null {
   if (thinking !== 'auto') return { request: { ...work.request, sampling } };
   const plain = messages?.map(({ thoughts: _thoughts, ...message }) => message);
   return { request: { ...request, ...(plain && { messages: plain }), sampling } };
+}
+
+/** An older agent reads each input in full, and refuses one that exceeds the context. */
+function withoutTruncation(task: ModelTask): Work | null {
+  if (!('truncation' in task)) return null;
+  const { truncation: _truncation, ...whole } = task;
+  return { task: whole };
 }
 
 /** Null if the request has template variables, which older agents cannot pass on. Its `grammar` enforces strict tools there. */
@@ -138,6 +145,9 @@ export function maxValuesOf(work: Work): number {
       return 1;
     case 'score':
       return task.tokens.length;
+    case 'score-prompt':
+      // A token covers at least one byte, except for a begin token, a leading space and the end token.
+      return (typeof task.prompt === 'string' ? Buffer.byteLength(task.prompt) : task.prompt.length) + 3;
     case 'audit':
       // Two more for the end token and the likelihoods.
       return task.tokens.length + 2;

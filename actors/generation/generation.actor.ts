@@ -388,10 +388,11 @@ export const generationActor = defineActor({
         attempt.speed.output(context.clock.now(), log.countFor(work), isFirst ? askedAt : null);
         sink.text(text, tokens.length, logprobs);
       },
-      values({ generation: id, sequence, from, vectors, scores, gaps, prompt, texts, tokens, text }) {
+      values({ generation: id, sequence, from, vectors, scores, gaps, likelihoods, prompt, texts, tokens, text }) {
         const attempt = attemptOf(id, sequence);
         if (attempt === undefined) return;
-        const count = Math.max(vectors?.length ?? 0, scores?.length ?? 0, gaps?.length ?? 0, (tokens ?? text) === undefined ? 0 : 1);
+        const lengths = [vectors, scores, gaps, likelihoods].map((list) => list?.length ?? 0);
+        const count = Math.max(...lengths, (tokens ?? text) === undefined ? 0 : 1);
         if (from + count > maxValuesOf(work)) return onInvalidOutput();
         if (from + count <= attempt.values) return onProgress();
         attempt.values = from + count;
@@ -400,7 +401,12 @@ export const generationActor = defineActor({
         // A task that moved restarts; results that are already known are not sent twice, except for an audit.
         const skip = log.values - from;
         if (skip >= count) return;
-        const fresh = { vectors: vectors?.slice(skip), scores: scores?.slice(skip), gaps: gaps?.slice(skip) };
+        const fresh = {
+          vectors: vectors?.slice(skip),
+          scores: scores?.slice(skip),
+          gaps: gaps?.slice(skip),
+          likelihoods: likelihoods?.slice(skip),
+        };
         sink.values?.({ from: log.values, ...fresh, prompt, texts, tokens, text });
         log.values = from + count;
       },

@@ -1,5 +1,6 @@
 import type { Backend, StageEvent, StageCapacity } from '#actors/device/stage-claim.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
+import type { ModelKind } from '#contract/inference/model-kind.ts';
 import type { DeviceLimits, ModelSettings } from '#contract/inference/model-settings.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
@@ -228,6 +229,7 @@ export interface OfferedModel extends ModelRow {
   readonly layers?: number | undefined;
   /** The model accepts images there. */
   readonly images?: boolean | undefined;
+  readonly kind?: ModelKind | undefined;
 }
 
 /** A model that accepts requests. */
@@ -238,6 +240,10 @@ export interface FoundModel {
   readonly createdAt: number;
   /** Left out by coordinators of an older version. */
   readonly settings?: ModelSettings | undefined;
+  /** Undefined if neither a stored file nor a device tells it. */
+  readonly kind?: ModelKind | undefined;
+  /** The model has a stored projector, or a device has offered it with images. */
+  readonly takesImages?: boolean | undefined;
 }
 
 /** All models that some device offers. */

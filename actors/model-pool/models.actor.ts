@@ -1,3 +1,4 @@
+import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
 import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
@@ -42,6 +43,9 @@ interface Entry {
   createdAt: number;
   /** The file that the grid stores, or null. */
   stored: StoredModelRow | null;
+  /** What devices have reported about the file, including those that have disconnected since. */
+  kind?: ModelKind | undefined;
+  takesImages?: boolean;
   /** No device had it at the last check. */
   missed: boolean;
 }
@@ -103,8 +107,11 @@ export const modelsActor = defineActor({
 
     function forwardOffer(offer: Offer): void {
       for (const offered of offer.models) {
-        const { sequences: _sequences, needsBytes: _needsBytes, layers: _layers, images: _images, ...model } = offered;
-        entryOf(model).ref.offered(offerOf(offer, offered));
+        const { sequences: _sequences, needsBytes: _needsBytes, layers: _layers, images, kind, ...model } = offered;
+        const entry = entryOf(model);
+        entry.kind ??= kind;
+        entry.takesImages ||= images === true;
+        entry.ref.offered(offerOf(offer, offered));
       }
     }
 
@@ -138,8 +145,9 @@ export const modelsActor = defineActor({
       entry.ref.configured(next);
     }
 
-    function foundOf({ ref, model, createdAt }: Entry): FoundModel {
-      return { pool: ref, model, createdAt, settings: settingsOf(model.name) };
+    function foundOf({ ref, model, createdAt, stored: row, kind, takesImages }: Entry): FoundModel {
+      const traits = { kind: row === null ? kind : kindOf(row.header), takesImages: takesImages === true || row?.projector != null };
+      return { pool: ref, model, createdAt, settings: settingsOf(model.name), ...traits };
     }
 
     function removed(name: string): void {

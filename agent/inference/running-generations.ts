@@ -129,7 +129,7 @@ export class RunningGenerations {
   }
 }
 
-function countOf({ vectors, scores, gaps, tokens, text }: TaskValues): number {
+function countOf({ vectors, scores, gaps, likelihoods, tokens, text }: TaskValues): number {
   if (tokens !== undefined || text !== undefined) return 1;
-  return vectors?.length ?? scores?.length ?? gaps?.length ?? 0;
+  return vectors?.length ?? scores?.length ?? gaps?.length ?? likelihoods?.length ?? 0;
 }

@@ -33,7 +33,7 @@ export interface ModelsArgs {
   readonly offered: readonly (OfferedModel | OfferedUpstream)[];
   readonly gpus: GpuPlan;
   /** The engine for a model file; undefined for the built-in engine. */
-  readonly engineFor?: ((file: ModelFile) => StartEngine) | undefined;
+  readonly engineFor?: ((file: ModelFile) => StartEngine | undefined) | undefined;
   /** Opens the cache of model files from the grid. */
   readonly files: (inUse: () => ReadonlySet<string>) => ModelFiles;
   readonly gridUrl: () => string;

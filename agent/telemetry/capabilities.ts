@@ -2,11 +2,12 @@ import { availableParallelism, hostname } from 'node:os';
 
 import { identityOf, needOf, type OfferedModel, type OfferedUpstream, takesImages } from '#agent/models/offered-model.ts';
 import { STAGES } from '#contract/agent/stage-link.ts';
+import { kindOf } from '#contract/inference/model-kind.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
-import { CONTINUED_PROMPTS, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
+import { CONTINUED_PROMPTS, NATIVE_TEMPLATES, SEARCH_TASKS } from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
@@ -63,6 +64,7 @@ export function readCapabilities(options: {
       sequences: model.sequences ?? options.sequences,
       ...needOf(model, model.sequences ?? options.sequences),
       ...(takesImages(model) && { images: true }),
+      ...('engine' in model ? {} : { kind: kindOf(model.file.header) }),
     })),
     sequences: options.sequences,
     features: [
@@ -92,6 +94,7 @@ export function readCapabilities(options: {
       LOAD_PLANS,
       NATIVE_TEMPLATES,
       CONTINUED_PROMPTS,
+      SEARCH_TASKS,
       IMAGES,
       ...(options.loadsProjectors === true ? [PROJECTORS] : []),
       ...(options.runsStages === true ? [STAGES] : []),

@@ -13,6 +13,7 @@ import {
   TokensMessage,
   ValuesMessage,
 } from '../inference/generation.ts';
+import { MODEL_KINDS } from '../inference/model-kind.ts';
 import { LoadPlan } from '../inference/model-settings.ts';
 import { ContextSize } from '../inference/models.ts';
 import { KernelLaunch } from '../jobs/gpu-kernel.ts';
@@ -98,6 +99,8 @@ export const Capabilities = z.object({
         layers: z.number().int().positive().optional(),
         /** The model accepts images on this machine. */
         images: z.boolean().optional(),
+        /** Omitted by older agents, and for the model of an upstream. A kind that a later version adds is read as unknown. */
+        kind: z.enum(MODEL_KINDS).optional().catch(undefined),
       }),
     )
     .max(256),

@@ -268,15 +268,38 @@ const TokenizerTask = z.discriminatedUnion('kind', [
 ]);
 export type TokenizerTask = z.infer<typeof TokenizerTask>;
 
+/** The feature of agents that understand `truncation`, empty inputs of an embedding task, and the task `score-prompt`. */
+export const SEARCH_TASKS = 'search-tasks';
+
+/** Inputs that exceed the context or these limits, in tokens, are truncated instead of refused. */
+export const Truncation = z.strictObject({
+  /** Where tokens are removed. Those that the model expects around a text stay. */
+  side: z.enum(['start', 'end']),
+  /** For all tokens of one input, or of the query together with one document. */
+  maxTokens: Count.min(1).optional(),
+  maxQueryTokens: Count.min(1).optional(),
+  maxDocumentTokens: Count.min(1).optional(),
+});
+export type Truncation = z.infer<typeof Truncation>;
+
 /** Work on a model that returns values instead of a completion. The values arrive in input order, followed by the end message. */
 export const ModelTask = z.discriminatedUnion('kind', [
-  /** One vector for each input, of unit length. */
-  z.strictObject({ kind: z.literal('embedding'), inputs: z.array(Input).min(1).max(2048) }),
+  /** One vector for each input, of unit length unless the model file says otherwise. */
+  z.strictObject({ kind: z.literal('embedding'), inputs: z.array(Input).min(1).max(2048), truncation: Truncation.optional() }),
   ...TokenizerTask.options,
   /** The tokens of the prompt that the request would get, even if they exceed the context. Only for agents with the feature `tokenizer`. */
   z.strictObject({ kind: z.literal('tokenize-prompt'), request: GenerationRequest.omit({ resume: true }) }),
   /** One score for each document, higher is better. */
-  z.strictObject({ kind: z.literal('rerank'), query: Text, documents: z.array(Text).min(1).max(2048) }),
+  z.strictObject({ kind: z.literal('rerank'), query: Text, documents: z.array(Text).min(1).max(2048), truncation: Truncation.optional() }),
+  /** The likelihood of each token of a prompt, with this many alternatives. The first token has no likelihood, and is reported with 0. */
+  z.strictObject({
+    kind: z.literal('score-prompt'),
+    prompt: Input,
+    controlTokens: z.boolean(),
+    alternatives: Count.max(20),
+    /** Adds one value: the likelihood of the likeliest end token after the prompt. */
+    withEnd: z.boolean(),
+  }),
   /** Teacher-forced: one prefill over prompt and `tokens`; for each token its log-probability and its gap to the likeliest one. */
   z.strictObject({
     kind: z.literal('score'),
@@ -352,6 +375,8 @@ export const ValuesMessage = z.strictObject({
   logprobs: z.array(z.number()).max(100_000).optional(),
   /** For a `score` task: the highest logit at each position minus the logit of the token there. */
   gaps: z.array(z.number()).max(100_000).optional(),
+  /** For a `score-prompt` task. */
+  likelihoods: z.array(TokenLogprob).max(10_000).optional(),
   /** For an `audit` task: the hash of the prompt's tokens, as the auditor tokenizes it. */
   prompt: Sha256.optional(),
   /** For an `audit` task: the hashes of the auditor's decoded text, before `textFrom` and from there on. */

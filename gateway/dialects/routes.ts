@@ -15,8 +15,8 @@ import { anthropicError } from './anthropic/errors.ts';
 import { modelInfo, modelPage } from './anthropic/models.ts';
 import { anthropicRoutes } from './anthropic/routes.ts';
 import { resumeAnthropicStream } from './anthropic/stream-events.ts';
-import { modelList, modelObject } from './openai/chunks.ts';
 import { openAiError } from './openai/errors.ts';
+import { modelList, modelObject } from './openai/models.ts';
 import { openaiRoutes } from './openai/routes.ts';
 import { resumeOpenAiStream } from './openai/stream-events.ts';
 
@@ -75,7 +75,7 @@ function modelRoutes(scope: FastifyInstance, context: StreamingContext): void {
     const by = await authenticate(tenants, bearerOf(request));
     const list = withAliases(await models.names(undefined, ASK), by);
     if (wantsAnthropic(request)) return modelPage(list, request.query);
-    return modelList(list.map(([name, { model, createdAt }]) => modelObject(name, Math.floor(createdAt / 1_000), model.contextSize)));
+    return modelList(list.map(([name, found]) => modelObject(name, found)));
   });
 
   // Not every client percent-encodes the slash in a model name.
@@ -83,8 +83,6 @@ function modelRoutes(scope: FastifyInstance, context: StreamingContext): void {
     const by = await authenticate(tenants, bearerOf(request));
     const { '*': model } = request.params;
     const found = await requireModel(context, by, model);
-    return wantsAnthropic(request)
-      ? modelInfo(model, found)
-      : modelObject(model, Math.floor(found.createdAt / 1_000), found.model.contextSize);
+    return wantsAnthropic(request) ? modelInfo(model, found) : modelObject(model, found);
   });
 }

@@ -12,6 +12,7 @@ import { admitAndParse, admitToModel, type Call, findModel, type InferenceContex
 import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
 import { defaultsFor, withDefaults } from './sampling-defaults.ts';
+import { startScoredReply } from './scored-reply.ts';
 import { coalescing } from './slow-reader.ts';
 
 /** The path of a completion request in every dialect: admit, parse, generate, render, and settle the usage. */
@@ -67,7 +68,7 @@ async function accept(context: InferenceContext, dialect: Dialect, call: Call): 
     return { completion: dialect.parse(resolved, given), known: found, defaults: sampling };
   });
   const requests = completion.requests.map((request) => ({ ...request, sampling: withDefaults(request.sampling, defaults) }));
-  const { model, n, quorum, tier, prompt = call.body } = completion;
+  const { model, n, quorum, tier, scoring, prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
   const images = requests.flatMap(imagesOf);
   if (images.length > 0 && quorum > 1)
@@ -78,10 +79,11 @@ async function accept(context: InferenceContext, dialect: Dialect, call: Call): 
   return {
     completion,
     choices,
-    headers: { ...admitted.headers, ...receipts.headers, ...ignoredHeader(completion.ignored) },
+    headers: { ...admitted.headers, ...(scoring?.generates !== false && receipts.headers), ...ignoredHeader(completion.ignored) },
     formatError: (error) => dialect.formatError(error, call.requestId),
     start(sink, resumeState) {
-      const started = startReply(args, { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState });
+      const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState };
+      const started = scoring === undefined ? startReply(args, options) : startScoredReply(args, options, scoring);
       void started.over.then(({ usage }) => admitted.settle(usage.promptTokens + usage.completionTokens));
       return started;
     },

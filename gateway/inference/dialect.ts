@@ -49,12 +49,19 @@ export interface Completion {
   readonly prompt?: unknown;
   /** The request fields that have no effect, as paths such as `messages[].id`. The core lists them in `x-corpgrid-ignored`. */
   readonly ignored?: readonly string[];
+  /** If set, the first text of each choice is its prompt, with the log-probabilities of its tokens (see scored-reply.ts). */
+  readonly scoring?: PromptScoring | undefined;
   /** Called once for a request that is not streamed. */
   renderBody(): BodyRenderer;
   /** Called once per choice of a streamed request. */
   renderEvents(index: number): EventRenderer;
   /** Serializes what a `StreamResumer` on another coordinator needs to render the same events for a choice. */
   resumeState(index: number, keepMs: number): string;
+}
+
+export interface PromptScoring {
+  /** False: the choices have only their prompts. */
+  readonly generates: boolean;
 }
 
 /** Collects all choices into one response body. Choices interleave; for each, `finished` comes last. */

@@ -66,6 +66,8 @@ export interface ReplyOptions {
   readonly quorum: number;
   readonly tier: Tier;
   readonly sink: ReplySink;
+  /** Earlier work for this reply has read the prompts, and the key was charged for them. */
+  readonly isPromptCharged?: boolean;
   /** See `Completion.resumeState`. Undefined if the stream cannot be resumed. */
   readonly resumeState?: ((index: number) => string) | undefined;
 }
@@ -168,7 +170,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
         contextSize: found.model.contextSize,
         work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
         usage: { tenant: by.tenant, apiKey: by.keyId },
-        sharesPrompt: choice > 0,
+        sharesPrompt: choice > 0 || options.isPromptCharged === true,
         quorum: options.quorum,
         ...waitingAs(options.tier),
         ...(resumeState === undefined ? {} : { shown: resumeState(index) }),

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import type { TaskValues } from '#agent/inference/host-protocol.ts';
 import { unitVector } from '#agent/inference/unit-vector.ts';
-import type { ModelTask } from '#contract/inference/generation.ts';
+import type { ModelTask, Truncation } from '#contract/inference/generation.ts';
 
 import { type HttpClient, ServedError } from './http-client.ts';
 
@@ -47,7 +47,8 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, { task, va
   const { model, prefix, scoreOf = (score) => score } = call;
   let promptTokens = 0;
   async function ask<T extends { usage?: z.infer<typeof Usage> }>(path: string, body: object, schema: z.ZodType<T>): Promise<T> {
-    const answer = await http.post(`${prefix}${path}`, { model, ...body }, schema, signal).catch(unsupported);
+    const post = (more: object): Promise<T> => http.post(`${prefix}${path}`, { model, ...body, ...more }, schema, signal);
+    const answer = await truncating(post, 'truncation' in task ? task.truncation : undefined).catch(unsupported);
     promptTokens += answer.usage?.prompt_tokens ?? answer.usage?.total_tokens ?? 0;
     onProgress();
     return answer;
@@ -64,6 +65,26 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, { task, va
     }
   } else throw new ServedError('UNSUPPORTED', `the server behind this model does not offer the task '${task.kind}'`);
   return promptTokens;
+}
+
+/**
+ * Asks for truncation in vLLM's spelling. Some servers refuse unknown fields, so without a limit of the client they are sent only after the
+ * server has refused an input as too long.
+ */
+async function truncating<T>(post: (fields: object) => Promise<T>, truncation: Truncation | undefined): Promise<T> {
+  if (truncation === undefined) return post({});
+  const { side, maxTokens, maxQueryTokens, maxDocumentTokens } = truncation;
+  const fields = {
+    truncate_prompt_tokens: maxTokens ?? -1,
+    truncation_side: side === 'start' ? 'left' : 'right',
+    max_tokens_per_query: maxQueryTokens,
+    max_tokens_per_doc: maxDocumentTokens,
+  };
+  if ((maxTokens ?? maxQueryTokens ?? maxDocumentTokens) !== undefined) return post(fields);
+  return post({}).catch((error: unknown) => {
+    if (error instanceof ServedError && error.code === 'CONTEXT_LENGTH') return post(fields);
+    throw error;
+  });
 }
 
 /** Splits the inputs into requests. Texts and token lists are kept apart, because some servers do not accept both in one request. */

@@ -7,8 +7,10 @@ import {
   LlamaLogLevel,
   LlamaLogLevelGreaterThan,
   readGgufFileInfo,
+  type Token,
 } from 'node-llama-cpp';
 
+import { encoderSettingsOf } from '#contract/gguf/gguf-encoder.ts';
 import { purposeOf } from '#contract/gguf/gguf-purpose.ts';
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { layoutOf } from '#contract/gguf/model-layout.ts';
@@ -116,10 +118,12 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
     });
     holder.context = context;
     const memoryBytes = (): number => bytesOf([model.memoryUsage, context.memoryUsage, ...numbers.taken], options);
-    const numbers = createNumberContexts(model, options, () => grown(memoryBytes()));
+    const numbers = createNumberContexts(model, options, encoderSettingsOf(frame), {
+      onMade: () => grown(memoryBytes()),
+      onBatch: () => evaluating.batch(),
+    });
     // Run the model once, so that its context exists and its GPU kernels are compiled before it is reported as ready.
-    if (purpose === 'scores') await (await numbers.ranker()).rank('a', 'a');
-    else if (purpose === 'vectors') await (await numbers.embedder()).getEmbeddingFor('a');
+    if (purpose !== 'text') await (await (purpose === 'scores' ? numbers.ranker() : numbers.embedder())).compute([0, 0] as Token[]);
     else if (options.gpu !== false) await warmUp(model, context);
     const dispose = async (): Promise<void> => {
       await numbers.dispose();

@@ -4,10 +4,12 @@ import type { Distribution } from '../token-sampler.ts';
 
 /** The probability that is reported for a token whose probability underflowed in the engine. */
 const LEAST = 1e-30;
+/** The limit of `TokenLogprob.bytes`. */
+export const MAX_TOKEN_BYTES = 1024;
 
 /** A token's log-probability, with the likeliest alternatives. */
 export function likelihoodOf(token: number, raw: Distribution, alternatives: number, bytesOf: (token: number) => Uint8Array): TokenLogprob {
-  const one = (id: number) => ({ token: id, logprob: logprobOf(raw, id), bytes: bytesOf(id).subarray(0, 1024) });
+  const one = (id: number) => ({ token: id, logprob: logprobOf(raw, id), bytes: bytesOf(id).subarray(0, MAX_TOKEN_BYTES) });
   return { ...one(token), top: likeliest(raw, alternatives).map(one) };
 }
 

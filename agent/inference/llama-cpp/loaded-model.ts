@@ -1,4 +1,4 @@
-import type { Llama, LlamaEmbeddingContext, LlamaModel, LlamaRankingContext, Token } from 'node-llama-cpp';
+import type { Llama, LlamaModel, Token } from 'node-llama-cpp';
 
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { traitWords } from '#contract/inference/model-settings.ts';
@@ -6,6 +6,7 @@ import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import type { LoadOptions } from '../host-protocol.ts';
+import type { NumberContext } from './number-contexts.ts';
 import { type ChatTemplate, createChatTemplate } from './prompt.ts';
 import type { Turns } from './rounds.ts';
 import type { GrammarState, Sequence } from './sequence.ts';
@@ -35,9 +36,9 @@ export interface LoadedModel extends ModelText {
   /** Compiles a GBNF grammar. @throws Error if it is invalid */
   readonly grammar: (text: string) => GrammarState;
   /** The embedding context, created on first use. @throws Error if the model computes no embeddings */
-  embedder(): Promise<LlamaEmbeddingContext>;
-  /** The reranking context, created on first use. @throws Error if the model is not a reranker */
-  ranker(): Promise<LlamaRankingContext>;
+  embedder(): Promise<NumberContext>;
+  /** The reranking context, created on first use. @throws Error if the model computes no scores */
+  ranker(): Promise<NumberContext>;
 }
 
 /** @throws Error if the model has a chat template that cannot be used */

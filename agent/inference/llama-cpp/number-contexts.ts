@@ -1,4 +1,6 @@
-import type { LlamaEmbeddingContext, LlamaModel, LlamaRankingContext } from 'node-llama-cpp';
+import { type LlamaContext, type LlamaModel, type Token, TokenMeter } from 'node-llama-cpp';
+
+import type { EncoderSettings } from '#contract/gguf/gguf-encoder.ts';
 
 import type { LoadOptions } from '../host-protocol.ts';
 
@@ -8,35 +10,65 @@ export interface Taken {
   readonly vram: number;
 }
 
+/** A context that reads each input in one batch and pools its tokens. */
+export interface NumberContext {
+  readonly settings: EncoderSettings;
+  /** The vector, or the outputs of a reranker's head, for at least one token and at most the whole context. Calls run one after another. */
+  compute(tokens: readonly Token[]): Promise<number[]>;
+  dispose(): Promise<void>;
+}
+
+/**
+ * The private members that the library's own embedding and ranking contexts are built on. Those contexts leave the last position unused,
+ * and add begin, end and separator tokens that are wrong for BERT cross-encoders and for XLM-RoBERTa.
+ */
+interface ContextInternals {
+  readonly _ctx: { disposeSequence(id: number): void; getEmbedding(length: number): Float64Array };
+  _decodeTokens(batch: object, readLogits: () => void): Promise<unknown>;
+}
+
 /** A model's embedding and reranking contexts. Each is created on first use. */
 export interface NumberContexts {
   /** @throws Error if the model has an adapter */
-  embedder(): Promise<LlamaEmbeddingContext>;
-  /** @throws Error if the model is not a reranker, or has an adapter */
-  ranker(): Promise<LlamaRankingContext>;
+  embedder(): Promise<NumberContext>;
+  /** @throws Error if the model has an adapter */
+  ranker(): Promise<NumberContext>;
   /** The memory of the contexts created so far. It is estimated, because the library does not report it. */
   readonly taken: readonly Taken[];
   dispose(): Promise<void>;
 }
 
-/** @param onMade called after a context was created, which increases the model's memory */
-export function createNumberContexts(model: LlamaModel, options: LoadOptions, onMade: () => void): NumberContexts {
+export interface NumberEvents {
+  /** Called after a context was created, which increases the model's memory. */
+  readonly onMade: () => void;
+  readonly onBatch: () => void;
+}
+
+export function createNumberContexts(
+  model: LlamaModel,
+  options: LoadOptions,
+  settings: EncoderSettings,
+  { onMade, onBatch }: NumberEvents,
+): NumberContexts {
   const { contextSize, threads, adapter } = options;
   // These contexts read each text in one batch.
   const shape = { contextSize, batchSize: contextSize, threads };
   const taken: Taken[] = [];
 
-  async function make<T>(create: () => Promise<T>): Promise<T> {
-    // The library's embedding and reranking contexts take no adapter, so the results would be those of the base model.
+  async function make(ranks: boolean): Promise<NumberContext> {
+    // These contexts take no adapter, so the results would be those of the base model.
     if (adapter !== undefined) throw new Error('with an adapter it only generates text; use the base model');
-    const made = await create();
+    const { hasEncoder, hasDecoder } = model.fileInsights;
+    if (hasEncoder && hasDecoder) throw new Error('the engine computes no embeddings or scores with an encoder-decoder model');
+    const pooled = { ...shape, _embeddings: true, _ranking: ranks };
+    const context = await model.createContext(pooled);
     taken.push(takenBy(model, { ...shape, gpuLayers: model.gpuLayers }));
     onMade();
-    return made;
+    return numberContext(context, settings, onBatch);
   }
 
-  const embedder = once(() => make(() => model.createEmbeddingContext(shape)));
-  const ranker = once(() => make(() => model.createRankingContext(shape)));
+  const embedder = once(() => make(false));
+  const ranker = once(() => make(true));
   return {
     embedder: embedder.make,
     ranker: ranker.make,
@@ -44,6 +76,32 @@ export function createNumberContexts(model: LlamaModel, options: LoadOptions, on
     async dispose() {
       for (const made of [embedder.made, ranker.made]) await made?.then((context) => context.dispose()).catch(() => {});
     },
+  };
+}
+
+function numberContext(context: LlamaContext, settings: EncoderSettings, onBatch: () => void): NumberContext {
+  const internals = context as unknown as ContextInternals;
+  const tokenMeter = new TokenMeter();
+  let previous: Promise<unknown> = Promise.resolve();
+
+  async function compute(tokens: readonly Token[]): Promise<number[]> {
+    onBatch();
+    // The library returns only the result of sequence 0, so inputs cannot share a batch.
+    internals._ctx.disposeSequence(0);
+    // Pooling needs the output of every token. The engine logs a warning if it has to add them.
+    const logits = tokens.map(() => true);
+    await internals._decodeTokens({ sequenceId: 0, firstTokenSequenceIndex: 0, tokens, logits, tokenMeter }, () => {});
+    return Array.from(internals._ctx.getEmbedding(tokens.length));
+  }
+
+  return {
+    settings,
+    compute(tokens) {
+      const result = previous.then(() => compute(tokens));
+      previous = result.catch(() => {});
+      return result;
+    },
+    dispose: () => context.dispose(),
   };
 }
 

@@ -3,6 +3,7 @@ import { MAX_TOKENIZED, type TokenizerTask } from '#contract/inference/generatio
 import type { TaskValues } from '../host-protocol.ts';
 import { sizeProblem, TOO_MANY_TOKENS } from '../tokenizer-limits.ts';
 import type { LoadedModel } from './loaded-model.ts';
+import { enclosingTokens } from './encoder-input.ts';
 import { Failure } from './failure.ts';
 import { checkTokens } from './plain-prompt.ts';
 
@@ -28,6 +29,6 @@ async function tokenize(
       throw error instanceof Failure ? new Failure('PROMPT', TOO_MANY_TOKENS) : error;
     });
   if (!addSpecial) return tokens;
-  const { bos, eos, shouldPrependBosToken, shouldAppendEosToken } = model.tokens;
-  return [...(shouldPrependBosToken && bos !== null ? [bos] : []), ...tokens, ...(shouldAppendEosToken && eos !== null ? [eos] : [])];
+  const { begin, end } = enclosingTokens(model);
+  return [...begin, ...tokens, ...end];
 }

@@ -1,12 +1,15 @@
 import type { LlamaModel, Token } from 'node-llama-cpp';
+import { z } from 'zod';
+
+import type { Truncation } from '#contract/inference/generation.ts';
 
 import { Failure } from './failure.ts';
 import { bytesOfPiece } from './token-bytes.ts';
+import { WordPiece } from './word-piece.ts';
 
 /** A part of a prompt: the arguments for the engine's tokenizer, or a single token. */
-export type PromptPart =
-  | { readonly text: string; readonly special: boolean; readonly option: 'trimLeadingSpace' | undefined }
-  | { readonly token: Token };
+export type PromptPart = TextPart | { readonly token: Token };
+type TextPart = { readonly text: string; readonly special: boolean; readonly option: 'trimLeadingSpace' | undefined };
 
 /** The UTF-16 units that are tokenized between two yields to the event loop. The engine takes about a millisecond for a few thousand. */
 const AT_ONCE = 8_192;
@@ -42,12 +45,14 @@ interface ReadPrompt {
 
 /** Tokenizes prompts in pieces, so that generations on the same thread are not blocked. */
 export class Tokenizer {
-  readonly #model: LlamaModel;
+  readonly #tokenize: (text: string, special: boolean, option?: TextPart['option']) => Token[];
   readonly #vocabulary: Vocabulary;
 
   constructor(model: LlamaModel) {
-    this.#model = model;
-    this.#vocabulary = vocabularyOf(model);
+    const wordPiece = wordPieceOf(model);
+    this.#tokenize = (text, special, option) =>
+      wordPiece === null ? model.tokenize(text, special, option) : (wordPiece.tokenize(text, special) as Token[]);
+    this.#vocabulary = wordPiece === null ? vocabularyOf(model) : WORDS;
   }
 
   /**
@@ -77,8 +82,7 @@ export class Tokenizer {
           pausedAt = read;
           await pause();
         }
-        for (const token of n === 0 ? this.#model.tokenize(text, part.special, part.option) : this.#furtherOf(text, part.special))
-          tokens.push(token);
+        for (const token of this.#tokensOf(part, text, n)) tokens.push(token);
         read += text.length;
       }
     }
@@ -86,10 +90,24 @@ export class Tokenizer {
     return tokens;
   }
 
-  /** Tokenizes a later piece of a text. With `special`, the library would prepend a space for some vocabularies. */
-  #furtherOf(text: string, special: boolean): Token[] {
-    if (!special) return this.#model.tokenize(text, special, 'trimLeadingSpace');
-    return this.#model.tokenize(`\n${text}`, special).slice(this.#model.tokenize('\n', special).length);
+  /** At most `room` tokens of a text, truncated at `side`. Pieces of the text that are not needed for them are not read. */
+  async readAtMost(part: TextPart, { room, side, pause }: Pick<ReadPrompt, 'room' | 'pause'> & Pick<Truncation, 'side'>): Promise<Token[]> {
+    const pieces = [...this.#piecesOf(part).entries()];
+    let tokens: Token[] = [];
+    for (const [n, text] of side === 'start' ? pieces.reverse() : pieces) {
+      if (tokens.length >= room) break;
+      const more = this.#tokensOf(part, text, n);
+      tokens = side === 'start' ? more.concat(tokens) : tokens.concat(more);
+      if (text.length >= AT_ONCE) await pause();
+    }
+    return cutTokens(tokens, room, side);
+  }
+
+  /** Tokenizes piece `n` of a text. For some vocabularies, the library would prepend a space to a later piece. */
+  #tokensOf({ special, option }: TextPart, text: string, n: number): Token[] {
+    if (n === 0) return this.#tokenize(text, special, option);
+    if (!special) return this.#tokenize(text, special, 'trimLeadingSpace');
+    return this.#tokenize(`\n${text}`, special).slice(this.#tokenize('\n', special).length);
   }
 
   /** A lower bound of the number of tokens. */
@@ -103,7 +121,7 @@ export class Tokenizer {
     return Math.ceil(Math.max(bytes / this.#vocabulary.bytes, letters / this.#vocabulary.letters));
   }
 
-  #piecesOf({ text, special }: Extract<PromptPart, { text: string }>): string[] {
+  #piecesOf({ text, special }: TextPart): string[] {
     const { isCuttable, isCuttableWithNames } = this.#vocabulary;
     if (text.length <= AT_ONCE || !(special ? isCuttableWithNames : isCuttable)) return [text];
     const pieces: string[] = [];
@@ -122,6 +140,38 @@ export class Tokenizer {
 
 /** For vocabularies that drop parts of a text, or map any unknown word to one token. */
 const UNKNOWN: Vocabulary = { bytes: Infinity, letters: Infinity, isCuttable: false, isCuttableWithNames: false };
+
+/** WordPiece tokenizes each word alone. */
+const WORDS: Vocabulary = { ...UNKNOWN, isCuttable: true, isCuttableWithNames: true };
+
+const WordPieceOptions = z.object({
+  unknown_token_id: z.number().catch(100),
+  normalizer: z.object({ lowercase: z.boolean().optional(), strip_accents: z.boolean().optional() }).catch({}),
+});
+
+/** At most `length` tokens. The others are removed at `side`. */
+export function cutTokens(tokens: readonly Token[], length: number, side: Truncation['side'] = 'end'): Token[] {
+  const kept = Math.min(Math.max(0, length), tokens.length);
+  return side === 'end' ? tokens.slice(0, kept) : tokens.slice(tokens.length - kept);
+}
+
+/** A model's control tokens by name. */
+export function controlTokensOf(model: LlamaModel): Map<string, number> {
+  const known = model.fileInfo.metadata.tokenizer?.ggml;
+  const controls = new Map<string, number>();
+  for (const [token, piece] of known?.tokens.entries() ?? [])
+    if (Number(known?.token_type?.[token]) === CONTROL) controls.set(piece, token);
+  return controls;
+}
+
+/** Null for another kind of vocabulary. The defaults are llama.cpp's. */
+function wordPieceOf(model: LlamaModel): WordPiece | null {
+  const known = model.fileInfo.metadata.tokenizer?.ggml;
+  if (known?.model !== 'bert') return null;
+  const { unknown_token_id: unknown, normalizer } = WordPieceOptions.parse(known);
+  const { lowercase = true, strip_accents: stripAccents = lowercase } = normalizer;
+  return new WordPiece({ pieces: known.tokens, controls: controlTokensOf(model), unknown, lowercase, stripAccents });
+}
 
 function vocabularyOf(model: LlamaModel): Vocabulary {
   const known = model.fileInfo.metadata.tokenizer?.ggml;

@@ -20,6 +20,7 @@ import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
+import { relevanceOf } from '#contract/inference/relevance.ts';
 import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -203,10 +204,7 @@ function createBackend(
         task.values(checkedValues({ tokens: [...prompt] }));
         return 0;
       }
-      // The server returns the raw output of the model's head. Only for Qwen3 models is that already between 0 and 1.
-      const scoreOf = file.header.architecture.startsWith('qwen3')
-        ? (score: number) => score
-        : (score: number) => 1 / (1 + Math.exp(-score));
+      const scoreOf = (output: number): number => relevanceOf(output, file.header.architecture);
       return computeByHttp(http, { model: 'only', prefix: '/v1', scoreOf }, task);
     },
     close(how) {

@@ -231,21 +231,3 @@ export function sseEvent(data: object): string {
 
 /** The last event of a stream that ended well. After an error there is none: the stream just closes. */
 export const SSE_DONE = 'data: [DONE]\n\n';
-
-export interface ModelObject {
-  readonly id: string;
-  readonly object: 'model';
-  readonly created: number;
-  readonly owned_by: string;
-  /** The tokens of prompt and completion together. OpenAI has no such field; the name is that of other servers. */
-  readonly context_length: number;
-}
-
-/** @param created seconds since 1970 when the grid first saw it */
-export function modelObject(name: string, created: number, contextLength: number): ModelObject {
-  return { id: name, object: 'model', created, owned_by: 'corpgrid', context_length: contextLength };
-}
-
-export function modelList(models: readonly ModelObject[]): { readonly object: 'list'; readonly data: readonly ModelObject[] } {
-  return { object: 'list', data: models };
-}

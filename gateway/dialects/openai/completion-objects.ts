@@ -8,24 +8,33 @@ const utf8 = new TextDecoder();
 
 interface TextLogprobs {
   readonly tokens: string[];
-  readonly token_logprobs: number[];
-  readonly top_logprobs: Record<string, number>[];
+  readonly token_logprobs: (number | null)[];
+  readonly top_logprobs: (Record<string, number> | null)[];
   readonly text_offset: number[];
 }
 
 /** @param offset the position of the first token's text in the completion */
 function textLogprobs(tokens: readonly TokenLogprob[], offset: number): TextLogprobs {
   const all: TextLogprobs = { tokens: [], token_logprobs: [], top_logprobs: [], text_offset: [] };
+  // A token may be a part of a character.
+  const continuous = new TextDecoder('utf-8', { ignoreBOM: true });
   let at = offset;
   for (const { logprob, bytes, top } of tokens) {
-    const text = utf8.decode(bytes);
-    all.tokens.push(text);
-    all.token_logprobs.push(Math.max(logprob, -9999));
-    all.top_logprobs.push(Object.fromEntries(top.map((other) => [utf8.decode(other.bytes), Math.max(other.logprob, -9999)])));
+    // The first token of an echoed prompt has no likelihood.
+    const isKnown = !Number.isNaN(logprob);
+    all.tokens.push(utf8.decode(bytes));
+    all.token_logprobs.push(isKnown ? Math.max(logprob, -9999) : null);
+    all.top_logprobs.push(isKnown ? alternativesOf(top) : null);
     all.text_offset.push(at);
-    at += text.length;
+    at += continuous.decode(bytes, { stream: true }).length;
   }
   return all;
+}
+
+/** Of alternatives with the same text, such as parts of characters, the likeliest is kept. */
+function alternativesOf(top: TokenLogprob['top']): Record<string, number> {
+  const byText = Map.groupBy(top, ({ bytes }) => utf8.decode(bytes));
+  return Object.fromEntries(Array.from(byText, ([text, same]) => [text, Math.max(-9999, ...same.map(({ logprob }) => logprob))]));
 }
 
 export class TextChoice {

@@ -21,6 +21,7 @@ export const textDialect: Dialect = {
       stream,
       logprobs,
       echoes,
+      scoring,
       ignored,
       includeUsage: withUsage,
       tier: asked,
@@ -41,6 +42,7 @@ export const textDialect: Dialect = {
       tier,
       stream,
       ignored,
+      scoring,
       renderBody() {
         const choices = Array.from({ length: count }, (_, index) => new TextChoice(index, { logprobs, echo: echoOf(index) }));
         return {

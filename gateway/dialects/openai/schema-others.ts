@@ -1,18 +1,19 @@
 import { z } from 'zod';
 
-import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import { GenerationRequest } from '#contract/inference/generation.ts';
+import type { PromptScoring } from '#gateway/inference/dialect.ts';
 import { checkFinal } from '#gateway/inference/request/final-check.ts';
-import { ModelName, optional, SamplingFields, samplingOf, Text, Token, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
+import { ModelName, optional, SamplingFields, samplingOf, Text, Token } from '#gateway/inference/request/schema-parts.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
 
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
-import { ServiceTier, tierOf } from './service-tier.ts';
+import { tierOf } from './service-tier.ts';
 
-/** The requests of `/v1/completions`, `/v1/embeddings` and `/v1/rerank`. */
+/** The request of `/v1/completions`. */
 
-const Tokens = z.array(Token).min(1).max(100_000);
+export const Tokens = z.array(Token).min(1).max(100_000);
 /** The most choices over all prompts of a request. Each needs its own slot at the model. */
 export const MAX_CHOICES_PER_REQUEST = 1_024;
 
@@ -26,12 +27,12 @@ export const CompletionBody = z.strictObject({
   model: ModelName,
   prompt: z.union([Text, Tokens, z.array(Text).min(1).max(128), z.array(Tokens).min(1).max(128)]),
   ...StreamFields,
-  max_tokens: optional(TokenLimit),
+  max_tokens: optional(z.int().refine((limit) => limit >= -2, 'expected at least 1, or -1 for no limit')),
   ...SamplingFields,
   n: optional(z.int().min(1).max(128)),
   best_of: optional(z.int().min(1)),
   echo: optional(z.boolean()),
-  logprobs: optional(z.int().min(0).max(5)),
+  logprobs: optional(z.int().min(0).max(20)),
   suffix: optional(Text),
   ...RunFields,
 });
@@ -50,11 +51,13 @@ export interface CompletionRequest {
   readonly tier: Tier;
   /** One for each prompt; its choices come one after the other. */
   readonly requests: readonly GenerationRequest[];
-  /** The prefix of each prompt's choices: the prompt itself with `echo`, otherwise empty. */
+  /** The prefix of each prompt's choices: the prompt itself with `echo`, unless it is scored. */
   readonly echoes: readonly string[];
+  /** Set if the model has to read the prompts for `echo`. */
+  readonly scoring: PromptScoring | undefined;
 }
 
-const isTokens = (value: readonly unknown[]): value is number[] => typeof value[0] === 'number';
+export const isTokens = (value: readonly unknown[]): value is number[] => typeof value[0] === 'number';
 
 /** The client's name for a field of the translated request. */
 function nameOf([field, part]: readonly PropertyKey[]): string {
@@ -73,11 +76,20 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
   if (answers > MAX_CHOICES_PER_REQUEST)
     refuse('n', `${prompts.length} prompts make ${answers} choices, and the limit of a request is ${MAX_CHOICES_PER_REQUEST}`);
   const echo = data.echo ?? false;
-  if (echo && prompts.some((each) => typeof each !== 'string')) refuse('echo', 'is supported only for text prompts');
-  if (echo && data.logprobs != null) refuse('echo', "is not supported together with 'logprobs'");
+  const hasTokens = prompts.some((each) => typeof each !== 'string');
+  const generates = data.max_tokens !== 0;
+  if (!generates && !echo) refuse('max_tokens', "expected at least 1, or -1 for no limit; 0 needs 'echo'");
+  const isScored = echo && (data.logprobs != null || hasTokens || !generates);
+  if (isScored && (data.quorum ?? 1) > 1) refuse('quorum', "no other device checks the prompt that 'echo' returns");
   const suffix = data.suffix ?? '';
-  if (suffix !== '' && prompts.some((each) => typeof each !== 'string')) refuse('suffix', 'is supported only for text prompts');
-  const sampling = samplingOf(data, { maxTokens: data.max_tokens ?? 16, logprobs: data.logprobs ?? undefined, randomSeed, ignored });
+  if (suffix !== '' && hasTokens) refuse('suffix', 'is supported only for text prompts');
+  if (suffix !== '' && isScored) refuse('suffix', "is not supported when 'echo' is combined with 'logprobs' or with a 'max_tokens' of 0");
+  const sampling = samplingOf(data, {
+    maxTokens: generates ? (data.max_tokens ?? 16) : 1,
+    logprobs: data.logprobs ?? undefined,
+    randomSeed,
+    ignored,
+  });
   return {
     model: data.model,
     ignored,
@@ -92,66 +104,7 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
       const names = typeof prompt === 'string' && MAY_NAME_TOKENS.test(prompt) ? { controlTokens: true } : {};
       return checkFinal(GenerationRequest, { prompt, ...names, sampling, ...runOf(data) }, nameOf);
     }),
-    echoes: prompts.map((each) => (echo && typeof each === 'string' ? each : '')),
+    echoes: prompts.map((each) => (echo && !isScored && typeof each === 'string' ? each : '')),
+    scoring: isScored ? { generates } : undefined,
   };
-}
-
-export const EmbeddingBody = z.strictObject({
-  model: ModelName,
-  input: z.union([Text.min(1), Tokens, z.array(Text.min(1)).min(1).max(2048), z.array(Tokens).min(1).max(2048)]),
-  encoding_format: optional(z.enum(['float', 'base64'])),
-  dimensions: optional(z.int().min(1).max(100_000)),
-  service_tier: ServiceTier,
-});
-const parseEmbedding = bodyParser(EmbeddingBody);
-
-export interface EmbeddingRequest {
-  readonly model: string;
-  /** The fields that have no effect. */
-  readonly ignored: readonly string[];
-  readonly tier: Tier;
-  readonly task: ModelTask;
-  readonly base64: boolean;
-  /** Vectors are truncated to this many dimensions and normalized again. */
-  readonly dimensions: number | undefined;
-}
-
-/** @throws BadChatRequest that names the first field that is invalid or not supported */
-export function parseEmbeddingRequest(body: unknown): EmbeddingRequest {
-  const { data, ignored } = parseEmbedding(body);
-  const { model, input, encoding_format: encoding, dimensions, service_tier: tier } = data;
-  const inputs: (string | number[])[] = typeof input === 'string' || isTokens(input) ? [input] : input;
-  const task = checkFinal(ModelTask, { kind: 'embedding', inputs }, () => 'input');
-  return { model, ignored, tier: tierOf(tier), task, base64: encoding === 'base64', dimensions: dimensions ?? undefined };
-}
-
-const Document = z.union([Text, z.strictObject({ text: Text })]);
-export const RerankBody = z.strictObject({
-  model: ModelName,
-  query: Text.min(1),
-  documents: z.array(Document).min(1).max(2048),
-  top_n: optional(z.int().min(1)),
-  return_documents: optional(z.boolean()),
-  service_tier: ServiceTier,
-});
-const parseRerank = bodyParser(RerankBody);
-
-export interface RerankRequest {
-  readonly model: string;
-  /** The fields that have no effect. */
-  readonly ignored: readonly string[];
-  readonly tier: Tier;
-  readonly task: ModelTask;
-  readonly documents: readonly string[];
-  readonly topN: number;
-  readonly returnDocuments: boolean;
-}
-
-/** Cohere's and Jina's form, which llama.cpp and vLLM serve too. @throws BadChatRequest that names the first field that is wrong */
-export function parseRerankRequest(body: unknown): RerankRequest {
-  const { data, ignored } = parseRerank(body);
-  const { model, query, top_n: topN, return_documents: returnDocuments, service_tier: tier } = data;
-  const documents = data.documents.map((document) => (typeof document === 'string' ? document : document.text));
-  const task = checkFinal(ModelTask, { kind: 'rerank', query, documents });
-  return { model, ignored, tier: tierOf(tier), task, documents, topN: topN ?? documents.length, returnDocuments: returnDocuments ?? false };
 }

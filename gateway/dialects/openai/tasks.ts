@@ -1,11 +1,15 @@
+import { logitOf } from '#contract/inference/relevance.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import { admitAndParse, type Call, type InferenceContext } from '#gateway/inference/intake.ts';
+import { withAliases } from '#gateway/inference/model-names.ts';
 import { startTask } from '#gateway/inference/task.ts';
 
 import { BadChatRequest, openAiError, type OpenAiErrorReply } from './errors.ts';
-import { parseEmbeddingRequest, parseRerankRequest } from './schema-others.ts';
+import { missingParameter, parseEmbeddingRequest, parseRerankRequest } from './schema-search.ts';
 
 /** `POST /v1/embeddings` and `POST /v1/rerank`: tasks that return numbers instead of text. */
+
+const ASK = { timeoutMs: 5_000 };
 
 /** This error is known only once the model has returned a vector. */
 function tooManyDimensions(max: number, requestId: string): OpenAiErrorReply {
@@ -52,9 +56,22 @@ export async function embeddingWhole(context: InferenceContext, call: Call): Pro
   });
 }
 
+/** The model of a rerank request that names none. @throws BadChatRequest unless the key may call exactly one reranker */
+async function onlyReranker({ args }: InferenceContext, { by }: Call): Promise<string> {
+  const usable = withAliases(await args.models.names(undefined, ASK), by).filter(([, { kind }]) => kind === 'rerank');
+  const [name, ...others] = new Map(usable.map(([each, { model }]) => [model.name, each])).values();
+  if (name !== undefined && others.length === 0) return name;
+  throw missingParameter('model', ' It may be left out only if the key can call exactly one reranker.');
+}
+
 /** @throws what `openAiError` can show */
 export async function rerankWhole(context: InferenceContext, call: Call): Promise<Whole> {
-  const { model, tier, task, ignored, documents, topN, returnDocuments } = await admitAndParse(context, call, parseRerankRequest);
+  const { tier, task, ignored, field, documents, topN, returnDocuments, rawScores, ...request } = await admitAndParse(
+    context,
+    call,
+    parseRerankRequest,
+  );
+  const model = request.model ?? (await onlyReranker(context, call));
   const scores: number[] = [];
   return startTask(context, call, {
     model,
@@ -63,17 +80,19 @@ export async function rerankWhole(context: InferenceContext, call: Call): Promis
     ignored,
     values: (values) => void scores.push(...(values.scores ?? [])),
     render(promptTokens) {
-      const results = scores
-        .map((score, index) => ({
-          index,
-          relevance_score: score,
-          ...(returnDocuments ? { document: { text: documents[index] ?? '' } } : {}),
-        }))
-        .sort((a, b) => b.relevance_score - a.relevance_score || a.index - b.index)
+      const ranked = scores
+        .map((score, index) => ({ index, score: rawScores ? logitOf(score) : score, ...(returnDocuments && { text: documents[index] }) }))
+        .sort((a, b) => b.score - a.score || a.index - b.index)
         .slice(0, topN);
+      if (field === 'texts') return { status: 200, body: ranked };
+      const results = ranked.map(({ index, score, text }) => ({
+        index,
+        relevance_score: score,
+        ...(returnDocuments && { document: { text } }),
+      }));
       const usage = { prompt_tokens: promptTokens, total_tokens: promptTokens };
       return { status: 200, body: { id: `rerank-${context.args.randomId()}`, object: 'list', model, results, usage } };
     },
-    formatError: (error) => openAiError(error, call.requestId, 'documents'),
+    formatError: (error) => openAiError(error, call.requestId, field),
   });
 }

@@ -59,7 +59,7 @@ describe('tasks on a model', () => {
     const result = await compute(model, { kind: 'embedding', inputs: ['a lighthouse', 'a keeper', 'a lighthouse', [40, 41, 42]] });
     expect(result.end).toMatchObject({ outcome: 'stop', completionTokens: 0 });
     expect(result.end.promptTokens).toBeGreaterThan(8);
-    expect(result.values.map((v) => v.from)).toEqual([0, 1, 2, 3]);
+    expect(result.values.map((v) => [v.from, v.vectors?.length])).toEqual([[0, 4]]);
     const [one, other, again, tokens] = vectorsOf(result);
     if (one === undefined || other === undefined || again === undefined || tokens === undefined) throw new Error('a vector is missing');
     for (const vector of [one, other, tokens]) expect(dot(vector, vector)).toBeCloseTo(1, 5);

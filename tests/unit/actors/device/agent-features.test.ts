@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { canAudit, requestFor, lacksTokenizer, receiptOrderFor, taskFor } from '#actors/device/agent-features.ts';
+import { asOlderAgentsDo } from '#actors/generation/generation-work.ts';
+import { canAudit, requestFor, lacksSearchTasks, lacksTokenizer, receiptOrderFor, taskFor } from '#actors/device/agent-features.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 
@@ -124,4 +125,20 @@ describe('additions for clients', () => {
 it('an agent that computes a model without flash attention does not audit one that uses it', () => {
   const auditors = [features('receipts', 'generation-2'), features('receipts', 'generation-2', LOAD_PLANS)];
   expect(auditors.map((auditor) => canAudit({ prompt: 'a', sampling }, auditor, { hasNewAttention: true }))).toEqual([false, true]);
+});
+
+describe('a task for an agent without `search-tasks`', () => {
+  const plain = { kind: 'embedding' as const, inputs: ['a'] };
+  const truncated = { ...plain, truncation: { side: 'end' as const } };
+  const scored = { kind: 'score-prompt', prompt: 'a', controlTokens: false, alternatives: 1, withEnd: false } as const;
+
+  it('is not sent if the agent would end its session or return an empty vector', () => {
+    const tasks = [plain, truncated, { ...plain, inputs: ['a', ''] }, scored];
+    expect(tasks.map((task) => lacksSearchTasks(task, new Set()))).toEqual([false, true, true, true]);
+    expect(tasks.filter((task) => lacksSearchTasks(task, new Set(['search-tasks'])))).toEqual([]);
+  });
+
+  it('is sent without its truncation, as older coordinators send it', () => {
+    expect([truncated, plain, scored].map((task) => asOlderAgentsDo({ task }))).toEqual([{ task: plain }, null, null]);
+  });
 });

@@ -11,6 +11,8 @@ describe('the routed URL', () => {
     ['//v1/responses', '/v1/responses'],
     ['/v1/v1/messages?beta=true', '/v1/messages?beta=true'],
     ['/tokenize', '/v1/tokenize'],
+    ['/v2/rerank', '/v1/rerank'],
+    ['/v1/reranking?a=b', '/v1/rerank?a=b'],
   ])('of %s is %s', (url, routed) => {
     expect(routedUrl({ url, method: 'POST', headers: {} })).toBe(routed);
   });

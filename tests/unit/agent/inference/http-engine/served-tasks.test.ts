@@ -43,6 +43,21 @@ async function run(replies: Readonly<Record<string, Reply>>, task: ModelTask): P
 }
 
 describe('a task on a served engine', () => {
+  it.each([
+    [{ side: 'start' }, [{}, { truncate_prompt_tokens: -1, truncation_side: 'left' }]],
+    [{ side: 'end', maxTokens: 8 }, [{ truncate_prompt_tokens: 8, truncation_side: 'right' }]],
+  ] as const)('asks for the truncation %j only when that is needed', async (truncation, expected) => {
+    const asked: unknown[] = [];
+    const strict: Reply = (response, request) => {
+      asked.push(request.body);
+      if ('truncate_prompt_tokens' in (request.body as object)) return embeddings(response, request);
+      response.writeHead(400).end(JSON.stringify({ error: { message: 'The input exceeds the context.' } }));
+    };
+    const output = await run({ '/v1/embeddings': strict }, { kind: 'embedding', inputs: ['long'], truncation });
+    expect(output.at(-1)).toMatchObject({ end: { outcome: 'stop' } });
+    expect(asked).toEqual(expected.map((fields) => ({ model: 'm', input: ['long'], encoding_format: 'float', ...fields })));
+  });
+
   it('comes back as vectors of unit length, in the order of the inputs, however many there are', async () => {
     const inputs = [...Array.from({ length: 20 }, (_, i) => `text ${i}`), [1, 2, 3]];
     const output = await run({ '/v1/embeddings': embeddings }, { kind: 'embedding', inputs });

@@ -5,7 +5,8 @@ import { describe, expect, it } from 'vitest';
 
 import { Body as Batch } from '#gateway/dialects/openai/batches/batch-routes.ts';
 import { Body as Response } from '#gateway/dialects/openai/responses/schema-responses.ts';
-import { CompletionBody, EmbeddingBody, RerankBody } from '#gateway/dialects/openai/schema-others.ts';
+import { CompletionBody } from '#gateway/dialects/openai/schema-others.ts';
+import { EmbeddingBody, RerankBody } from '#gateway/dialects/openai/schema-search.ts';
 import { Body as Chat } from '#gateway/dialects/openai/schema.ts';
 import { DetokenizeBody, TokenizeBody } from '#gateway/dialects/openai/tokenizer.ts';
 import { ERRORS } from '#runtime/errors.ts';

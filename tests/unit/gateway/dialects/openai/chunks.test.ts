@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import {
-  chatCompletion, type ChoiceReading, ChoiceStream, modelList, modelObject, SSE_DONE, usageEvent, usageOf, WholeChoice,
+  chatCompletion, type ChoiceReading, ChoiceStream, SSE_DONE, usageEvent, usageOf, WholeChoice,
 } from '#gateway/dialects/openai/chunks.ts'; // prettier-ignore
 import { SSE_KEEP_ALIVE } from '#gateway/inference/event-stream.ts';
 
@@ -120,14 +120,5 @@ describe('a streamed completion', () => {
     const event = stream.text('a\n\nb\r\u2028', []);
     expect(event.trimEnd().split('\n')).toHaveLength(1);
     expect(stream.text('', [])).toBe('');
-  });
-});
-
-describe('models', () => {
-  it('are listed as objects', () => {
-    expect(modelList([modelObject('tiny', 5, 4_096)])).toEqual({
-      object: 'list',
-      data: [{ id: 'tiny', object: 'model', created: 5, owned_by: 'corpgrid', context_length: 4_096 }],
-    });
   });
 });

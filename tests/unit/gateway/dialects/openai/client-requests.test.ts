@@ -4,7 +4,8 @@ import { GenerationRequest, NO_TOKEN_LIMIT } from '#contract/inference/generatio
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import { CallReader, customArguments } from '#gateway/dialects/openai/custom-tools.ts';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
-import { parseCompletionRequest, parseEmbeddingRequest, parseRerankRequest } from '#gateway/dialects/openai/schema-others.ts';
+import { parseCompletionRequest } from '#gateway/dialects/openai/schema-others.ts';
+import { parseEmbeddingRequest, parseRerankRequest } from '#gateway/dialects/openai/schema-search.ts';
 import { type ChatRequest, parseChatRequest } from '#gateway/dialects/openai/schema.ts';
 import { resumeOpenAiStream } from '#gateway/dialects/openai/stream-events.ts';
 

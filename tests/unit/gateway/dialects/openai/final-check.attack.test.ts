@@ -5,7 +5,8 @@ import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts'
 import { requestDigestOf } from '#contract/receipts/request-digest.ts';
 import { openAiError } from '#gateway/dialects/openai/errors.ts';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
-import { parseCompletionRequest, parseEmbeddingRequest, parseRerankRequest } from '#gateway/dialects/openai/schema-others.ts';
+import { parseCompletionRequest } from '#gateway/dialects/openai/schema-others.ts';
+import { parseEmbeddingRequest, parseRerankRequest } from '#gateway/dialects/openai/schema-search.ts';
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 

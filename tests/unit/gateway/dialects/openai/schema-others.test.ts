@@ -10,6 +10,21 @@ describe('a completion request', () => {
     expect(() => parse(128, 9)).toThrow("Invalid value for 'n': 128 prompts make 1152 choices, and the limit of a request is 1024.");
   });
 
+  it('has its prompts scored only if `echo` needs the model', () => {
+    const scoring = (fields: object) => parseCompletionRequest({ model: 'm', prompt: 'a', ...fields }, () => 1).scoring;
+    expect([{ echo: true }, { logprobs: 1 }].map(scoring)).toEqual([undefined, undefined]);
+    expect(
+      [
+        { echo: true, logprobs: 0 },
+        { echo: true, prompt: [1] },
+      ].map(scoring),
+    ).toEqual([{ generates: true }, { generates: true }]);
+    expect(scoring({ echo: true, max_tokens: 0 })).toEqual({ generates: false });
+    expect(() => scoring({ max_tokens: 0 })).toThrow("0 needs 'echo'");
+    expect(() => scoring({ echo: true, logprobs: 1, quorum: 2 })).toThrow("'quorum'");
+    expect(() => scoring({ echo: true, logprobs: 1, suffix: 'b' })).toThrow("'suffix'");
+  });
+
   it('may name control tokens, as infill clients do, and otherwise also suits older agents', () => {
     const isAsked = (prompt: string[]): (boolean | undefined)[] =>
       parseCompletionRequest({ model: 'm', prompt }, () => 1).requests.map(({ controlTokens }) => controlTokens);

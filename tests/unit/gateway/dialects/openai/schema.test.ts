@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { GenerationRequest } from '#contract/inference/generation.ts';
 import { BadChatRequest, openAiError } from '#gateway/dialects/openai/errors.ts';
-import { parseEmbeddingRequest } from '#gateway/dialects/openai/schema-others.ts';
+import { parseEmbeddingRequest } from '#gateway/dialects/openai/schema-search.ts';
 import { type ChatRequest, parseChatRequest } from '#gateway/dialects/openai/schema.ts';
 import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 

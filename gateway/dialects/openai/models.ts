@@ -1,0 +1,34 @@
+import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
+import type { ModelKind } from '#contract/inference/model-kind.ts';
+
+/** OpenAI's form of `GET /v1/models`. OpenAI itself has only the first four fields. */
+
+export interface ModelObject {
+  readonly id: string;
+  readonly object: 'model';
+  /** Seconds since 1970 when the grid first saw the model. */
+  readonly created: number;
+  readonly owned_by: string;
+  /** The tokens of prompt and completion together. */
+  readonly context_length: number;
+  /** Null if no device has reported it, as for the model of an upstream. */
+  readonly kind: ModelKind | null;
+  readonly input_modalities: readonly ('text' | 'image')[];
+}
+
+/** @param name the model's own, or an alias */
+export function modelObject(name: string, { model, createdAt, kind, takesImages }: Omit<FoundModel, 'pool'>): ModelObject {
+  return {
+    id: name,
+    object: 'model',
+    created: Math.floor(createdAt / 1_000),
+    owned_by: 'corpgrid',
+    context_length: model.contextSize,
+    kind: kind ?? null,
+    input_modalities: takesImages === true ? ['text', 'image'] : ['text'],
+  };
+}
+
+export function modelList(models: readonly ModelObject[]): { readonly object: 'list'; readonly data: readonly ModelObject[] } {
+  return { object: 'list', data: models };
+}

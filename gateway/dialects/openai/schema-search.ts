@@ -1,0 +1,147 @@
+import { z } from 'zod';
+
+import { ModelTask, type Truncation } from '#contract/inference/generation.ts';
+import { checkFinal } from '#gateway/inference/request/final-check.ts';
+import { ModelName, optional, Text } from '#gateway/inference/request/schema-parts.ts';
+import type { Tier } from '#gateway/inference/tier.ts';
+
+import { BadChatRequest } from './errors.ts';
+import { bodyParser } from './request-body.ts';
+import { isTokens, Tokens } from './schema-others.ts';
+import { ServiceTier, tierOf } from './service-tier.ts';
+
+/** The requests of `/v1/embeddings` and `/v1/rerank`. */
+
+const MAX_INPUTS = 2_048;
+
+/** Where each spelling removes tokens. */
+const SIDES = { left: 'start', start: 'start', right: 'end', end: 'end' } as const;
+const inAnyCase = <const T extends string>(values: readonly T[]) =>
+  z.preprocess((value) => (typeof value === 'string' ? value.toLowerCase() : value), z.enum(values));
+
+const TruncationFields = {
+  // A boolean in text-embeddings-inference and at Jina, a word at Cohere.
+  truncate: optional(
+    z.union([z.boolean(), inAnyCase(['none', 'start', 'end', 'left', 'right'])], 'expected true, false, "START", "END" or "NONE"'),
+  ),
+  // Jina's rerank and Voyage.
+  truncation: optional(z.boolean()),
+  // vLLM.
+  truncate_prompt_tokens: optional(z.int().refine((limit) => limit > 0 || limit === -1, 'expected at least 1, or -1 for the context')),
+  truncation_side: optional(inAnyCase(['left', 'right'])),
+  // text-embeddings-inference.
+  truncation_direction: optional(inAnyCase(['left', 'right'])),
+};
+type TruncationBody = { readonly [K in keyof typeof TruncationFields]?: z.output<(typeof TruncationFields)[K]> };
+
+/** @param limits those of the endpoint's own fields */
+function truncationOf(body: TruncationBody, limits: Omit<Truncation, 'side'> = {}): { truncation?: Truncation } {
+  const { truncate, truncate_prompt_tokens: maxTokens } = body;
+  const word = typeof truncate === 'string' && truncate !== 'none' ? truncate : undefined;
+  const isAsked = truncate === true || word !== undefined || body.truncation === true || maxTokens != null;
+  if (!isAsked && Object.keys(limits).length === 0) return {};
+  const side = SIDES[word ?? body.truncation_side ?? body.truncation_direction ?? 'end'];
+  return { truncation: { side, ...limits, ...(maxTokens != null && maxTokens > 0 && { maxTokens }) } };
+}
+
+export const EmbeddingBody = z.strictObject({
+  model: ModelName,
+  // An empty string is accepted only in a list, where it would otherwise fail the other inputs.
+  input: z.union([Text.min(1), Tokens, z.array(Text).min(1).max(MAX_INPUTS), z.array(Tokens).min(1).max(MAX_INPUTS)]),
+  encoding_format: optional(z.enum(['float', 'base64'])),
+  dimensions: optional(z.int().min(1).max(100_000)),
+  ...TruncationFields,
+  service_tier: ServiceTier,
+});
+const parseEmbedding = bodyParser(EmbeddingBody);
+
+export interface EmbeddingRequest {
+  readonly model: string;
+  /** The fields that have no effect. */
+  readonly ignored: readonly string[];
+  readonly tier: Tier;
+  readonly task: ModelTask;
+  readonly base64: boolean;
+  /** Vectors are truncated to this many dimensions and normalized again. */
+  readonly dimensions: number | undefined;
+}
+
+/** @throws BadChatRequest that names the first field that is invalid or not supported */
+export function parseEmbeddingRequest(body: unknown): EmbeddingRequest {
+  const { data, ignored } = parseEmbedding(body);
+  const { model, input, encoding_format: encoding, dimensions, service_tier: tier } = data;
+  const inputs: (string | number[])[] = typeof input === 'string' || isTokens(input) ? [input] : input;
+  const task = checkFinal(ModelTask, { kind: 'embedding', inputs, ...truncationOf(data) }, () => 'input');
+  return { model, ignored, tier: tierOf(tier), task, base64: encoding === 'base64', dimensions: dimensions ?? undefined };
+}
+
+const Documents = z
+  .array(z.union([Text, z.strictObject({ text: Text })]))
+  .min(1)
+  .max(MAX_INPUTS);
+/** vLLM's clients send 0 for no limit. */
+const Limit = optional(z.int().min(0));
+export const RerankBody = z.strictObject({
+  model: optional(ModelName),
+  query: Text.min(1),
+  documents: optional(Documents),
+  texts: optional(Documents),
+  top_n: Limit,
+  top_k: Limit,
+  return_documents: optional(z.boolean()),
+  return_text: optional(z.boolean()),
+  raw_scores: optional(z.boolean()),
+  ...TruncationFields,
+  max_tokens_per_query: Limit,
+  max_tokens_per_doc: Limit,
+  service_tier: ServiceTier,
+});
+const parseRerank = bodyParser(RerankBody);
+
+export interface RerankRequest {
+  /** Undefined only with `texts`: text-embeddings-inference serves one model, so its clients name none. */
+  readonly model: string | undefined;
+  /** The fields that have no effect. */
+  readonly ignored: readonly string[];
+  readonly tier: Tier;
+  readonly task: ModelTask;
+  /** The field that has the documents. It selects the form of the response. */
+  readonly field: 'documents' | 'texts';
+  readonly documents: readonly string[];
+  readonly topN: number;
+  readonly returnDocuments: boolean;
+  /** Scores are logits. */
+  readonly rawScores: boolean;
+}
+
+export function missingParameter(name: string, advice = ''): BadChatRequest {
+  return new BadChatRequest('missing_required_parameter', name, `Missing required parameter: '${name}'.${advice}`);
+}
+
+/**
+ * The form of Cohere, Jina and vLLM with `documents`, or that of text-embeddings-inference with `texts`.
+ *
+ * @throws BadChatRequest that names the first field that is wrong
+ */
+export function parseRerankRequest(body: unknown): RerankRequest {
+  const { data, ignored } = parseRerank(body);
+  const { model, query, max_tokens_per_query: maxQueryTokens, max_tokens_per_doc: maxDocumentTokens } = data;
+  const given = data.documents ?? data.texts;
+  if (given == null) throw missingParameter('documents');
+  const field = data.documents == null ? 'texts' : 'documents';
+  if (field === 'documents' && model == null) throw missingParameter('model');
+  if (field === 'documents' && data.texts != null) ignored.push('texts');
+  const documents = given.map((document) => (typeof document === 'string' ? document : document.text));
+  const limits = { ...(maxQueryTokens ? { maxQueryTokens } : {}), ...(maxDocumentTokens ? { maxDocumentTokens } : {}) };
+  return {
+    model: model ?? undefined,
+    ignored,
+    tier: tierOf(data.service_tier),
+    task: checkFinal(ModelTask, { kind: 'rerank', query, documents, ...truncationOf(data, limits) }),
+    field,
+    documents,
+    topN: (data.top_n ?? data.top_k) || documents.length,
+    returnDocuments: data.return_documents ?? data.return_text ?? false,
+    rawScores: data.raw_scores ?? false,
+  };
+}
