@@ -18,6 +18,8 @@ export interface HubDouble {
 
 export interface Repository {
   readonly files: Readonly<Record<string, Uint8Array>>;
+  /** What the listing describes instead, as if these files had been replaced since. */
+  readonly listed?: Readonly<Record<string, Uint8Array>>;
   /** Default: main. */
   readonly revision?: string;
   /** A gated repository can be listed without the token. */
@@ -42,7 +44,7 @@ export async function startHubDouble(): Promise<HubDouble> {
     const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(request.headers.range ?? '') ?? [];
     // The real CDN does this for very large files.
     if (first === undefined) return void response.writeHead(400).end();
-    const end = last ? Number(last) + 1 : bytes.length;
+    const end = Math.min(last ? Number(last) + 1 : Infinity, bytes.length);
     response.writeHead(206, { etag: `"${request.url}"`, 'content-range': `bytes ${first}-${end - 1}/${bytes.length}` });
     response.end(bytes.subarray(Number(first), end));
   });
@@ -90,12 +92,12 @@ export async function startHubDouble(): Promise<HubDouble> {
   };
 }
 
-function sendPage(response: ServerResponse, at: URL, { files }: Repository): ServerResponse {
+function sendPage(response: ServerResponse, at: URL, { files, listed }: Repository): ServerResponse {
   const paths = Object.keys(files).filter((path) => at.searchParams.get('recursive') === 'true' || !path.includes('/'));
   const folders = new Set(Object.keys(files).flatMap((path) => path.split('/').slice(0, -1)));
   const entries = [
     ...[...folders].map((path) => ({ type: 'directory', path, size: 0 })),
-    ...paths.map((path) => ({ type: 'file', path, size: files[path]?.length })),
+    ...paths.map((path) => entryOf(path, files[path] ?? new Uint8Array(), listed?.[path])),
   ];
   const from = Number(at.searchParams.get('cursor'));
   at.searchParams.set('cursor', String(from + PAGE_SIZE));
@@ -103,6 +105,12 @@ function sendPage(response: ServerResponse, at: URL, { files }: Repository): Ser
   return response
     .writeHead(200, { 'content-type': 'application/json', ...link })
     .end(JSON.stringify(entries.slice(from, from + PAGE_SIZE)));
+}
+
+function entryOf(path: string, bytes: Uint8Array, listed = bytes): object {
+  const hashOf = (algorithm: string): string => createHash(algorithm).update(listed).digest('hex');
+  const lfs = /\.(?:safetensors|gguf|bin)$/.test(path) ? { lfs: { oid: hashOf('sha256'), size: listed.length } } : {};
+  return { type: 'file', path, size: listed.length, oid: hashOf('sha1'), ...lfs };
 }
 
 async function listen(server: Server): Promise<string> {

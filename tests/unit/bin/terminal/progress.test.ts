@@ -22,6 +22,15 @@ describe('progress', () => {
     expect(written).toEqual(['1 of 52\n', '21 of 52\n', '41 of 52\n', '52 of 52\n']);
   });
 
+  it('without a terminal writes a line that came too early once it is repeated, and only once', () => {
+    const { written, stream } = recorded(false);
+    let now = 0;
+    const progress = createProgress(stream, () => now);
+    progress.update('contacting the server');
+    for (now = 500; now < 5_000; now += 500) progress.update('installing');
+    expect(written).toEqual(['contacting the server\n', 'installing\n']);
+  });
+
   it('replaces control characters, since names and reasons come from untrusted machines', () => {
     const { written, stream } = recorded(false);
     createProgress(stream, () => 0).update('job \u001b]52;c;cm0gLXJm\u0007 \u009b2J, 1 of 2');
