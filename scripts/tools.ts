@@ -1,6 +1,9 @@
 import { spawnSync } from 'node:child_process';
+import { globSync, readFileSync } from 'node:fs';
+import path from 'node:path';
 
 import { WEBGPU } from '#agent/drivers/kernel/kernel-process.ts';
+import { ROOT } from '#runtime/programs/locations.js';
 
 /** A system program that some tests need. */
 export interface Tool {
@@ -19,6 +22,11 @@ const machines = (name: string): string => `tests/integration/machines/${name}.s
 const builds = (name: string): string => `tests/integration/builds/${name}.slow.test.ts`;
 const BUILDS = ['conda', 'packages', 'images'].map(builds);
 const platforms = (name: string): string => `tests/integration/platforms/${name}.slow.test.ts`;
+const HUB_FILE = `${process.env['HF_ENDPOINT'] || 'https://huggingface.co'}/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/config.json`;
+const filesThatMatch = (text: RegExp): string[] =>
+  globSync('tests/{integration,faults,conformance}/**/*.test.ts', { cwd: ROOT }).filter((file) =>
+    text.test(readFileSync(path.join(ROOT, file), 'utf8')),
+  );
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
@@ -145,11 +153,18 @@ const TOOLS: readonly Tool[] = [
     files: ['tests/integration/inference/converted-tokens.slow.test.ts'],
   },
   {
+    name: 'hub',
+    command: process.execPath,
+    args: ['-e', `fetch(process.argv[1], { signal: AbortSignal.timeout(30_000) }).then(({ ok }) => process.exit(ok ? 0 : 1))`, HUB_FILE],
+    without: 'trained models from Hugging Face, or from HF_ENDPOINT',
+    files: filesThatMatch(/support\/hub-models\.ts/),
+  },
+  {
     name: 'transformers',
     command: process.env['CORPGRID_REFERENCE_PYTHON'] ?? 'python3',
     args: ['-c', 'from importlib.metadata import version; version("torch"); version("sentence-transformers")'],
     without: 'trained models against transformers and sentence-transformers',
-    files: ['tests/integration/inference/reference-completions.slow.test.ts'],
+    files: filesThatMatch(/support\/(?:reference-python|transformers-completions)\.ts/),
   },
   {
     name: 'ollama',
