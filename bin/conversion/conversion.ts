@@ -10,7 +10,9 @@ import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { layoutOf } from '#contract/gguf/model-layout.ts';
 import { QUANTIZATIONS } from '#contract/inference/quantization.ts';
+import { diskFile } from '#runtime/files/disk-file.ts';
 import { convertKnownModel } from '#sdk/safetensors/convert.ts';
+import { checkEncoder, completeEncoder } from '#sdk/safetensors/encoder.ts';
 import { unsupported } from '#sdk/safetensors/model-folder.ts';
 
 import { openLocalGguf } from './local-gguf.ts';
@@ -25,7 +27,11 @@ export type OnStep = (step: string) => void;
 const UNSERVED = /^(?:dream|llada|llada-moe|rnd1|wavtokenizer-dec|qwen3tts|pockettts|eagle3|dflash|gemma4-assistant)$/;
 
 export async function inspectModel({ source, quantize, workFolder }: Conversion, onStep: OnStep): Promise<GgufHeader> {
-  const file = (await convertKnownModel(source)) ?? (await convertedHeader(source, workFolder, onStep));
+  let file = await convertKnownModel(source);
+  if (file === null) {
+    await checkEncoder(source);
+    file = await completeEncoder(await convertedHeader(source, workFolder, onStep), source);
+  }
   const header = await checkModel(file);
   if (UNSERVED.test(header.architecture))
     throw unsupported('config.json', `the grid cannot serve the architecture ${header.architecture}`, 'choose another model');
@@ -54,7 +60,11 @@ async function convertFolder({ source, workFolder }: Conversion, onStep: OnStep)
     onStep('converting the weights');
     return save(known, workFolder);
   }
-  return runLlamaConverter(source, workFolder, onStep);
+  const written = await runLlamaConverter(source, workFolder, onStep);
+  const converted = diskFile(written, (await stat(written)).size);
+  const completed = await completeEncoder(converted, source);
+  if (completed === converted) return written;
+  return save(completed, workFolder).finally(() => rm(written));
 }
 
 async function joinParts({ source, workFolder }: Conversion): Promise<string> {
