@@ -21,19 +21,33 @@ const MAX_WORDS_LENGTH = 1200;
 const NOISE: Readonly<Record<Tool, RegExp>> = {
   micromamba:
     /^warning |If you (run into|still are)|mamba clean|github\.com\/mamba-org|^(critical libmamba )?Could not solve for environment specs$/,
-  uv: /^(Using Python|Resolved|Prepared|Download(ing|ed)|Building|Built) /,
+  uv: /^(Using Python|Resolved|Prepared|Download(ing|ed)|Building|Built) |^cause: (The build backend|Call to `)|^hint: Build failures usually/,
   npm: /^npm (warn|notice)|complete log of this run|^npm error( 404)?$|Note that you can also install|tarball, folder, http url/,
   crane: /^\d{4}\/\d\d\/\d\d /,
 };
 
+/**
+ * What setuptools prints while it builds a source distribution, and what would push the error out of the excerpt: its progress, the
+ * compiler's command lines, and its deprecation notices.
+ */
+const BUILD_PROGRESS =
+  /^ +(\[std(out|err)\]|(running|creating|copying|writing|reading|adding|building) .*|.*[ ']-fPIC\b.*|.*Warning: .*\n +!!\n[^]*?\n +!!\n.*)$/gm;
+
 const CHECK_NAME = 'check the name and the version of the package';
 const FREE_SPACE = 'free disk space on the builder, or add another with `corpgrid builders add`';
 const OTHER_PLATFORM = 'choose an image for that platform, or set constraints.arch to one that the image has';
+const OTHER_BUILD = 'take this package from conda, or choose a version or a Python for which it has wheels';
 const RELAX = 'relax the versions that conflict, or leave one of the packages out';
 
 /** The first match applies. */
 const FIXES: readonly (readonly [Tool | null, RegExp, string])[] = [
   [null, /No space left on device|ENOSPC/, FREE_SPACE],
+  [
+    'uv',
+    /No such file or directory: '(\S*[/-])?(g?cc|[cg]\+\+)'|command '\S+' failed: No such file|Unknown compiler/,
+    `the package needs a compiler: add \`--conda c-compiler,cxx-compiler\`, or ${OTHER_BUILD}`,
+  ],
+  ['uv', /fatal error: \S+\.h(pp)?: No such file/, `add the library that has this header with \`--conda\`, or ${OTHER_BUILD}`],
   [null, /certificate|CERT_/i, 'an admin must add the source’s certificate authority to the builder, as with SSL_CERT_FILE'],
   [
     null,
@@ -66,9 +80,10 @@ const FIXES: readonly (readonly [Tool | null, RegExp, string])[] = [
   ['uv', /not found in the (package registry|provided package locations)|there (is|are) no versions? of/, CHECK_NAME],
   [
     'uv',
-    /Failed to build|no wheels with a matching/,
-    'take this package from conda, or choose a version or a Python for which it has wheels',
+    /on the following platforms?: `(win|macos)(?![^;]*linux)/,
+    'the package is not for Linux: leave it out, or give it a marker such as `; sys_platform == "win32"`',
   ],
+  ['uv', /Failed to build|no wheels with a matching/, OTHER_BUILD],
   ['uv', /require-hashes/, 'pin every requirement with its hashes, or none'],
   ['uv', /No solution found/, RELAX],
   ['npm', /E404|ETARGET/, CHECK_NAME],
@@ -91,7 +106,7 @@ export interface ToolFailure {
 function statementsOf(tool: Tool, output: string): string {
   const seen = new Set<string>();
   let text = '';
-  for (const raw of output.split(/[\r\n]+/)) {
+  for (const raw of (tool === 'uv' ? output.replaceAll(BUILD_PROGRESS, '') : output).split(/[\r\n]+/)) {
     const line = raw.replace(/^[\s│├└─╰▶×]+/, '').trimEnd();
     const isBranch = /^[\s│]*[├└╰]/.test(raw);
     if (line === '' || NOISE[tool].test(line) || (seen.has(line) && !isBranch)) continue;

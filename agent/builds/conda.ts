@@ -11,7 +11,8 @@ import { type BuildWorkspace, countOf } from './build-workspace.ts';
 import { readCondaSources } from './sources/conda-sources.ts';
 
 /** The interpreters of requests that name packages for them, but no version of their own. */
-const DEFAULT_PYTHON = 'python=3.12';
+const DEFAULT_PYTHON_MINOR = 12;
+const DEFAULT_PYTHON = `python=3.${DEFAULT_PYTHON_MINOR}`;
 const DEFAULT_NODE = 'nodejs=24';
 
 const SUBDIRS = { 'linux-x64': 'linux-64', 'linux-arm64': 'linux-aarch64' } as const;
@@ -24,11 +25,21 @@ const CREATE = ['create', '--no-rc', '--yes', '--prefix', ENVIRONMENT_PATH];
 const Solution = z.object({ actions: z.object({ LINK: z.array(z.object({ url: z.string(), sha256: z.string().optional() })) }) });
 const Report = z.object({ log_history: z.array(z.object({ level: z.string(), message: z.string() })) });
 
+/**
+ * Limits a range without an upper bound, as in the headers of most scripts, to the default Python, or else to the oldest that it allows.
+ * The solver would take the newest, for which pinned packages have no wheels, and many others have none for months.
+ */
+function withUpperBound(python: string): string {
+  const [, lowerBound, minor] = /^(python>=3\.(\d+)(?:\.\d+)?)(?:,<4(?:\.0)*)?$/.exec(python) ?? [];
+  return lowerBound === undefined ? python : `${lowerBound},<3.${Math.max(Number(minor), DEFAULT_PYTHON_MINOR) + 1}`;
+}
+
 /** The conda packages of a request, with the interpreters that its other packages need. */
 export function condaPackagesOf({ conda = [], pip, npm }: EnvironmentRequest): string[] {
   const has = (name: string): boolean => conda.some((each) => packageName(each) === name);
   return [
-    ...conda,
+    // Other conda packages may need a newer Python.
+    ...(pip !== undefined && conda.length === 1 ? conda.map(withUpperBound) : conda),
     ...(pip !== undefined && !has('python') ? [DEFAULT_PYTHON] : []),
     ...(npm !== undefined && !has('nodejs') ? [DEFAULT_NODE] : []),
   ];

@@ -4,6 +4,7 @@ import type { EnvironmentRequest } from '#contract/environments/environment-requ
 import { BuildNetwork } from './build-network.ts';
 import { type BuildWorkspace, countOf, type Step } from './build-workspace.ts';
 import { readPythonSources } from './sources/python-sources.ts';
+import { warnOfSystemLibraries } from './system-libraries.ts';
 
 /** Wheels for the oldest C library that an agent can have. */
 const PLATFORMS = { 'linux-x64': 'x86_64-manylinux_2_28', 'linux-arm64': 'aarch64-manylinux_2_28' } as const;
@@ -78,5 +79,8 @@ export async function installPip(
 ): Promise<void> {
   const uv = await openUv(workspace, variables);
   workspace.note(`installing ${countOf(requirements.length, 'Python package')}`);
-  await uv('install the packages', ['install', '--quiet', '--no-deps', '-r', await workspace.write('locked.txt', requirements.join('\n'))]);
+  const locked = await workspace.write('locked.txt', requirements.join('\n'));
+  // Not quiet: the log must say which source distribution is being compiled, which may take many minutes.
+  const { stderr } = await uv('install the packages', ['install', '--no-deps', '-r', locked]);
+  if (/^ *Built /m.test(stderr)) await warnOfSystemLibraries(workspace, variables);
 }

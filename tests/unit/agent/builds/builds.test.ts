@@ -1,11 +1,37 @@
 import { describe, expect, test } from 'vitest';
 
 import { explainFailure, explainPackFailure } from '#agent/builds/build-failure.ts';
+import { condaPackagesOf } from '#agent/builds/conda.ts';
 import { mayRelay } from '#agent/builds/source-relay.ts';
 import { readCondaSources } from '#agent/builds/sources/conda-sources.ts';
 import { environmentId } from '#actors/environments/build-job.ts';
 import { splitPackages } from '#contract/environments/environment-fields.ts';
 import { readScriptHeader } from '#sdk/client/pack/environment/script-header.ts';
+
+/** What uv prints when setuptools fails with these lines. */
+function failedBuild(...errors: string[]): string {
+  const backend = [
+    '[stdout]',
+    'running build_py',
+    'copying a/certificate.py -> build/lib/a',
+    "building 'a' extension",
+    'gcc -pthread -O2 -Wall -fPIC -c a.c',
+    '[stderr]',
+    'setuptools/dist.py:765: SetuptoolsDeprecationWarning: License classifiers are deprecated.',
+    '!!',
+    '        Please consider removing the following classifiers',
+    '!!',
+    '  self._finalize_license_expression()',
+    ...errors,
+  ];
+  return [
+    'error: Failed to build `a==1`',
+    '  cause: The build backend returned an error',
+    '  cause: Call to `setuptools.build_meta.build_wheel` failed (exit status: 1)',
+    ...backend.map((line) => `         ${line}`),
+    'hint: Build failures usually indicate a problem with the package or the build environment',
+  ].join('\n');
+}
 
 describe('requests for environments', () => {
   test('a comma in a version range or in extras does not separate packages', () => {
@@ -25,6 +51,20 @@ describe('requests for environments', () => {
 });
 
 describe('builds', () => {
+  test.each([
+    [['python>=3.9'], ['python>=3.9,<3.13']],
+    [['python>=3.12.4,<4'], ['python>=3.12.4,<3.13']],
+    [['python>=3.14'], ['python>=3.14,<3.15']],
+    [['python>=3.9,<3.15'], ['python>=3.9,<3.15']],
+    [
+      ['python>=3.9', 'numpy'],
+      ['python>=3.9', 'numpy'],
+    ],
+  ])('with Python packages, %j is solved as %j', (conda, solved) => {
+    expect(condaPackagesOf({ conda, pip: ['rich'] })).toEqual(solved);
+    expect(condaPackagesOf({ conda })).toEqual(conda);
+  });
+
   test('credentials are taken out of the address of a channel', () => {
     const read = (file: string) => (file === '/h/.condarc' ? 'channels: ["https://u:p@conda.example/t/secret/main"]' : undefined);
     const { url, ...credentials } = readCondaSources({ env: {}, home: '/h', read }).channel('main');
@@ -82,6 +122,22 @@ describe('builds', () => {
       'crane',
       'corpgrid: host refused the builder’s credentials\nError: GET http://host/v2/: unexpected status code 401 Unauthorized',
       'host refused the builder’s credentials; GET http://host/v2/: unexpected status code 401 Unauthorized. Fix: check the name of the image',
+    ],
+    [
+      'uv',
+      failedBuild("error: [Errno 2] No such file or directory: 'gcc'"),
+      "Failed to build `a==1`; [Errno 2] No such file or directory: 'gcc'. Fix: the package needs a compiler: add `--conda c-compiler",
+    ],
+    [
+      'uv',
+      failedBuild('a.c:1:10: fatal error: b.h: No such file or directory', "error: Command '['gcc', '-fPIC', 'a.c']' returned 1."),
+      'Failed to build `a==1`; a.c:1:10: fatal error: b.h: No such file or directory. Fix: add the library that has this header',
+    ],
+    ['uv', failedBuild('error: too old'), 'Failed to build `a==1`; too old. Fix: take this package from conda'],
+    [
+      'uv',
+      'a has no wheels with a matching platform tag.\nhint: Wheels are available for `a` (v1) on the following platforms: `win32`, `win_amd64`',
+      'a has no wheels with a matching platform tag. hint: Wheels are available for `a` (v1) on the following platforms: `win32`, `win_amd64`. Fix: the package is not for Linux',
     ],
   ] as const)('a failure of %s keeps its statements apart, and has a fix', (tool, output, expected) => {
     expect(explainFailure({ tool, goal: 'work', output })).toContain(`${tool} could not work: ${expected}`);
