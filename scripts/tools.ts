@@ -20,7 +20,7 @@ const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
 const outside = (name: string): string => `tests/integration/outside/${name}.slow.test.ts`;
 const machines = (name: string): string => `tests/integration/machines/${name}.slow.test.ts`;
 const builds = (name: string): string => `tests/integration/builds/${name}.slow.test.ts`;
-const BUILDS = ['conda', 'packages', 'images'].map(builds);
+const BUILDS = ['conda', 'packages', 'images', 'pypi'].map(builds);
 const platforms = (name: string): string => `tests/integration/platforms/${name}.slow.test.ts`;
 const HUB_FILE = `${process.env['HF_ENDPOINT'] || 'https://huggingface.co'}/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/config.json`;
 const filesThatMatch = (text: RegExp): string[] =>
@@ -50,6 +50,13 @@ const TOOLS: readonly Tool[] = [
       'tests/integration/commands.slow.test.ts',
       platforms('seatbelt'),
     ],
+  },
+  {
+    name: 'libpq',
+    command: '/bin/sh',
+    args: ['-c', 'test -x /usr/bin/gcc && test -e /usr/include/postgresql/libpq-fe.h'],
+    without: 'Python packages from PyPI, some of which are compiled',
+    files: [builds('pypi')],
   },
   {
     name: 'qemu',
