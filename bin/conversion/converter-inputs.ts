@@ -5,6 +5,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { descriptionFilesOf, WEIGHT_INDEX, weightFilesOf } from '#contract/inference/safetensors-folder.ts';
+import { configForConverter } from '#sdk/safetensors/encoder-config.ts';
 import { readJson } from '#sdk/safetensors/model-folder.ts';
 
 const TOKENIZER_CONFIG = 'tokenizer_config.json';
@@ -24,10 +25,11 @@ export async function converterInputs(folder: string, workFolder: string): Promi
     inputs.delete(name);
   }
   const config = await readJson(folder, TOKENIZER_CONFIG, TokenizerConfig);
-  if (config !== null) {
-    const rewritten = path.join(workFolder, TOKENIZER_CONFIG);
-    await writeFile(rewritten, JSON.stringify(forTransformers4(config)));
-    inputs.set(TOKENIZER_CONFIG, rewritten);
+  const rewritten = { [TOKENIZER_CONFIG]: config && forTransformers4(config), 'config.json': await configForConverter(folder) };
+  for (const [name, content] of Object.entries(rewritten)) {
+    if (content === null) continue;
+    await writeFile(path.join(workFolder, name), JSON.stringify(content));
+    inputs.set(name, path.join(workFolder, name));
   }
   return inputs;
 }

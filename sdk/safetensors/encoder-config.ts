@@ -60,6 +60,17 @@ export async function readEncoderConfig(folder: string): Promise<EncoderConfig> 
   };
 }
 
+/**
+ * The config.json that llama.cpp's converter needs instead of the folder's, or null. Multilingual MiniLM and E5 are BERTs with the
+ * vocabulary of XLM-RoBERTa, which the converter reads only for that architecture. Without a padding token it leaves the positions as they are.
+ */
+export async function configForConverter(folder: string): Promise<object | null> {
+  const config = await readJson(folder, CONFIG, ModelConfig.loose());
+  if (config?.architectures?.[0] !== 'BertModel') return null;
+  const tokenizer = await readJson(folder, 'tokenizer.json', z.object({ model: z.object({ type: z.string().optional() }) }));
+  return tokenizer?.model.type === 'Unigram' ? { ...config, architectures: ['XLMRobertaModel'], pad_token_id: null } : null;
+}
+
 function checkModelConfig(config: z.infer<typeof ModelConfig>): void {
   const { model_type: type, hidden_act: activation, position_embedding_type: positions } = config;
   // Jina's BERT has the same model type, and its own implementation in the engine.
