@@ -1,6 +1,5 @@
-import { GgmlType, type Token } from 'node-llama-cpp';
+import type { Token } from 'node-llama-cpp';
 
-import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { type GenerationRequest, type ModelTask, positionSeed } from '#contract/inference/generation.ts';
 
 import { PenaltyHistory } from '../penalty-history.ts';
@@ -9,7 +8,6 @@ import { createAnswerText } from './answer-text.ts';
 import { engineDraw } from './engine-draw.ts';
 import type { LoadedModel } from './loaded-model.ts';
 import type { GrammarState } from './sequence.ts';
-import { distanceBetween } from './last-likelihoods.ts';
 import type { PromptTokens } from './prompt.ts';
 import { type Candidate, candidatesOf, deviationOf, FAR } from './token-deviation.ts';
 
@@ -21,32 +19,6 @@ export interface ReplayOptions {
   readonly grammarOf: (request: GenerationRequest, place: PromptTokens['place']) => GrammarState | undefined;
 }
 
-/** The tolerances, in logits, for a different summation order: at one position, and in the likelihoods after the last token. */
-interface Rounding {
-  readonly place: number;
-  readonly likelihoods: number;
-}
-
-/**
- * The tolerances by weight type, because activations are rounded to that type before they are multiplied with the weights. They were
- * measured between honest machines; see "Audits" in docs/performance.md.
- */
-const ROUNDING: ReadonlyMap<GgmlType | undefined, Rounding> = new Map([
-  [GgmlType.F32, { place: 0, likelihoods: 0 }],
-  [GgmlType.F16, { place: 0.015, likelihoods: 0 }],
-  [GgmlType.BF16, { place: 0.03, likelihoods: 0.03 }],
-]);
-/**
- * The tolerance for all other weight types, whose activations are rounded to eight bits. Most of it covers later turns of a conversation:
- * the author had the earlier replies cached token by token, whereas the auditor reads them in batches.
- */
-const TO_EIGHT_BITS: Rounding = { place: 0.2, likelihoods: 0.3 };
-/** A quantized cache turns the smallest difference in a key or value into a whole quantization step. See docs/performance.md. */
-const CACHE_ROUNDING: Readonly<Record<KvCacheType, Rounding>> = {
-  f16: { place: 0, likelihoods: 0 },
-  q8_0: { place: 0.1, likelihoods: 0.2 },
-  q4_0: { place: 1, likelihoods: 1 },
-};
 /** A share of the probability mass that is too small to affect a draw. */
 const NEGLIGIBLE = 1e-7;
 /** The number of top tokens that are checked for a draw which the grammar rejected on the author's machine but not on this one. */
@@ -65,8 +37,6 @@ export interface Replay {
    * @param raw the distribution at the position; not needed if the sampler drew the expected token
    */
   gap(drawn: number | null, raw: Distribution | undefined): number;
-  /** The distance between the signed likelihoods and the auditor's own, less the rounding tolerance. */
-  apart(signed: readonly number[], own: readonly number[]): number;
 }
 
 export function createReplay(
@@ -79,9 +49,6 @@ export function createReplay(
   const text = createAnswerText({ loaded, request, place });
   let grammar = text.thinking ? undefined : ofAnswer;
   const history = new PenaltyHistory(sampling, prompt);
-  const ofWeights = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
-  const ofCache = CACHE_ROUNDING[loaded.options.kvCache ?? 'f16'];
-  const rounding = { place: ofWeights.place + ofCache.place, likelihoods: ofWeights.likelihoods + ofCache.likelihoods };
   // A grammar treats an end token that only the chat template knows as text, so it may have rejected the drawn end and allowed another.
   const isAnyEndGood = ofAnswer === undefined || [...text.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
   let position = 0;
@@ -133,16 +100,15 @@ export function createReplay(
       place < tokens.length ? drawn === tokens[place] : outcome === 'length' || (isAnyEndGood && text.isEnd(drawn)),
     gap(drawn, raw) {
       const token = tokens[position];
-      if (token === undefined) return outcome === 'length' || stopped ? 0 : Math.max(0, gapOf(drawn, raw, text.isEnd) - rounding.place);
+      if (token === undefined) return outcome === 'length' || stopped ? 0 : gapOf(drawn, raw, text.isEnd);
       const gap = stopped || text.isEnd(token) ? FAR : gapOf(drawn, raw, (other) => other === token);
       if (gap < FAR) grammar?.accept(token);
       history.push(token);
       stopped ||= text.push(token).stopped;
       grammar = text.thinking ? undefined : ofAnswer;
       position += 1;
-      return Math.max(0, gap - rounding.place);
+      return gap;
     },
-    apart: (signed, own) => Math.max(0, distanceBetween(signed, own) - rounding.likelihoods),
   };
 }
 

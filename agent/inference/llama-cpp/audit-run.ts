@@ -9,9 +9,10 @@ import { PenaltyHistory } from '../penalty-history.ts';
 import { type Distribution, isPenalised } from '../token-sampler.ts';
 import { wholeText } from './answer-text.ts';
 import { type AuditTask, createReplay, type ReplayOptions } from './audit-replay.ts';
+import { unexplained } from './audit-rounding.ts';
 import type { LoadedModel } from './loaded-model.ts';
 import { Failure } from './failure.ts';
-import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
+import { distanceBetween, type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import { prefill } from './prefill.ts';
 import type { PromptTokens } from './prompt.ts';
 import { ALIKE, type Turns } from './rounds.ts';
@@ -75,14 +76,16 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
       const doubtful = drawn.flatMap((token, n) => (token !== null && replay.expects(piece.from + n, token) ? [] : [n]));
       if (doubtful.length > 0 && sequence.length > start) await sequence.truncate(start);
       const raw = await distributions(sequence, piece, { ...sampler, places: doubtful }, options);
-      const gaps = drawn.map((token, n) => replay.gap(token, raw.get(n)));
+      const deviations = drawn.map((token, n) => replay.gap(token, raw.get(n)));
+      const gaps = await unexplained('place', deviations, sequence, options);
       values({ from: piece.from, gaps, ...(piece.from === 0 ? digestsOf(task, { tokens: prompt, place }, loaded) : {}) });
     }
     if (read.length < task.tokens.length && !cancelled.aborted) values({ from: task.tokens.length, gaps: [0] });
     const last = lastOf(prompt, task);
     if (task.likelihoods !== undefined && last !== undefined && !cancelled.aborted) {
       const own = await lastLikelihoods(sequence, last, rounds);
-      values({ from: task.tokens.length + 1, gaps: [own === undefined ? 0 : replay.apart(task.likelihoods, own)] });
+      const apart = own === undefined ? 0 : distanceBetween(task.likelihoods, own);
+      values({ from: task.tokens.length + 1, gaps: await unexplained('likelihoods', [apart], sequence, options) });
     }
     pool.release(sequence);
   } catch (error) {
