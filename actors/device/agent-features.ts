@@ -3,7 +3,9 @@ import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
+  FREE_ARGUMENTS,
   type GenerationRequest,
+  MANY_TOOLS,
   type ModelTask,
   NATIVE_TEMPLATES,
   SEARCH_TASKS,
@@ -69,6 +71,16 @@ function hasLongToolName({ toolUse, messages = [] }: GenerationRequest): boolean
   return toolUse?.tools.some(isLong) === true || messages.some(({ toolCalls }) => toolCalls?.some(isLong));
 }
 
+/** The limits of agents without the feature `many-tools`. */
+const FEW_TOOLS = 128;
+const SHORT_DESCRIPTION = 20_000;
+
+function hasManyTools({ toolUse, messages = [] }: GenerationRequest): boolean {
+  const tools = toolUse?.tools ?? [];
+  if (tools.length > FEW_TOOLS || tools.some(({ description = '' }) => description.length > SHORT_DESCRIPTION)) return true;
+  return messages.some(({ toolCalls = [] }) => toolCalls.length > FEW_TOOLS);
+}
+
 /** The feature of agents that judge a stop by the epoch of its sender. Others go by the epoch of the lease. */
 export const STOP_EPOCHS = 'stop-epochs';
 
@@ -90,6 +102,8 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
   if (request.sampling.repetition !== undefined && !features.has(REPETITION_PENALTY)) return null;
   if (request.suffix !== undefined && !features.has(INFILL)) return null;
   if (!features.has(LONG_TOOL_NAMES) && hasLongToolName(request)) return null;
+  if (!features.has(MANY_TOOLS) && hasManyTools(request)) return null;
+  if (request.toolUse?.freeArguments === true && !features.has(FREE_ARGUMENTS)) return null;
   if (request.thinking !== undefined && !features.has(REASONING)) return null;
   if (!features.has(IMAGES) && hasImages(request)) return null;
   if (request.nativeTemplate === true && !features.has(NATIVE_TEMPLATES)) return null;

@@ -51,6 +51,10 @@ export function requestAt(request: GenerationRequest, tokens: readonly number[],
  */
 export function asOlderAgentsDo(work: Work): Work | null {
   if (!('request' in work)) return withoutTruncation(work.task);
+  if (work.request.toolUse?.freeArguments === true) {
+    const { freeArguments: _freeArguments, ...toolUse } = work.request.toolUse;
+    return { request: { ...work.request, toolUse } };
+  }
   if (work.request.nativeTemplate === true) return withGenericTemplate(work.request);
   const { continuesPrompt, ...withoutSpace } = work.request;
   if (continuesPrompt === true) return { request: withoutSpace };

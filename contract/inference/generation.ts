@@ -108,6 +108,12 @@ const FunctionName = z
   .regex(/^[A-Za-z0-9_.-]+$/);
 const CallId = z.string().min(1).max(100);
 
+/** The feature of agents that take more than 128 tools or calls in a turn, and descriptions of more than 20,000 characters. */
+export const MANY_TOOLS = 'many-tools';
+
+/** The feature of agents that understand `ToolUse.freeArguments`. */
+export const FREE_ARGUMENTS = 'free-arguments';
+
 /** A call that the assistant made in an earlier turn. `arguments` is JSON text. */
 export const ToolCall = z.strictObject({ id: CallId, name: FunctionName, arguments: Text });
 export type ToolCall = z.infer<typeof ToolCall>;
@@ -116,7 +122,7 @@ export type ToolCall = z.infer<typeof ToolCall>;
 export const ChatMessage = z.strictObject({
   role: z.enum(['system', 'user', 'assistant', 'tool']),
   content: Text,
-  toolCalls: z.array(ToolCall).max(128).optional(),
+  toolCalls: z.array(ToolCall).optional(),
   toolCallId: CallId.optional(),
   /** The assistant's reasoning in this turn. Only with `thinking`; the chat template decides how much of it the model sees again. */
   thoughts: Text.optional(),
@@ -128,7 +134,7 @@ export type ChatMessage = z.infer<typeof ChatMessage>;
 /** A function that the model may call. `parameters` is a JSON Schema as text. */
 export const ToolSpec = z.strictObject({
   name: FunctionName,
-  description: z.string().max(20_000).optional(),
+  description: Text.optional(),
   parameters: Schema,
   /** The whole schema is enforced. Only with `nativeTemplate`; otherwise `grammar` does that. */
   strict: z.literal(true).optional(),
@@ -144,10 +150,15 @@ export type ToolChoice = z.infer<typeof ToolChoice>;
  * enforces; an engine that receives another format converts it.
  */
 export const ToolUse = z.strictObject({
-  tools: z.array(ToolSpec).min(1).max(128),
+  tools: z.array(ToolSpec).min(1),
   choice: ToolChoice,
   /** Whether one completion may contain several calls. */
   parallel: z.boolean(),
+  /**
+   * The grammar of a call allows its arguments in any order, and the family's closing mark within a string. Only with `nativeTemplate`, and
+   * only for agents with the feature `free-arguments`.
+   */
+  freeArguments: z.literal(true).optional(),
 });
 export type ToolUse = z.infer<typeof ToolUse>;
 
@@ -228,6 +239,9 @@ export const MAX_NOTE = 100_000;
  */
 const PromptTenant = z.string().max(200).optional();
 
+/** The feature of agents that understand `reportsPrompt`. */
+export const PROMPT_REPORTS = 'prompt-reports';
+
 export const GenerateMessage = z.strictObject({
   type: z.literal('generate'),
   generation: GenerationId,
@@ -238,6 +252,8 @@ export const GenerateMessage = z.strictObject({
   note: z.string().max(MAX_NOTE).optional(),
   /** Asks for a signed statement with the end message; 2 adds likelihoods. Only for agents with the feature `receipts` or `receipts-2`. */
   receipt: z.union([z.literal(true), z.literal(2)]).optional(),
+  /** Asks for `TokensMessage.promptTokens`. Only for agents with the feature `prompt-reports`. */
+  reportsPrompt: z.literal(true).optional(),
 });
 
 /**
@@ -356,6 +372,8 @@ export const TokensMessage = z.strictObject({
   text: Text,
   /** One for each of `tokens`, when they were asked for. */
   logprobs: z.array(TokenLogprob).max(10_000).optional(),
+  /** The length of the prompt, in a keep-alive before the first tokens. Not every engine knows it by then. */
+  promptTokens: Count.optional(),
 });
 
 /** Results of a task; `from` is the index of the first. A message without results is a keep-alive. */

@@ -1,20 +1,23 @@
 import { either, type Gbnf, literal } from '#contract/inference/grammar/gbnf.ts';
 import { literalTree } from '#contract/inference/grammar/literal-tree.ts';
+import { MAX_PARSE_PATHS } from '#contract/inference/grammar/parse-paths.ts';
 import { textRule } from '#contract/inference/grammar/text-rule.ts';
 import type { Container, Scalar } from '#contract/inference/grammar/value-shape.ts';
 
-import type { ArgumentSyntax } from './call-formats.ts';
-import { parameterTags, partsOf } from './call-patterns.ts';
+import type { CallFormat } from './call-formats.ts';
+import { parameterTags, partsOf, rawStringEnds } from './call-patterns.ts';
+import { inAnyOrder, requiredInOrder } from './member-order.ts';
 import { type JsonType, typeOf, type TypesOf } from './parameter-reader.ts';
-import { textThen } from './text-until.ts';
+import { textThen, textWithout } from './text-until.ts';
 
-/** Rewrites the JSON grammar of a tool's schema for the families that do not write their arguments as JSON. */
+/** Rewrites the JSON grammar of a tool's schema: in the family's syntax, and with the members in the order that the model chooses. */
 
 /** A key that the schema does not name: letters of the common scripts, and no character that a family uses as punctuation. */
 const KEY_CHARACTERS = String.raw`A-Za-z0-9\u00C0-\u167F\u1E00-\u1FFF\u3040-\uD7FF_.$@/#-`;
 const ANY_KEY = `[${KEY_CHARACTERS}] [ ${KEY_CHARACTERS}]{0,99}`;
 const PYTHON_WORDS: Readonly<Record<string, string>> = { true: 'True', false: 'False', null: 'None' };
 const PYTHON_STRING = String.raw`"'" ([^'\\] | "\\" ['"\\nrt])* "'"`;
+const COMMA = '"," " "?';
 const ALL_TYPES: ReadonlySet<JsonType> = new Set(['string', 'number', 'boolean', 'null', 'object', 'array']);
 
 /** The grammar for a pattern. `filled` gives the grammar of each placeholder but `$id`. */
@@ -26,6 +29,14 @@ export function patternGrammar(pattern: string, filled: Readonly<Record<string, 
   });
   return parts.join(' ') || '""';
 }
+
+/** The grammars of an object's keys. */
+interface Keys {
+  named(name: string): string;
+  other(object: Container): string;
+}
+const BARE_KEYS: Keys = { named: literal, other: () => ANY_KEY };
+const JSON_KEYS: Keys = { named: (name) => literal(JSON.stringify(name)), other: ({ otherName = '' }) => otherName };
 
 /** One alternative of a JSON rule. */
 interface Leaf {
@@ -58,89 +69,138 @@ export function parameterTypes(gbnf: Gbnf, rule: string): TypesOf {
   return (key) => named.get(key) ?? (others.size > 0 ? others : ALL_TYPES);
 }
 
+/**
+ * Whether the members of these alternatives may come in any order. Several objects or arrays are told apart by their first members, and
+ * could otherwise all match at once, at every level of nesting. The engine also follows one parse path per member that may come next.
+ */
+function mayReorder(leaves: readonly Leaf[]): boolean {
+  const containers = leaves.flatMap(({ shape }) => ('members' in shape ? [shape] : []));
+  const isAlone = new Set(containers.map(({ type }) => type)).size === containers.length;
+  return isAlone && containers.every(({ members }) => members.length <= MAX_PARSE_PATHS);
+}
+
+export interface ArgumentOptions {
+  /** The limits of raw strings are enforced too. */
+  readonly isStrict: boolean;
+  /** See `ToolUse.freeArguments`. Without it the grammar must stay exactly that of older agents, which audit the same completions. */
+  readonly freeArguments: boolean;
+}
+
 export class ArgumentGrammar {
   readonly #gbnf: Gbnf;
-  readonly #isStrict: boolean;
+  readonly #format: CallFormat;
+  readonly #options: ArgumentOptions;
   readonly #rewritten = new Map<string, string>();
 
-  /** @param isStrict the limits of raw strings are enforced too */
-  constructor(gbnf: Gbnf, isStrict: boolean) {
+  constructor(gbnf: Gbnf, format: CallFormat, options: ArgumentOptions) {
     this.#gbnf = gbnf;
-    this.#isStrict = isStrict;
+    this.#format = format;
+    this.#options = options;
   }
 
   /** @param rule the JSON rule of a tool's parameters */
-  write(syntax: ArgumentSyntax | undefined, rule: string): string {
-    if (syntax === undefined) return rule;
-    if (syntax.type === 'bare-keys') return this.#bareKeys(rule, syntax.quote);
+  write(rule: string): string {
+    const syntax = this.#format.arguments;
+    const reorders = this.#options.freeArguments && mayReorder(leavesOf(this.#gbnf, rule));
+    if (syntax === undefined) return this.#json(rule, reorders);
+    if (syntax.type === 'bare-keys') return this.#bareKeys(rule, syntax.quote, reorders);
     const lists = objectsOf(this.#gbnf, rule).map((object) =>
       syntax.type === 'python'
-        ? this.#members(object, '"," " "?', (key, value) => `${key} "=" ${this.#pythonValue(value)}`)
-        : this.#members(object, '', (key, value) => this.#tagged(syntax.parameter, key, value)),
+        ? this.#members(object, COMMA, reorders, (key, value) => `${key} "=" ${this.#pythonValue(value, reorders)}`)
+        : this.#members(object, '', reorders, (key, value) => this.#tagged(syntax.parameter, key, value, reorders)),
     );
     return this.#gbnf.rule('parameters', either(lists.length === 0 ? ['""'] : lists));
   }
 
-  /** Required members come in their order. Optional ones may come anywhere, because models of these families reorder them. */
-  #members({ members, other }: Container, separator: string, write: (key: string, value: string) => string): string {
+  /** @param write gets the grammar of a key and the JSON rule of its value */
+  #members(
+    object: Container,
+    separator: string,
+    reorders: boolean,
+    write: (key: string, value: string) => string,
+    keys = BARE_KEYS,
+  ): string {
     const gbnf = this.#gbnf;
-    const ruleOf = ({ name, rule }: Container['members'][number]): string => gbnf.rule('member', write(literal(name), rule));
-    const required = members.filter(({ isRequired }) => isRequired).map(ruleOf);
-    const optional = members.filter(({ isRequired }) => !isRequired).map(ruleOf);
-    const many = other === undefined ? `{0,${Math.min(optional.length, 200)}}` : '*';
-    if (other !== undefined) optional.push(gbnf.rule('member', write(ANY_KEY, other)));
-    if (optional.length === 0) return required.join(` ${separator} `) || '""';
-    const any = gbnf.rule('optional', either(optional));
-    const more = gbnf.rule('more', `(${separator} ${any})${many}`);
-    if (required.length === 0) return `(${any} ${more})?`;
-    return `(${any} ${separator})${many} ${required.map((member) => `${member} ${more}`).join(` ${separator} `)}`;
+    const { members, other } = object;
+    const ruleOf = ({ name, rule }: Container['members'][number]): string => gbnf.rule('member', write(keys.named(name), rule));
+    const rules = {
+      required: members.filter(({ isRequired }) => isRequired).map(ruleOf),
+      optional: members.filter(({ isRequired }) => !isRequired).map(ruleOf),
+      other: other === undefined ? undefined : gbnf.rule('member', write(keys.other(object), other)),
+    };
+    return (reorders ? inAnyOrder : requiredInOrder)(gbnf, rules, separator);
   }
 
-  #tagged(pattern: string, key: string, rule: string): string {
+  /** Builds a rule once. Its name is known while `write` runs, because a schema may refer to itself. */
+  #once(key: string, write: () => string): string {
+    const known = this.#rewritten.get(key);
+    if (known !== undefined) return known;
+    const name = this.#gbnf.reserve('value');
+    this.#rewritten.set(key, name);
+    return this.#gbnf.define(name, write());
+  }
+
+  #json(rule: string, reorders: boolean): string {
+    const leaves = reorders ? leavesOf(this.#gbnf, rule) : [];
+    if (!leaves.some(({ shape }) => 'members' in shape) || !mayReorder(leaves)) return rule;
+    const value = (inner: string): string => this.#json(inner, true);
+    const rewrite = ({ rule: json, shape }: Leaf): string => {
+      if (shape.type === 'array') return arrayGrammar(this.#gbnf, shape, value);
+      // An object without named members has no order, and its rule has the limit on their number.
+      if (shape.type !== 'object' || shape.members.length === 0) return json;
+      return `"{" ${this.#members(shape, COMMA, true, (key, inner) => `${key} ":" " "? ${value(inner)}`, JSON_KEYS)} "}"`;
+    };
+    return this.#once(rule, () => either(leaves.map(rewrite)));
+  }
+
+  #tagged(pattern: string, key: string, rule: string, reorders: boolean): string {
     const { head, before, after, close, gap } = parameterTags(pattern);
     const end = literal(after + close);
-    const values = leavesOf(this.#gbnf, rule).map(({ rule: json, shape }) => {
+    const leaves = leavesOf(this.#gbnf, rule);
+    const reordersValue = reorders && mayReorder(leaves);
+    const values = leaves.map(({ rule: json, shape }) => {
       if (shape.type === 'string') return this.#rawString(shape, after, close);
-      if (shape.type !== 'literal') return `${json} ${end}`;
+      if (shape.type !== 'literal') return `${this.#json(json, reordersValue)} ${end}`;
       return `${literalTree((shape.values ?? []).flatMap(rawSpellings)).body} ${end}`;
     });
     return `${patternGrammar(head, { $key: key })} ${literal(before)} ${either(values)} ${patternGrammar(gap)}`;
   }
 
   /** A string without escapes, and the mark that ends it. With limits it contains no `<`, so that it cannot contain the mark. */
-  #rawString({ automaton, min = 0, max = Infinity }: Scalar, after: string, close: string): string {
+  #rawString(shape: Scalar, after: string, close: string): string {
+    const { automaton, min = 0, max = Infinity } = shape;
     const gbnf = this.#gbnf;
     const end = literal(after + close);
-    if (!this.#isStrict || (automaton === undefined && min === 0 && max === Infinity)) return textThen(gbnf, close);
+    const { isStrict, freeArguments } = this.#options;
+    if (!isStrict || !isLimited(shape))
+      return freeArguments ? `${textWithout(gbnf, rawStringEnds(this.#format))} ${literal(close)}` : textThen(gbnf, close);
     if (automaton !== undefined) return `${textRule(gbnf, automaton, '<')} ${end}`;
     if (max === Infinity) return String.raw`[^<\n] [^<]{${min - 1}} ${textThen(gbnf, close)}`;
     return `${gbnf.repeated('[^<]', min, max)} ${end}`;
   }
 
-  #pythonValue(rule: string): string {
+  #pythonValue(rule: string, reorders: boolean): string {
     const spellings = leavesOf(this.#gbnf, rule).flatMap(({ shape }) => {
-      if (shape.type === 'string') return this.#isStrict && isLimited(shape) ? [] : [PYTHON_STRING];
+      if (shape.type === 'string') return this.#options.isStrict && isLimited(shape) ? [] : [PYTHON_STRING];
       const words = shape.type === 'literal' ? (shape.values ?? []).flatMap(pythonSpellings) : [];
       return words.length === 0 ? [] : [literalTree(words).body];
     });
-    return either([rule, ...spellings]);
+    return either([this.#json(rule, reorders), ...spellings]);
   }
 
-  #bareKeys(rule: string, quote: string): string {
-    const known = this.#rewritten.get(rule);
-    if (known !== undefined) return known;
-    const name = this.#gbnf.reserve('value');
-    this.#rewritten.set(rule, name);
-    const value = (inner: string): string => this.#bareKeys(inner, quote);
-    const branches = leavesOf(this.#gbnf, rule).map(({ rule: json, shape }) => {
+  #bareKeys(rule: string, quote: string, mayChange: boolean): string {
+    const leaves = leavesOf(this.#gbnf, rule);
+    const reorders = mayChange && mayReorder(leaves);
+    const value = (inner: string): string => this.#bareKeys(inner, quote, reorders);
+    const rewrite = ({ rule: json, shape }: Leaf): string => {
       if (shape.type === 'string') return `${literal(quote)} ${this.#rawString(shape, '', quote)}`;
       if (shape.type === 'literal') return literalTree((shape.values ?? []).map((text) => withBareKeys(JSON.parse(text), quote))).body;
       if (shape.type === 'array') return arrayGrammar(this.#gbnf, shape, value);
       if (shape.type !== 'object') return json;
       const members = shape.members.toSorted((a, b) => (a.name.toLowerCase() < b.name.toLowerCase() ? -1 : 1));
-      return `"{" ${this.#members({ ...shape, members }, '"," " "?', (key, inner) => `${key} ":" " "? ${value(inner)}`)} "}"`;
-    });
-    return this.#gbnf.define(name, either(branches));
+      return `"{" ${this.#members({ ...shape, members }, COMMA, reorders, (key, inner) => `${key} ":" " "? ${value(inner)}`)} "}"`;
+    };
+    return this.#once(`${rule} ${reorders}`, () => either(leaves.map(rewrite)));
   }
 }
 

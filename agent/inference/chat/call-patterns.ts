@@ -73,6 +73,31 @@ export function parameterTags(pattern: string): ParameterTags {
   return { head, before, after, close, gap };
 }
 
+/** The literal that follows the arguments of a call. */
+export function argumentsEnd(format: CallFormat): string {
+  const parts = partsOf(callPatterns(format)[0] ?? '');
+  return parts[parts.indexOf('$arguments') + 1] ?? '';
+}
+
+/**
+ * The texts that end a raw string, if it may contain its closing mark: that mark, and what the family writes after it. Where the mark stands
+ * as the family writes it, any tag after it ends the string. The grammar can then still correct a model that goes on with a wrong tag.
+ */
+export function rawStringEnds(format: CallFormat): string[] {
+  const syntax = format.arguments;
+  if (syntax?.type === 'bare-keys') return Array.from(',}]', (next) => syntax.quote + next);
+  if (syntax?.type !== 'tags') return [];
+  const { head, after, close, gap } = parameterTags(syntax.parameter);
+  const tags = after === '' ? [] : [partsOf(head)[0] ?? '', argumentsEnd(format)];
+  // As many whitespace characters as `patternGrammar` allows for the gap.
+  const spaces = gap === '' ? [''] : spacesUpTo(gap.length + 1);
+  return spaces.flatMap((space) => [`${after}${close}${space}<`, ...tags.map((tag) => close + space + tag)]);
+}
+
+function spacesUpTo(length: number): string[] {
+  return length === 0 ? [''] : ['', ...spacesUpTo(length - 1).flatMap((rest) => [` ${rest}`, `\n${rest}`])];
+}
+
 /** Calls as the model would write them. */
 export function writeCalls(format: CallFormat, calls: readonly Pick<ToolCall, 'name' | 'arguments'>[]): string {
   const [pattern = ''] = callPatterns(format);

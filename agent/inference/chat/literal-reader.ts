@@ -1,4 +1,4 @@
-import { overlap } from '#contract/inference/reasoning-text.ts';
+import { findEnd } from './raw-string.ts';
 
 /** Converts a tool's arguments to JSON as they arrive. The joined output does not depend on how the input was split. */
 export interface ArgumentReader {
@@ -16,6 +16,7 @@ export function escaped(text: string): string {
 /** Reads one value. JSON passes unchanged; Python's literals, bare keys and raw strings are converted. */
 export class LiteralReader implements ArgumentReader {
   readonly #rawQuote: string | undefined;
+  readonly #rawEnds: readonly string[];
   /** The brackets that are open. */
   readonly #open: string[] = [];
   #held = '';
@@ -25,8 +26,10 @@ export class LiteralReader implements ArgumentReader {
   #expectsKey = false;
   #isDone = false;
 
-  constructor(rawQuote?: string) {
+  /** @param rawEnds the texts that end a raw string; default: its quote */
+  constructor(rawQuote?: string, rawEnds?: readonly string[]) {
     this.#rawQuote = rawQuote;
+    this.#rawEnds = rawEnds ?? (rawQuote === undefined ? [] : [rawQuote]);
   }
 
   push(text: string): { json: string; rest?: string } {
@@ -72,14 +75,12 @@ export class LiteralReader implements ArgumentReader {
 
   #readString(quote: string): boolean {
     const held = this.#held;
-    if (held.startsWith(quote)) {
+    const raw = quote === this.#rawQuote ? findEnd(held, quote, this.#rawEnds) : undefined;
+    if (raw === undefined ? held.startsWith(quote) : raw.isEnd && raw.at === 0) {
       this.#quote = undefined;
       return this.#endValue(quote.length, '"');
     }
-    if (quote === this.#rawQuote) {
-      const end = held.includes(quote) ? held.indexOf(quote) : held.length - overlap(held, quote);
-      return end > 0 && this.#take(end, escaped(held.slice(0, end)));
-    }
+    if (raw !== undefined) return raw.at > 0 && this.#take(raw.at, escaped(held.slice(0, raw.at)));
     if (held.startsWith('\\')) return held.length > 1 && this.#take(2, held[1] === "'" ? "'" : held.slice(0, 2));
     const stop = held.search(quote === '"' ? /["\\]/ : /['\\]/);
     const text = stop < 0 ? held : held.slice(0, stop);

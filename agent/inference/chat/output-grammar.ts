@@ -84,21 +84,29 @@ interface Tool {
 }
 
 /** @param isLoose only strict tools are held to their schemas, because all together are too large */
-function withTools(gbnf: Gbnf, request: OutputRequest, { tools: given, choice, parallel }: ToolUse, isLoose: boolean): Output {
+function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose: boolean): Output {
+  const { tools: given, choice, parallel, freeArguments = false } = toolUse;
   const { calls: format, reasoning, jsonSchema, place } = request;
   gbnf.define('root', '""');
   const tools = given
     .filter(({ name }) => typeof choice === 'string' || name === choice.name)
     .map(({ name, parameters, strict: isStrict = false }): Tool => {
       const schema: unknown = JSON.parse(parameters);
-      return { name, isStrict, rule: schemaRule(gbnf, isLoose && !isStrict ? typesOnly(schema) : schema) };
+      try {
+        return { name, isStrict, rule: schemaRule(gbnf, isLoose && !isStrict ? typesOnly(schema) : schema) };
+      } catch (error) {
+        // One invalid schema does not loosen those of the other tools.
+        if (!freeArguments || isStrict || !(error instanceof UnsupportedSchema)) throw error;
+        return { name, isStrict, rule: schemaRule(gbnf, typesOnly(schema)) };
+      }
     });
   const isFree = choice === 'auto' && jsonSchema === undefined;
   // The gateway reads the common mark as a call in any text, so a valid call has to follow it.
   const hasCommonMark = openingsOf(format).some(({ trigger }) => trigger === openingsOf(HERMES)[0]?.trigger);
   const formats = isFree && !hasCommonMark ? [format, HERMES] : [format];
   // A model that does not know when to stop would call a named tool until its last token.
-  const triggers = new Map(formats.flatMap((each) => triggersOf(gbnf, each, tools, parallel && typeof choice === 'string')));
+  const isParallel = parallel && typeof choice === 'string';
+  const triggers = new Map(formats.flatMap((each) => triggersOf(gbnf, each, tools, { isParallel, freeArguments })));
   if (isFree) {
     const text = textUntil(gbnf, triggers, true);
     // No other trigger starts a call within the reasoning, and the reply may end there.
@@ -112,15 +120,23 @@ function withTools(gbnf: Gbnf, request: OutputRequest, { tools: given, choice, p
     gbnf.define('root', replyRule(gbnf, gbnf.rule('answer', either(answers)), request));
   }
   const types = new Map(tools.map(({ name, rule }) => [name, parameterTypes(gbnf, rule)]));
-  return { grammar: gbnf.toString(), syntax: new OutputSyntax(reasoning, formats, types, isFree ? format.endsReasoning : undefined) };
+  const endsReasoning = isFree ? format.endsReasoning : undefined;
+  return { grammar: gbnf.toString(), syntax: new OutputSyntax(reasoning, formats, types, { endsReasoning, freeArguments }) };
 }
 
 /** Maps each trigger to the rule for the rest of the reply. */
-function triggersOf(gbnf: Gbnf, format: CallFormat, tools: readonly Tool[], isParallel: boolean): [string, string][] {
-  const writers = [new ArgumentGrammar(gbnf, false), new ArgumentGrammar(gbnf, true)];
+function triggersOf(
+  gbnf: Gbnf,
+  format: CallFormat,
+  tools: readonly Tool[],
+  { isParallel, freeArguments }: { readonly isParallel: boolean; readonly freeArguments: boolean },
+): [string, string][] {
+  const writers = [false, true].map((isStrict) => new ArgumentGrammar(gbnf, format, { isStrict, freeArguments }));
   const callers = tools.map(({ name, isStrict, rule }) => {
-    const filled = { $name: literal(name), $arguments: writers[Number(isStrict)]?.write(format.arguments, rule) ?? rule };
-    return { name, write: (pattern: string): string => patternGrammar(pattern, filled) };
+    const filled = { $name: literal(name), $arguments: writers[Number(isStrict)]?.write(rule) ?? rule };
+    // Spaces are optional in a pattern, but the parser cannot tell a name from a word that follows it directly.
+    const spaced = freeArguments ? { ...filled, $name: literal(`${name} `) } : filled;
+    return { name, write: (pattern: string): string => patternGrammar(pattern, /\$name \w/.test(pattern) ? spaced : filled) };
   });
   const { separator, close = '' } = format;
   const later = (): string =>

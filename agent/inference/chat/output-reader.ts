@@ -3,7 +3,7 @@ import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/infe
 
 import type { Place, Translator } from '../reasoning.ts';
 import type { CallFormat } from './call-formats.ts';
-import { anyOf, callPatterns, openingsOf, partsOf, regExpOf, withName } from './call-patterns.ts';
+import { anyOf, argumentsEnd, callPatterns, openingsOf, rawStringEnds, regExpOf, withName } from './call-patterns.ts';
 import { type ArgumentReader, LiteralReader } from './literal-reader.ts';
 import { ParameterReader, type TypesOf } from './parameter-reader.ts';
 import { framingOf, type ReasoningFormat } from './reasoning-formats.ts';
@@ -19,6 +19,7 @@ export class OutputSyntax {
   /** The trigger that starts a call even within the reasoning. */
   readonly endsReasoning: string | undefined;
   readonly #tools: ReadonlyMap<string, TypesOf>;
+  readonly #freeArguments: boolean;
   readonly #triggers = new Map<string, CallFormat>();
   readonly #heads = new Map<CallFormat, { readonly first: RegExp; readonly later: RegExp }>();
   readonly #marks: RegExp;
@@ -29,8 +30,9 @@ export class OutputSyntax {
     reasoning: ReasoningFormat | undefined,
     formats: readonly CallFormat[],
     tools: ReadonlyMap<string, TypesOf>,
-    endsReasoning?: string,
+    { endsReasoning, freeArguments = false }: { readonly endsReasoning?: string | undefined; readonly freeArguments?: boolean } = {},
   ) {
+    this.#freeArguments = freeArguments;
     this.endsReasoning = endsReasoning;
     this.reasoning = reasoning;
     this.#tools = tools;
@@ -68,16 +70,16 @@ export class OutputSyntax {
     const name = found?.slice(1).find(Boolean);
     const typesOf = this.#tools.get(name ?? '');
     if (found == null || name === undefined || typesOf === undefined) return null;
-    return { name, end: found.index + found[0].length, reader: argumentReader(format, typesOf) };
+    const rawEnds = this.#freeArguments ? rawStringEnds(format) : undefined;
+    return { name, end: found.index + found[0].length, reader: argumentReader(format, typesOf, rawEnds) };
   }
 }
 
-function argumentReader(format: CallFormat, typesOf: TypesOf): ArgumentReader {
+function argumentReader(format: CallFormat, typesOf: TypesOf, rawEnds: readonly string[] | undefined): ArgumentReader {
   const syntax = format.arguments;
   if (syntax?.type === 'python') return ParameterReader.forPython();
-  if (syntax?.type !== 'tags') return new LiteralReader(syntax?.quote);
-  const parts = partsOf(callPatterns(format)[0] ?? '');
-  return ParameterReader.forTags(syntax.parameter, parts[parts.indexOf('$arguments') + 1] ?? '', typesOf);
+  if (syntax?.type !== 'tags') return new LiteralReader(syntax?.quote, rawEnds);
+  return ParameterReader.forTags(syntax.parameter, argumentsEnd(format), typesOf, rawEnds);
 }
 
 type State =

@@ -1,7 +1,6 @@
-import { overlap } from '#contract/inference/reasoning-text.ts';
-
 import { parameterTags, regExpOf } from './call-patterns.ts';
 import { type ArgumentReader, escaped, LiteralReader } from './literal-reader.ts';
+import { findEnd } from './raw-string.ts';
 
 export type JsonType = 'string' | 'number' | 'boolean' | 'null' | 'object' | 'array';
 
@@ -29,10 +28,12 @@ export class ParameterReader implements ArgumentReader {
     this.#valueReader = valueReader;
   }
 
-  static forTags(pattern: string, end: string, typesOf: TypesOf): ParameterReader {
+  /** @param rawEnds the texts that end a raw value; default: its closing tag */
+  static forTags(pattern: string, end: string, typesOf: TypesOf, rawEnds?: readonly string[]): ParameterReader {
     const { head, before, after, close } = parameterTags(pattern);
     const expression = new RegExp(String.raw`^\s*${regExpOf(head, '.+?')}`);
-    return new ParameterReader(expression, end, (key) => taggedValueReader({ before, after, close }, typesOf(key)));
+    const ends = rawEnds ?? [after + close, close];
+    return new ParameterReader(expression, end, (key) => taggedValueReader({ before, after, close, ends }, typesOf(key)));
   }
 
   static forPython(): ParameterReader {
@@ -64,6 +65,7 @@ interface RawDelimiters {
   readonly before: string;
   readonly after: string;
   readonly close: string;
+  readonly ends: readonly string[];
 }
 
 /** Streams an array or an object where the schema allows no string. The grammar then holds the value to JSON. */
@@ -98,7 +100,7 @@ function containerReader(close: string): ArgumentReader {
 }
 
 /** A value that can only be a string is streamed. Any other is converted when it is complete. */
-function rawValueReader({ before, after, close }: RawDelimiters, types: ReadonlySet<JsonType>): ArgumentReader {
+function rawValueReader({ before, after, close, ends }: RawDelimiters, types: ReadonlySet<JsonType>): ArgumentReader {
   const isStreamed = types.size === 1 && types.has('string');
   const parts: string[] = [];
   let held = '';
@@ -110,12 +112,12 @@ function rawValueReader({ before, after, close }: RawDelimiters, types: Readonly
       const start = isStreamed && !isStarted ? '"' : '';
       if (!isStarted && held.startsWith(before)) held = held.slice(before.length);
       isStarted = true;
-      const at = held.indexOf(close);
-      const raw = held.slice(0, at >= 0 ? at : held.length - Math.max(overlap(held, after + close), overlap(held, close)));
-      const value = at >= 0 && after !== '' && raw.endsWith(after) ? raw.slice(0, -after.length) : raw;
+      const { at, isEnd } = findEnd(held, close, ends);
+      const raw = held.slice(0, at);
+      const value = isEnd && after !== '' && raw.endsWith(after) ? raw.slice(0, -after.length) : raw;
       held = held.slice(raw.length);
       if (!isStreamed) parts.push(value);
-      if (at < 0) return { json: isStreamed ? start + escaped(value) : '' };
+      if (!isEnd) return { json: isStreamed ? start + escaped(value) : '' };
       return { json: isStreamed ? `${start}${escaped(value)}"` : typed(parts.join(''), types), rest: held.slice(close.length) };
     },
   };

@@ -4,10 +4,10 @@ import { either, type Gbnf, literal } from '#contract/inference/grammar/gbnf.ts'
  * A grammar rule for any text up to the first of some marks, and for what follows that mark. It has one rule per prefix of a mark, so the
  * engine follows a single parse path.
  *
- * @param marks maps each mark to the grammar that follows it
+ * @param marks maps each mark to the grammar that follows it, or to null if the mark must not occur
  * @param mayEnd the text may also end without a mark
  */
-export function textUntil(gbnf: Gbnf, marks: ReadonlyMap<string, string>, mayEnd: boolean): string {
+export function textUntil(gbnf: Gbnf, marks: ReadonlyMap<string, string | null>, mayEnd: boolean): string {
   const states = new Map<string, { readonly rule: string; readonly next: Set<string> }>();
   for (const mark of marks.keys()) {
     let prefix = '';
@@ -20,16 +20,18 @@ export function textUntil(gbnf: Gbnf, marks: ReadonlyMap<string, string>, mayEnd
   }
   const start = states.get('')?.rule ?? '""';
   for (const [prefix, { rule }] of states) {
-    const moves = new Map<string, string>();
+    const moves = new Map<string, string | null>();
     // From the longest end of the prefix to the shortest.
     for (let from = 0; from <= prefix.length; from++) {
       const end = prefix.slice(from);
       for (const char of states.get(end)?.next ?? []) {
-        if (!moves.has(char)) moves.set(char, marks.get(end + char) ?? states.get(end + char)?.rule ?? start);
+        const next = marks.get(end + char);
+        if (!moves.has(char)) moves.set(char, next === undefined ? (states.get(end + char)?.rule ?? start) : next);
       }
     }
     const others = `[^${Array.from(moves.keys(), classCharacter).join('')}] ${start}`;
-    gbnf.define(rule, either([...Array.from(moves, ([char, next]) => `${literal(char)} ${next}`), others, ...(mayEnd ? ['""'] : [])]));
+    const allowed = Array.from(moves).flatMap(([char, next]) => (next === null ? [] : [`${literal(char)} ${next}`]));
+    gbnf.define(rule, either([...allowed, others, ...(mayEnd ? ['""'] : [])]));
   }
   return start;
 }
@@ -37,6 +39,11 @@ export function textUntil(gbnf: Gbnf, marks: ReadonlyMap<string, string>, mayEnd
 /** Any text and then the mark, which does not occur in the text. */
 export function textThen(gbnf: Gbnf, mark: string): string {
   return gbnf.once(`until ${mark}`, () => textUntil(gbnf, new Map([[mark, '""']]), false));
+}
+
+/** Any text in which none of the marks occurs. */
+export function textWithout(gbnf: Gbnf, marks: readonly string[]): string {
+  return gbnf.once(`without ${marks.join()}`, () => textUntil(gbnf, new Map(marks.map((mark) => [mark, null])), true));
 }
 
 function classCharacter(char: string): string {

@@ -302,7 +302,7 @@ export class SchemaWriter {
     if (Number(min) > required.size) this.#cannot(place, 'minProperties');
     if (Number(max) < members.size || (max !== Infinity && extra !== false && members.size > 0)) this.#cannot(place, 'maxProperties');
     const isClosed = extra === false || (extra === undefined && members.size > 0);
-    const { member: other, value: otherValue } = (isClosed ? undefined : this.#other(schema, members, place)) ?? {};
+    const { member: other, name: otherName, value: otherValue } = (isClosed ? undefined : this.#other(schema, members, place)) ?? {};
     const many = members.size > 0 || max === Infinity ? Infinity : Math.max(0, Math.min(MAX_REPEATS, Number(max)) - 1);
     const rules = Array.from(members, ([name, value]) => {
       const rule = this.#value(value, under(place, `properties.${name}`));
@@ -317,15 +317,15 @@ export class SchemaWriter {
       first = this.#gbnf.rule('begin', `${member} ${later}${isRequired ? '' : ` | ${first}`}`);
       later = next;
     }
-    return this.#gbnf.value('object', `"{" ${first} "}"`, { type: 'object', members: rules, other: otherValue });
+    return this.#gbnf.value('object', `"{" ${first} "}"`, { type: 'object', members: rules, other: otherValue, otherName });
   }
 
   /** The rule of an additional property; undefined if no name is possible for one. */
-  #other(schema: Schema, members: ReadonlyMap<string, unknown>, place: Place): { member: string; value: string } | undefined {
+  #other(schema: Schema, members: ReadonlyMap<string, unknown>, place: Place): { member: string; name: string; value: string } | undefined {
     const key = this.#otherName(this.#target(schema['propertyNames'] ?? true), new Set(members.keys()), under(place, 'propertyNames'));
     if (key === undefined) return undefined;
     const value = this.#value(schema['additionalProperties'] ?? true, under(place, 'additionalProperties'));
-    return { member: this.#gbnf.rule('member', `${key} ":" " "? ${value}`), value };
+    return { member: this.#gbnf.rule('member', `${key} ":" " "? ${value}`), name: key, value };
   }
 
   #otherName(names: unknown, taken: ReadonlySet<string>, place: Place): string | undefined {

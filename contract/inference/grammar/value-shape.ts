@@ -14,6 +14,8 @@ export interface Container {
   readonly members: readonly Member[];
   /** The rule of the values that may follow the members; undefined: none may. */
   readonly other: string | undefined;
+  /** For an object: the grammar of the names of those values. */
+  readonly otherName?: string | undefined;
   /** The bounds on an array's length. */
   readonly min?: number;
   readonly max?: number;

@@ -91,12 +91,23 @@ describe('log probabilities of completions', () => {
 
 describe('additions for clients', () => {
   const name = 'x'.repeat(65);
+  const tool = { name: 'f', parameters: '{}' };
+  const call = { id: 'c', name: 'f', arguments: '{}' };
+  const withTools = (more: Partial<GenerationRequest['toolUse']>): GenerationRequest => ({
+    messages: [],
+    sampling,
+    toolUse: { tools: [tool], choice: 'auto', parallel: true, ...more },
+  });
 
   it.each<[string, GenerationRequest]>([
     ['repetition-penalty', { prompt: 'a', sampling: { ...sampling, repetition: { penalty: 1.1, window: 64 } } }],
     ['infill', { prompt: 'a', suffix: 'b', sampling }],
     ['long-tool-names', { messages: [], sampling, toolUse: { tools: [{ name, parameters: '{}' }], choice: 'auto', parallel: true } }],
     ['long-tool-names', { messages: [{ role: 'assistant', content: '', toolCalls: [{ id: 'c', name, arguments: '{}' }] }], sampling }],
+    ['many-tools', withTools({ tools: Array.from({ length: 129 }, () => tool) })],
+    ['many-tools', withTools({ tools: [{ ...tool, description: 'a'.repeat(20_001) }] })],
+    ['many-tools', { messages: [{ role: 'assistant', content: '', toolCalls: Array.from({ length: 129 }, () => call) }], sampling }],
+    ['free-arguments', withTools({ freeArguments: true })],
   ])('go only to agents with the feature %s', (feature, request) => {
     expect(requestFor(request, new Set(['generation-2']))).toBeNull();
     expect(requestFor(request, new Set(['generation-2', feature]))).toBe(request);

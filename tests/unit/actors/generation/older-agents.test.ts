@@ -165,6 +165,21 @@ describe("a completion with the model's own template", () => {
     });
   });
 
+  it('gets the grammar with ordered arguments on an agent without free-arguments, which audits no other', async () => {
+    const free = { ...native, toolUse: { ...native.toolUse, freeArguments: true } } as const;
+    const features = [...OLD, 'native-templates'];
+    await withSystem(async (stage) => {
+      const { device, sent } = session(stage, { features });
+      const play = await setUp(stage, [{ ...heldDevice(stage, 'a'), name: 'one', ref: device }]);
+      play.ask(1, 'key', {}, { work: { request: free } });
+      await stage.host.settle();
+      const asked = sent.filter(({ type }) => type === 'generate');
+      expect(asked).toMatchObject([native]);
+      expect(JSON.stringify(asked)).not.toMatch(/freeArguments|reportsPrompt/);
+    });
+    expect([features, [...features, 'free-arguments']].map((each) => canAudit(free, new Set(each)))).toEqual([false, true]);
+  });
+
   it('keeps its request when it moves, and is neither continued nor audited by an older agent', async () => {
     await withSystem(async (stage) => {
       const young = heldDevice(stage, 'a');
