@@ -1,3 +1,4 @@
+import { PROMPT_REPORTS } from '#contract/inference/generation.ts';
 import type { Handlers } from '#runtime/actor/actor.ts';
 
 import {
@@ -26,6 +27,7 @@ export function generationHandlers(generations: OpenGenerations, downlink: Downl
       const options = {
         ...tenantFor(tenant, features),
         ...(note !== undefined && features.has(GENERATION_2) && { note }),
+        ...(request.messages !== undefined && features.has(PROMPT_REPORTS) && { reportsPrompt: true as const }),
         ...(receipt && receiptOrderFor(request, features)),
       };
       generations.begin(owner, { type: 'generate', generation, model, ...adapted, ...options }, send, home);

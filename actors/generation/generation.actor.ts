@@ -373,9 +373,10 @@ export const generationActor = defineActor({
         replicaRequest.queuedIn(null);
         requestReplica();
       },
-      tokens({ generation: id, sequence, from, tokens, text, logprobs = [] }) {
+      tokens({ generation: id, sequence, from, tokens, text, logprobs = [], promptTokens }) {
         const attempt = attemptOf(id, sequence);
         if (attempt === undefined) return;
+        if (promptTokens !== undefined) sink.prompt?.(promptTokens);
         if (tokens.length === 0 && text === '') return onProgress();
         // The link neither loses nor repeats messages, so a gap is a defect of the agent.
         if (from !== log.tokens.length || (logprobs.length > 0 && logprobs.length !== tokens.length))

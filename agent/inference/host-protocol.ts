@@ -107,6 +107,8 @@ export const FromHost = z.discriminatedUnion('type', [
     ids: z.array(Count).max(10_000),
     text: z.string().max(1_000_000),
     logprobs: z.array(TokenLogprob).max(10_000).optional(),
+    /** With the first token, if the engine knows the length of the prompt by then. */
+    promptTokens: Count.optional(),
   }),
   z.strictObject({ type: z.literal('values'), id: z.uuid(), values: TaskValues }),
   z.strictObject({ type: z.literal('ended'), id: z.uuid(), end: GenerationEnd }),

@@ -27,6 +27,8 @@ export type GenerationOutcome =
 export interface GenerationSink {
   /** `from` is the position of `ids[0]` in the completion. The text lags behind within a character or a possible stop string. */
   tokens(from: number, ids: readonly number[], text: string, logprobs?: readonly TokenLogprob[]): void;
+  /** The length of the prompt, before the first tokens. Not every engine reports it. */
+  prompt?(tokens: number): void;
   /** Receives a task's results, in the order of its inputs. */
   values?(values: TaskValues): void;
   /** A heartbeat: the engine is computing, even if it has no output yet. */
@@ -39,6 +41,7 @@ export interface TokenBatch {
   readonly ids: readonly number[];
   readonly text: string;
   readonly logprobs?: readonly TokenLogprob[] | undefined;
+  readonly promptTokens?: number | undefined;
 }
 
 interface Running {
@@ -72,11 +75,12 @@ export class RunningGenerations {
   }
 
   /** Forwards tokens to the sink. Returns false if they do not follow the previous ones, which means that the host is faulty. */
-  tokens(id: string, { from, ids, text, logprobs }: TokenBatch): boolean {
+  tokens(id: string, { from, ids, text, logprobs, promptTokens }: TokenBatch): boolean {
     const running = this.#running.get(id);
     if (running === undefined) return true;
     if (from !== running.received) return false;
     running.received += ids.length;
+    if (promptTokens !== undefined) running.sink.prompt?.(promptTokens);
     running.sink.tokens(from, ids, text, logprobs);
     return true;
   }

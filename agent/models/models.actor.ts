@@ -341,7 +341,7 @@ export const modelsActor = defineActor({
         // The models unload once their generations have ended.
         for (const { handle } of generations.values()) handle.cancel();
       },
-      generate({ generation, model, request, tenant, note, receipt }) {
+      generate({ generation, model, request, tenant, note, receipt, reportsPrompt = false }) {
         const served = engineOf(model);
         if (served === undefined) return failed(generation, 'the model is not loaded here');
         // The model's engine would silently ignore the images.
@@ -362,6 +362,7 @@ export const modelsActor = defineActor({
               signer?.append(tokens, text);
               outlet.add(from, tokens, text, logprobs);
             },
+            ...(reportsPrompt && { prompt: (tokens: number) => outlet.prompt(tokens) }),
             alive: () => outlet.alive(),
             ended(end) {
               outlet.flush();

@@ -29,6 +29,7 @@ export const ModelsProtocol = protocol('agent-models', {
     tenant?: string | undefined;
     note: string | undefined;
     receipt: z.infer<typeof GenerateMessage>['receipt'];
+    reportsPrompt?: true | undefined;
   }>(),
   compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string | undefined }>(),
   cancel: tell<string>(),

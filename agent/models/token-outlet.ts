@@ -63,6 +63,12 @@ export class TokenOutlet {
     });
   }
 
+  /** Reports the length of the prompt. As a keep-alive it is not logged, so it never reaches a coordinator that has not asked for it. */
+  prompt(promptTokens: number): void {
+    const { generation, send } = this.#options;
+    send({ type: 'tokens', generation, from: this.#next, tokens: [], text: '', promptTokens }, () => {});
+  }
+
   /** Sends a keep-alive if there was no output since the last call. A long prompt takes minutes to evaluate. */
   alive(): void {
     const { generation, send } = this.#options;

@@ -7,7 +7,14 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
-import { CONTINUED_PROMPTS, NATIVE_TEMPLATES, SEARCH_TASKS } from '#contract/inference/generation.ts';
+import {
+  CONTINUED_PROMPTS,
+  FREE_ARGUMENTS,
+  MANY_TOOLS,
+  NATIVE_TEMPLATES,
+  PROMPT_REPORTS,
+  SEARCH_TASKS,
+} from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
@@ -93,6 +100,9 @@ export function readCapabilities(options: {
       'tokenizer',
       LOAD_PLANS,
       NATIVE_TEMPLATES,
+      MANY_TOOLS,
+      FREE_ARGUMENTS,
+      PROMPT_REPORTS,
       CONTINUED_PROMPTS,
       SEARCH_TASKS,
       IMAGES,

@@ -20,6 +20,8 @@ export interface Completion {
   readonly take: () => Promise<void>;
   /** Call this on any activity of the server, to reset the watchdog. */
   readonly onProgress: () => void;
+  /** Call this before the first token, if the length of the prompt is known by then. */
+  readonly onPrompt: (tokens: number) => void;
   readonly signal: AbortSignal;
 }
 
@@ -99,11 +101,13 @@ export function serveEngine(
     tell({ type: 'accepted', id });
     tick();
     let completionTokens = request.resume?.tokens.length ?? 0;
+    let prompt: { promptTokens?: number } = {};
+    const onPrompt = (promptTokens: number): void => void (prompt = { promptTokens });
     const batcher = createTokenBatcher(
       host,
       (batch) => {
         completionTokens = batch.from + batch.ids.length;
-        tell({ type: 'tokens', id, ...batch });
+        tell({ type: 'tokens', id, ...batch, ...(batch.from === 0 && prompt) });
       },
       completionTokens,
     );
@@ -119,7 +123,16 @@ export function serveEngine(
     let end: GenerationEnd;
     try {
       if (loaded === undefined) throw new ServedError('NOT_READY', 'the model is not loaded');
-      const result = await backend.complete({ request, tenant, options: loaded, batcher, take, onProgress, signal: cancel.signal });
+      const result = await backend.complete({
+        request,
+        tenant,
+        options: loaded,
+        batcher,
+        take,
+        onProgress,
+        onPrompt,
+        signal: cancel.signal,
+      });
       batcher.flush();
       end = result;
     } catch (error) {

@@ -203,7 +203,7 @@ export class Generations {
       host,
       (batch) => {
         completionTokens = batch.from + batch.ids.length;
-        send({ type: 'tokens', id: command.id, ...batch });
+        send({ type: 'tokens', id: command.id, ...batch, ...(batch.from === 0 && { promptTokens }) });
       },
       before,
     );

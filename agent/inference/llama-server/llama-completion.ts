@@ -99,6 +99,7 @@ export async function completeByLlama(
     const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, including the completion.`;
     throw new ServedError('CONTEXT_LENGTH', reason);
   }
+  completion.onPrompt(prompt.length);
   let hasStarted = keepsSpace;
   const show = (text: string): ReturnType<typeof shownText.push> => {
     // The built-in engine drops this space, and a completion that moves between devices must have the same text on both.

@@ -28,9 +28,15 @@ async function run(complete: (completion: Completion) => Promise<CompletionEnd>,
   const asked: GenerationRequest = { ...(request.messages === undefined ? { prompt: [1, 403, 407] } : {}), sampling: SAMPLING, ...request };
   const batcher = createTokenBatcher(realHost(), (batch) => batches.push(batch), request.resume?.tokens.length ?? 0);
   const signal = new AbortController().signal;
-  const end = await complete({ request: asked, options: OPTIONS, batcher, take: async () => {}, onProgress() {}, signal }).finally(() =>
-    batcher.flush(),
-  );
+  const end = await complete({
+    request: asked,
+    options: OPTIONS,
+    batcher,
+    take: async () => {},
+    onProgress() {},
+    onPrompt() {},
+    signal,
+  }).finally(() => batcher.flush());
   return { batches, end };
 }
 

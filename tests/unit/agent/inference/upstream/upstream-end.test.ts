@@ -36,6 +36,7 @@ async function ask(reply: Reply, received: () => void = () => {}, sampling: Part
       batcher: createTokenBatcher(host, ({ text }) => void texts.push(text), 0),
       take: async () => {},
       onProgress: received,
+      onPrompt() {},
       signal: new AbortController().signal,
     },
   );

@@ -29,7 +29,13 @@ const sent = (changes: Partial<GenerationRequest>, kind?: ServerKind): Record<st
 async function run(complete: (completion: Completion) => Promise<{ outcome: string }>, changes: Partial<GenerationRequest>) {
   let text = '';
   const batcher = createTokenBatcher(realHost(), (batch) => void (text += batch.text));
-  const rest = { options: {} as Completion['options'], take: async () => {}, onProgress() {}, signal: new AbortController().signal };
+  const rest = {
+    options: {} as Completion['options'],
+    take: async () => {},
+    onProgress() {},
+    onPrompt() {},
+    signal: new AbortController().signal,
+  };
   const end = await complete({ request: { ...CHAT, ...changes }, batcher, ...rest }).then(
     ({ outcome }) => outcome,
     (error: unknown) => (error as { code: string }).code,
