@@ -1,3 +1,4 @@
+import type { ImageInput } from '#contract/inference/chat-image.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
@@ -12,6 +13,13 @@ export interface ImageSupport {
   readonly offering: ReadonlySet<string>;
 }
 
+export function imageInputOf(support: ImageSupport): ImageInput {
+  const { stored, serving, offering } = support;
+  if (stored === null ? offering.size === 0 : stored.projector === undefined) return 'text only';
+  if (![...serving.keys()].some((device) => acceptsImages(support, device))) return 'no device';
+  return stored === null ? 'accepted' : 'no WebP';
+}
+
 export function acceptsImages({ stored, serving, offering }: ImageSupport, device: string): boolean {
   if (stored === null) return offering.has(device);
   return stored.projector !== undefined && serving.get(device)?.loadsProjectors === true;
@@ -19,15 +27,16 @@ export function acceptsImages({ stored, serving, offering }: ImageSupport, devic
 
 /** The error for a request with images that found no replica, or null if the images are not the cause. */
 export function whyNoImages(support: ImageSupport, model: string): GridError | null {
-  const { stored, serving, offering } = support;
-  if (stored === null ? offering.size === 0 : stored.projector === undefined) {
+  const { stored } = support;
+  const input = imageInputOf(support);
+  if (input === 'text only') {
     const fix =
       stored === null
         ? 'use a vision model, or start its agent with --llama-server and with its projector (mmproj) file in --models'
         : 'use a vision model, or pull this one again with --projector and its mmproj file';
     return new GridError('BAD_REQUEST', `model ${model} does not accept images`, { path: 'model', fix });
   }
-  if ([...serving.keys()].some((device) => acceptsImages(support, device))) return null;
+  if (input !== 'no device') return null;
   return new GridError('UNREACHABLE', `no connected device runs model ${model} with images`, {
     fix:
       stored === null

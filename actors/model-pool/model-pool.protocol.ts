@@ -1,4 +1,5 @@
 import type { Backend, StageEvent, StageCapacity } from '#actors/device/stage-claim.ts';
+import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';
 import type { DeviceLimits, ModelSettings } from '#contract/inference/model-settings.ts';
@@ -242,8 +243,8 @@ export interface FoundModel {
   readonly settings?: ModelSettings | undefined;
   /** Undefined if neither a stored file nor a device tells it. */
   readonly kind?: ModelKind | undefined;
-  /** The model has a stored projector, or a device has offered it with images. */
-  readonly takesImages?: boolean | undefined;
+  /** Left out by coordinators of an older version. */
+  readonly images?: ImageInput | undefined;
 }
 
 /** All models that some device offers. */

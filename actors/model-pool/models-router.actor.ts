@@ -1,4 +1,5 @@
 import type { GridCluster } from '#actors/grid-cluster.ts';
+import { IMAGE_INPUTS } from '#contract/inference/chat-image.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
 import { answerWhenDone } from './answer-when-done.ts';
@@ -64,7 +65,11 @@ export const modelsRouterActor = defineActor({
       const { sha256 } = first.model;
       const same = found.filter((one) => one.model.sha256 === sha256);
       const address = addresses.get(keyOf(first)) ?? open(first);
-      return { ...first, pool: address.router, createdAt: Math.min(...same.map((one) => one.createdAt)) };
+      // The best of all coordinators counts. If one of an older version does not say, the pools decide.
+      const images = same.some((one) => one.images === undefined)
+        ? undefined
+        : IMAGE_INPUTS.find((input) => same.some((one) => one.images === input));
+      return { ...first, pool: address.router, images, createdAt: Math.min(...same.map((one) => one.createdAt)) };
     }
 
     function open(found: FoundModel): Address {

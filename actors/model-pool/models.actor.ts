@@ -9,6 +9,7 @@ import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import { answerWhenDone } from './answer-when-done.ts';
 import { childId } from './child-id.ts';
+import { imageInputOf } from './image-support.ts';
 import { contextOf } from './model-need.ts';
 import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';
 import {
@@ -45,7 +46,8 @@ interface Entry {
   stored: StoredModelRow | null;
   /** What devices have reported about the file, including those that have disconnected since. */
   kind?: ModelKind | undefined;
-  takesImages?: boolean;
+  /** The devices that offered it with images, including those that have disconnected since. */
+  readonly offering: Set<string>;
   /** No device had it at the last check. */
   missed: boolean;
 }
@@ -95,7 +97,7 @@ export const modelsActor = defineActor({
       const id = childId(++opened, model.name);
       const known = (): KnownModel => ({ stored: entry.stored, offers: offersOf(model), settings: settingsOf(model.name) });
       const ref = context.spawn({ id, actor: pool, restart: 'transient', args: { services, model, known, serving, allModels } });
-      const entry: Entry = { model, ref, createdAt: context.clock.wall(), stored, missed: false };
+      const entry: Entry = { model, ref, createdAt: context.clock.wall(), stored, offering: new Set(), missed: false };
       pools.set(model.name, entry);
       return entry;
     }
@@ -110,7 +112,8 @@ export const modelsActor = defineActor({
         const { sequences: _sequences, needsBytes: _needsBytes, layers: _layers, images, kind, ...model } = offered;
         const entry = entryOf(model);
         entry.kind ??= kind;
-        entry.takesImages ||= images === true;
+        if (images === true) entry.offering.add(offer.device);
+        else entry.offering.delete(offer.device);
         entry.ref.offered(offerOf(offer, offered));
       }
     }
@@ -145,8 +148,8 @@ export const modelsActor = defineActor({
       entry.ref.configured(next);
     }
 
-    function foundOf({ ref, model, createdAt, stored: row, kind, takesImages }: Entry): FoundModel {
-      const traits = { kind: row === null ? kind : kindOf(row.header), takesImages: takesImages === true || row?.projector != null };
+    function foundOf({ ref, model, createdAt, stored: row, kind, offering }: Entry): FoundModel {
+      const traits = { kind: row === null ? kind : kindOf(row.header), images: imageInputOf({ stored: row, serving, offering }) };
       return { pool: ref, model, createdAt, settings: settingsOf(model.name), ...traits };
     }
 

@@ -17,6 +17,13 @@ export const MAX_IMAGE_PIXELS = 64_000_000;
 export const USUAL_IMAGE_TOKENS = 1_024;
 export const MAX_IMAGE_TOKENS = 16_384;
 
+/**
+ * Whether a model can read images now, from best to worst. `no WebP`: it is a stored model, whose images go to llama-server. `no device`: it
+ * has a projector, and no connected device can use that.
+ */
+export const IMAGE_INPUTS = ['accepted', 'no WebP', 'no device', 'text only'] as const;
+export type ImageInput = (typeof IMAGE_INPUTS)[number];
+
 export const ImageType = z.enum(['image/png', 'image/jpeg', 'image/gif', 'image/webp']);
 export type ImageType = z.infer<typeof ImageType>;
 

@@ -1,31 +1,28 @@
 import type { FastifyReply } from 'fastify';
-import { z } from 'zod';
 
 import { imagesOf } from '#contract/inference/chat-image.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import type { Completion, Dialect } from './dialect.ts';
+import type { Completion, Dialect, WholeCompletion } from './dialect.ts';
 import { EventStream } from './event-stream.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
-import { admitAndParse, admitToModel, type Call, findModel, type InferenceContext, nowInSeconds, receiptIds } from './intake.ts';
+import { admitAndParse, admitToModel, type Call, findModel, type InferenceContext, NamedBody, nowInSeconds, receiptIds } from './intake.ts';
 import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
+import { mayCallTools } from './request/chat-request.ts';
 import { defaultsFor, withDefaults } from './sampling-defaults.ts';
 import { startScoredReply } from './scored-reply.ts';
 import { coalescing } from './slow-reader.ts';
 
 /** The path of a completion request in every dialect: admit, parse, generate, render, and settle the usage. */
 
-/** Every dialect names the model here. */
-const NamedBody = z.looseObject({ model: z.string().max(200) });
-
 export interface StreamingContext extends InferenceContext {
   readonly streams: KeptStreams;
 }
 
-interface Accepted {
-  readonly completion: Completion;
+interface Accepted<Parsed = Completion> {
+  readonly completion: Parsed;
   /** The number of choices over all prompts. */
   readonly choices: number;
   readonly headers: Readonly<Record<string, string>>;
@@ -47,15 +44,19 @@ export async function serveCompletion(context: StreamingContext, dialect: Dialec
 }
 
 /**
- * Starts a completion that has no HTTP request, such as a line of a batch.
+ * Starts a completion that is never streamed, such as a line of a batch.
  *
  * @throws as `serveCompletion`
  */
-export async function completeWhole(context: InferenceContext, dialect: Dialect, call: Call): Promise<Whole> {
+export async function completeWhole(context: InferenceContext, dialect: Dialect<WholeCompletion>, call: Call): Promise<Whole> {
   return startWhole(await accept(context, dialect, call));
 }
 
-async function accept(context: InferenceContext, dialect: Dialect, call: Call): Promise<Accepted> {
+async function accept<Parsed extends WholeCompletion>(
+  context: InferenceContext,
+  dialect: Dialect<Parsed>,
+  call: Call,
+): Promise<Accepted<Parsed>> {
   const { args } = context;
   const newSeed = (): number => Math.floor(args.host.random() * 0x1_0000_0000);
   const { completion, known, defaults } = await admitAndParse(context, call, async (body) => {
@@ -64,10 +65,14 @@ async function accept(context: InferenceContext, dialect: Dialect, call: Call): 
     const sampling = defaultsFor(named ?? {}, found?.settings?.sampling ?? {});
     // The response names the model and not its alias, as a stream does that another coordinator resumes.
     const resolved = found === null || found.model.name === named?.model ? call : { ...call, body: { ...named, model: found.model.name } };
-    const given = { created: nowInSeconds(context), newSeed, sampling, modelHash: found?.model.sha256 };
+    const given = { created: nowInSeconds(context), newSeed, sampling, modelHash: found?.model.sha256, images: found?.images };
     return { completion: dialect.parse(resolved, given), known: found, defaults: sampling };
   });
-  const requests = completion.requests.map((request) => ({ ...request, sampling: withDefaults(request.sampling, defaults) }));
+  const requests = completion.requests.map((request) => ({
+    ...request,
+    sampling: withDefaults(request.sampling, defaults),
+    ...(request.toolUse && mayCallTools(request) && { toolUse: { ...request.toolUse, freeArguments: true as const } }),
+  }));
   const { model, n, quorum, tier, scoring, prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
   const images = requests.flatMap(imagesOf);
@@ -90,7 +95,7 @@ async function accept(context: InferenceContext, dialect: Dialect, call: Call): 
   };
 }
 
-function startWhole({ completion, headers, formatError, start }: Accepted): Whole {
+function startWhole({ completion, headers, formatError, start }: Accepted<WholeCompletion>): Whole {
   const renderer = completion.renderBody();
   let device: string | undefined;
   const started = start({
@@ -123,9 +128,11 @@ function startStream({ args, streams }: StreamingContext, accepted: Accepted, ca
     kept,
     errorReply: formatError,
     errorEvent: (error) => first.failed(error),
+    keepAliveEvent: () => first.keepAlive?.(),
   });
   const sink: ReplySink = {
     started: (device) => void (stream.device = device),
+    prompt: (index, tokens) => renderers[index]?.prompt?.(tokens),
     text: (index, text, logprobs) => stream.write(renderers[index]?.text(text, logprobs) ?? '', index),
     finished: (index, reason) => stream.write(renderers[index]?.finished(reason) ?? '', index),
   };

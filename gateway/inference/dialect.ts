@@ -1,3 +1,4 @@
+import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
 
@@ -9,9 +10,9 @@ import type { Tier } from './tier.ts';
  * The wire format of one completion endpoint. A dialect parses requests, renders the core's events and formats errors. The core
  * (`completion.ts`) does the rest: rate limits, generation, usage, cancellation, slow readers and resumable streams.
  */
-export interface Dialect {
+export interface Dialect<Parsed extends WholeCompletion = Completion> {
   /** @throws GridError for an invalid request */
-  parse(call: Call, defaults: RequestDefaults): Completion;
+  parse(call: Call, defaults: RequestDefaults): Parsed;
   /** Formats any thrown value, including the typed errors of `errors.ts` and `RateLimited`. Must not reveal the details of a defect. */
   formatError(error: unknown, requestId: string): HttpReply;
 }
@@ -23,6 +24,8 @@ export interface RequestDefaults {
   readonly newSeed: () => number;
   /** The SHA-256 that identifies the weights of the model that the request names, if that model exists. */
   readonly modelHash?: string | undefined;
+  /** Whether that model can read images. */
+  readonly images?: ImageInput | undefined;
   /** The model's values for sampling fields that the request leaves out. The core applies them; a dialect only reports them. */
   readonly sampling?: SamplingDefaults;
 }
@@ -64,6 +67,9 @@ export interface PromptScoring {
   readonly generates: boolean;
 }
 
+/** What an endpoint without streams parses. */
+export type WholeCompletion = Omit<Completion, 'id' | 'stream' | 'renderEvents' | 'resumeState'>;
+
 /** Collects all choices into one response body. Choices interleave; for each, `finished` comes last. */
 export interface BodyRenderer {
   text(index: number, text: string, logprobs: readonly TokenLogprob[]): void;
@@ -77,10 +83,17 @@ export interface BodyRenderer {
  */
 export interface EventRenderer {
   begin(): string;
+  /** Receives the length of the prompt, if the device reports it before the first text. It must not change the number of events. */
+  prompt?(tokens: number): void;
   text(text: string, logprobs: readonly TokenLogprob[]): string;
   finished(reason: 'stop' | 'length'): string;
   end(usage: ReplyUsage): string;
   failed(error: unknown): string;
+  /**
+   * An event for a stream that has been silent, for clients whose timeout ignores comments. It may come at any time after `begin`, is not
+   * part of a resumable stream, and must not change the later events.
+   */
+  keepAlive?(): string;
 }
 
 /** One choice of a stream that another coordinator started. */

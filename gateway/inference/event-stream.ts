@@ -27,6 +27,8 @@ export interface EventStreamOptions {
   readonly errorReply: (error: unknown) => HttpReply;
   /** Renders a failure that occurs after them. */
   readonly errorEvent: (error: unknown) => string;
+  /** Renders the keep-alive of a silent stream. Undefined: a comment serves. */
+  readonly keepAliveEvent: () => string | undefined;
 }
 
 /** Streams a completion on one HTTP response. The headers are sent with the first output, so an earlier failure is a proper HTTP error. */
@@ -36,6 +38,8 @@ export class EventStream {
   #keepAlive: { cancel(): void };
   #open = false;
   #ended = false;
+  /** Whether there was output since the last keep-alive. */
+  #hasOutput = false;
   #device: string | null = null;
 
   constructor(options: EventStreamOptions) {
@@ -73,6 +77,7 @@ export class EventStream {
     if (events === '' || this.#ended) return;
     this.#start();
     this.#send(events, choice);
+    this.#hasOutput = true;
     const { raw } = this.#options.reply;
     // A client that stopped reading may resume the stream later, if it is kept.
     if (raw.writableLength > MAX_UNREAD_BYTES) raw.destroy();
@@ -115,7 +120,10 @@ export class EventStream {
   #heartbeat(): void {
     if (this.#ended || this.#options.reply.raw.destroyed) return;
     this.#start();
-    this.#options.reply.raw.write(SSE_KEEP_ALIVE);
+    // An event may be as long as the whole response, so it is sent only to a client that is waiting for one.
+    const event = this.#hasOutput || this.needsDrain ? undefined : this.#options.keepAliveEvent();
+    this.#hasOutput = false;
+    this.#options.reply.raw.write(event ?? SSE_KEEP_ALIVE);
     this.#keepAlive = this.#options.host.scheduler.after(KEEP_ALIVE_MS, () => this.#heartbeat());
   }
 

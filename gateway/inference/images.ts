@@ -20,7 +20,7 @@ export class BadImage extends GridError {
 const DATA_URL = /^data:[^,]{0,200};base64,/i;
 const SEND_INLINE = 'send the file itself in base64, as in data:image/png;base64,…';
 
-/** One reader per request: it enforces the limits over all images that it has read. Every method throws `BadImage`. */
+/** One reader per request: it enforces the limits over all images that it has accepted. Every method throws `BadImage`. */
 export class ImageReader {
   #count = 0;
   #bytes = 0;
@@ -36,21 +36,22 @@ export class ImageReader {
 
   /** Reads base64, with or without padding and line breaks. */
   fromBase64(text: string, path: string): Image {
-    if (++this.#count > MAX_IMAGES) throw new BadImage(path, `a request may have ${MAX_IMAGES} images; remove earlier ones`);
+    if (this.#count >= MAX_IMAGES) throw new BadImage(path, `a request may have ${MAX_IMAGES} images; remove earlier ones`);
     // Node's decoder skips invalid characters.
     if (/[^\w+/=\s-]/.test(text)) throw new BadImage(path, 'its data is not base64');
     const bytes = Buffer.from(text, 'base64');
-    this.#bytes += bytes.length;
-    if (this.#bytes > MAX_IMAGE_BYTES)
+    if (this.#bytes + bytes.length > MAX_IMAGE_BYTES)
       throw new BadImage(path, `the images of a request may have ${MAX_IMAGE_BYTES / MIB} MiB in total; scale them down or use JPEG`);
     const { type = 'unknown', width = 0, height = 0 } = imageDimensionsFromData(bytes) ?? {};
     const mediaType = ImageType.safeParse(`image/${type}`).data;
     if (mediaType === undefined || width * height <= 0) throw new BadImage(path, 'it is not a PNG, JPEG, GIF or WebP file');
-    this.#pixels += width * height;
-    if (this.#pixels > MAX_IMAGE_PIXELS) {
+    if (this.#pixels + width * height > MAX_IMAGE_PIXELS) {
       const limit = `the images of a request may have ${MAX_IMAGE_PIXELS / 1e6} megapixels in total`;
       throw new BadImage(path, `${limit}, and this one has ${width} × ${height} pixels; scale them down`);
     }
+    this.#count += 1;
+    this.#bytes += bytes.length;
+    this.#pixels += width * height;
     return { mediaType, data: bytes.toString('base64') };
   }
 }

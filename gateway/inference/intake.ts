@@ -1,3 +1,5 @@
+import { z } from 'zod';
+
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
@@ -55,6 +57,9 @@ export async function findModel({ args }: InferenceContext, by: Principal, name:
   const found = args.foundModels.find(name, args.host.clock.now()) ?? (await args.models.find(name, ASK));
   return found !== null && mayCall(by, name, found) ? found : null;
 }
+
+/** Every dialect names the model here. */
+export const NamedBody = z.looseObject({ model: z.string().max(200) });
 
 /**
  * Finds the model of a parsed request and reserves its estimated tokens.

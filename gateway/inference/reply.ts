@@ -22,6 +22,8 @@ export interface ReplyUsage {
 /** Receives the choices of a reply. Choices interleave; within each, the parts are in order and `finished` comes last. */
 export interface ReplySink {
   started(device: string): void;
+  /** As `GenerationSink.prompt`. */
+  prompt?(index: number, tokens: number): void;
   text(index: number, text: string, logprobs: readonly TokenLogprob[]): void;
   finished(index: number, reason: 'stop' | 'length'): void;
 }
@@ -133,6 +135,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
       const thoughts = new ReasoningTokens();
       return {
         started: (device) => sink.started(device),
+        prompt: (tokens) => sink.prompt?.(index, tokens),
         text(text, tokens, logprobs) {
           thoughts.add(text, tokens);
           if (failure === null) sink.text(index, text, logprobs);

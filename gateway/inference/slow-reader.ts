@@ -29,7 +29,7 @@ export function coalescing(stream: Pick<EventStream, 'needsDrain' | 'onRoom'>, s
   });
 
   return {
-    started: (device) => sink.started(device),
+    ...sink,
     text(index, text, logprobs) {
       if (!stream.needsDrain) {
         tell(index);

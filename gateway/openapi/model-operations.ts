@@ -2,6 +2,7 @@ import { PageQuery } from '../dialects/anthropic/models.ts';
 import { MessageBody, PromptBody } from '../dialects/anthropic/schema.ts';
 import * as batches from '../dialects/openai/batches/batch-routes.ts';
 import * as files from '../dialects/openai/files.ts';
+import { CompactBody } from '../dialects/openai/responses/compaction.ts';
 import { Body as ResponseBody } from '../dialects/openai/responses/schema-responses.ts';
 import { CompletionBody } from '../dialects/openai/schema-others.ts';
 import { EmbeddingBody, RerankBody } from '../dialects/openai/schema-search.ts';
@@ -28,6 +29,8 @@ export const MODEL_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /v1/chat/completions': { id: 'createChatCompletion', summary: 'Complete a conversation', body: ChatBody, ...streamable },
     'POST /v1/completions': { id: 'createCompletion', summary: 'Complete a text', body: CompletionBody, ...streamable },
     'POST /v1/responses': { id: 'createResponse', summary: 'Create a response', body: ResponseBody, ...streamable },
+    'POST /v1/responses/compact': { id: 'compactResponse', summary: 'Summarize a conversation', body: CompactBody },
+    'POST /v1/responses/input_tokens': { id: 'countInputTokens', summary: 'Count the input tokens of a response', body: ResponseBody },
     'GET /v1/responses/:id': { id: 'getResponse', summary: 'Get a stored response' },
     'DELETE /v1/responses/:id': { id: 'deleteResponse', summary: 'Delete a stored response' },
     'GET /v1/streams/:id': { id: 'resumeStream', summary: 'Resume a stream after `Last-Event-ID` or `from`', params: streams.Params, query: streams.Query, response: [EVENTS] },
@@ -35,6 +38,7 @@ export const MODEL_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /v1/rerank': { id: 'rerank', summary: 'Rank documents by their relevance to a query', body: RerankBody },
     'POST /v1/tokenize': { id: 'tokenize', summary: 'Convert text to tokens', body: TokenizeBody },
     'POST /v1/detokenize': { id: 'detokenize', summary: 'Convert tokens to text', body: DetokenizeBody },
+    'POST /v1/apply-template': { id: 'applyTemplate', summary: 'Render a conversation with the chat template', body: ChatBody },
     'POST /v1/files': { id: 'createFile', summary: 'Upload a file', upload: { 'multipart/form-data': FILE_FORM } },
     'GET /v1/files': { id: 'listFiles', summary: 'List files', query: files.Query },
     'GET /v1/files/:id': { id: 'getFile', summary: 'Get the name and size of a file', params: files.Params },

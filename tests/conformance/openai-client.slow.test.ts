@@ -423,7 +423,7 @@ describe('the official openai client', () => {
       [{ tool_choice: 'required' }, 'tool_choice'],
       [{ logit_bias: { word: 1 } }, 'logit_bias.word'],
       [{ temperature: 3 }, 'temperature'],
-      [{ messages: [{ role: 'user', content: [{ type: 'image_url', image_url: { url: 'data:' } }] }] }, 'messages[0].content[0].image_url'],
+      [{ messages: [{ role: 'user', content: [{ type: 'image_url', image_url: { url: 1 } }] }] }, 'messages[0].content[0].image_url'],
     ];
     for (const [body, param] of wrong) {
       const error = await refusal(body);

@@ -15,6 +15,8 @@ export interface AnswerShape {
   readonly toolSchemas: readonly ToolSchema[];
   /** Called when `schema` is not strict and too ambiguous to enforce: only its type is enforced, and no engine may be given the rest. */
   readonly onAmbiguous?: () => void;
+  /** Called with the index of a tool whose schema is not strict and not valid. Its arguments may then be any object. */
+  readonly onInvalidTool?: (tool: number) => void;
 }
 
 export interface ToolSchema {
@@ -56,7 +58,7 @@ export function answerGrammar(shape: AnswerShape): string | undefined {
 
 /** @param isLoose if true, a schema that is not strict only requires JSON */
 function grammarOf(
-  { schema, isStrict = false, toolUse, toolSchemas, onAmbiguous }: AnswerShape,
+  { schema, isStrict = false, toolUse, toolSchemas, onAmbiguous, onInvalidTool }: AnswerShape,
   gbnf: Gbnf,
   isLoose: boolean,
 ): string | undefined {
@@ -67,7 +69,16 @@ function grammarOf(
     schema === undefined ? undefined : written(gbnf, isLoose && !isStrict ? true : schema, { tool: null, isStrict }, onAmbiguous);
   const parametersOf = (tool: number): string => {
     const { schema: parameters, isStrict: strict } = toolSchemas[tool] ?? { schema: true, isStrict: false };
-    return written(gbnf, isLoose && !strict ? { type: 'object' } : parameters, { tool, isStrict: strict });
+    const anyObject = (): string => gbnf.once('any object', () => written(gbnf, { type: 'object' }, { tool, isStrict: false }));
+    if (isLoose && !strict) return anyObject();
+    try {
+      return written(gbnf, parameters, { tool, isStrict: strict });
+    } catch (error) {
+      // Clients send the tools of their MCP servers unchecked with every turn, so one of them must not fail the request.
+      if (strict || !(error instanceof UnsupportedAnswer) || gbnf.effort.left < 0) throw error;
+      onInvalidTool?.(tool);
+      return anyObject();
+    }
   };
   gbnf.define('root', callable === undefined ? (json ?? '""') : callsIn(gbnf, callable, json, parametersOf));
   return gbnf.toString();
@@ -97,10 +108,10 @@ function callsIn(
   json: string | undefined,
   parametersOf: (tool: number) => string,
 ): string {
-  const wanted = typeof choice === 'object' ? tools.filter(({ name }) => name === choice.name) : tools;
-  const bodies = wanted.map((tool) => {
+  const bodies = tools.flatMap((tool, index) => {
+    if (typeof choice === 'object' && tool.name !== choice.name) return [];
     const name = literal(CALL_NAME + JSON.stringify(tool.name) + CALL_ARGUMENTS);
-    return gbnf.rule('call', `${name} ${parametersOf(tools.indexOf(tool))} ${literal(CALL_CLOSE)}`);
+    return gbnf.rule('call', `${name} ${parametersOf(index)} ${literal(CALL_CLOSE)}`);
   });
   const body = gbnf.rule('calls', either(bodies));
   // A named function gets exactly one call; otherwise a weak model would repeat it until the token limit.

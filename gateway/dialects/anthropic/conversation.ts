@@ -1,7 +1,8 @@
 import type { ChatMessage, ToolCall } from '#contract/inference/generation.ts';
 import { decodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
-import { type Image, ImageReader, joinParts } from '#gateway/inference/images.ts';
+import { type DraftMessage, type Part, type Reading, withAttachments } from '#gateway/inference/request/attachments.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
+import { type CallFields, withPairedCalls } from '#gateway/inference/request/call-history.ts';
 
 import type { AssistantBlock, ContentBlock, PromptBody, TextBlock, UserBlock } from './schema.ts';
 
@@ -10,28 +11,22 @@ import type { AssistantBlock, ContentBlock, PromptBody, TextBlock, UserBlock } f
 /** Claude Code begins its system prompt with this line, which changes with every request and would defeat the prompt cache. */
 const BILLING_LINE = /^x-anthropic-billing-header:(?: *\w+=[^;\n]*;)*\s*/;
 
-type Part = string | Image;
-
-interface Reading {
-  readonly images: ImageReader;
-  /** Collects the fields that have no effect. */
-  readonly ignored: string[];
-}
+const BLOCK = 'messages[].content[]';
+const CALL_FIELDS: CallFields = { name: `${BLOCK}.name`, callId: `${BLOCK}.id`, resultId: `${BLOCK}.tool_use_id` };
 
 /** Consecutive messages of one role are one turn. */
 type Turn =
   | { readonly role: 'system'; readonly texts: string[] }
-  | { readonly role: 'user'; readonly results: ChatMessage[]; readonly parts: Part[] }
+  | { readonly role: 'user'; readonly results: DraftMessage[]; readonly parts: Part[] }
   | { readonly role: 'assistant'; readonly texts: string[]; readonly thoughts: string[]; readonly calls: ToolCall[] };
 
 /**
  * A last message of the assistant stays last; the engine continues it.
  *
- * @param ignored receives the fields that have no effect
  * @throws GridError BAD_REQUEST that names the field
  */
-export function conversationOf({ system, messages }: Pick<PromptBody, 'system' | 'messages'>, ignored: string[]): ChatMessage[] {
-  const reading = { images: new ImageReader(), ignored };
+export function conversationOf({ system, messages }: Pick<PromptBody, 'system' | 'messages'>, reading: Reading): ChatMessage[] {
+  const { ignored } = reading;
   const turns: Turn[] = [{ role: 'system', texts: systemTexts(blocksOf(system ?? []), ignored) }];
   for (const [index, { role, content }] of messages.entries()) {
     const path = `messages[${index}].content`;
@@ -41,13 +36,12 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
     // The schema has matched the blocks to the role.
     for (const [at, block] of blocksOf<UserBlock | AssistantBlock>(content).entries()) {
       if (turn.role === 'system') turn.texts.push((block as TextBlock).text);
-      else if (turn.role === 'user') addUserBlock(turn, block as UserBlock, `${path}[${at}]`, reading);
+      else if (turn.role === 'user') addUserBlock(turn, block as UserBlock, `${path}[${at}]`);
       else addAssistantBlock(turn, block as AssistantBlock, ignored);
     }
   }
-  const all = turns.flatMap(messagesOf);
+  const all = withAttachments(withPairedCalls(turns.flatMap(messagesOf), CALL_FIELDS, ignored), reading);
   const last = all.at(-1);
-  if (last?.toolCalls !== undefined) refuse('messages', "the last message has a 'tool_use' block; send its 'tool_result' too");
   // An empty prefill is dropped.
   if (last?.role === 'assistant' && last.content === '') all.pop();
   if (all.every(({ role }) => role === 'system')) refuse('messages', 'expected a message of the user');
@@ -71,52 +65,58 @@ function emptyTurn(role: Turn['role']): Turn {
   return role === 'user' ? { role, results: [], parts: [] } : { role, texts: [], thoughts: [], calls: [] };
 }
 
-function messagesOf(turn: Turn): ChatMessage[] {
+function messagesOf(turn: Turn): DraftMessage[] {
   if (turn.role === 'system') {
     const content = turn.texts.filter((text) => text !== '').join('\n\n');
-    return content === '' ? [] : [{ role: 'system', content }];
+    return content === '' ? [] : [{ role: 'system', parts: [content] }];
   }
   if (turn.role === 'user') {
     // Templates expect the results directly after the calls.
     const { results, parts } = turn;
-    return results.length > 0 && parts.length === 0 ? results : [...results, { role: 'user', ...joinParts(parts) }];
+    return results.length > 0 && parts.length === 0 ? results : [...results, { role: 'user', parts }];
   }
   const thoughts = turn.thoughts.filter((text) => text !== '').join('\n\n');
   const { texts, calls } = turn;
   return [
-    { role: 'assistant', content: texts.join(''), ...(thoughts !== '' && { thoughts }), ...(calls.length > 0 && { toolCalls: calls }) },
+    { role: 'assistant', parts: [texts.join('')], ...(thoughts !== '' && { thoughts }), ...(calls.length > 0 && { toolCalls: calls }) },
   ];
 }
 
-function addUserBlock(turn: Extract<Turn, { role: 'user' }>, block: UserBlock, path: string, reading: Reading): void {
-  if (block.type !== 'tool_result') return void turn.parts.push(...partsOf(block, path, reading));
-  const parts = blocksOf(block.content ?? []).flatMap((inner, at) => partsOf(inner, `${path}.content[${at}]`, reading));
+function addUserBlock(turn: Extract<Turn, { role: 'user' }>, block: UserBlock, path: string): void {
+  if ('ignoredType' in block || block.type !== 'tool_result') return void turn.parts.push(...partsOf(block, path));
+  const parts = blocksOf(block.content ?? []).flatMap((inner, at) => partsOf(inner, `${path}.content[${at}]`));
   // Chat templates have no field for a failed call.
   const marked = block.is_error === true ? ['Error:', ...parts] : parts;
-  turn.results.push({ role: 'tool', toolCallId: block.tool_use_id, ...joinParts(marked) });
+  turn.results.push({ role: 'tool', toolCallId: block.tool_use_id, parts: marked });
 }
 
 function addAssistantBlock(turn: Extract<Turn, { role: 'assistant' }>, block: AssistantBlock, ignored: string[]): void {
   if ('ignoredType' in block) ignored.push(`messages[].content[].type=${block.ignoredType}`);
   else if (block.type === 'text') turn.texts.push(block.text);
   else if (block.type === 'thinking') turn.thoughts.push(block.thinking || (decodeReasoning(block.signature ?? '') ?? ''));
-  else turn.calls.push({ id: block.id, name: block.name, arguments: JSON.stringify(block.input) });
+  else turn.calls.push({ id: block.id, name: block.name, arguments: JSON.stringify(block.input ?? {}) });
 }
 
-function partsOf(block: ContentBlock, path: string, reading: Reading): Part[] {
+function partsOf(block: ContentBlock, path: string): Part[] {
+  if ('ignoredType' in block) return [{ what: 'An attachment', field: `${BLOCK}.type=${block.ignoredType}` }];
   switch (block.type) {
     case 'text':
       return [block.text];
     case 'image': {
       const { source } = block;
       const at = `${path}.source`;
-      return [source.type === 'base64' ? reading.images.fromBase64(source.data, at) : reading.images.fromUrl(source.url, at)];
+      const image = { what: 'An image', field: `${BLOCK}.type=image` };
+      if (source.type === 'file') return [image];
+      return [
+        { ...image, read: (images) => (source.type === 'url' ? images.fromUrl(source.url, at) : images.fromBase64(source.data, at)) },
+      ];
     }
     case 'document': {
       const { title, context, source } = block;
-      const inner = (content: readonly ContentBlock[]): Part[] =>
-        content.flatMap((part, at) => partsOf(part, `${path}.source.content[${at}]`, reading));
-      return [title ?? [], context ?? [], source.type === 'text' ? source.data : inner(blocksOf(source.content))].flat();
+      const heading = [title ?? [], context ?? []].flat();
+      if (source.type === 'text') return [...heading, source.data];
+      if (source.type !== 'content') return [...heading, { what: 'A document', field: `${BLOCK}.type=document` }];
+      return [...heading, ...blocksOf(source.content).flatMap((part, at) => partsOf(part, `${path}.source.content[${at}]`))];
     }
     case 'search_result':
       return [`${block.title} (${block.source})`, ...block.content.map(({ text }) => text)];

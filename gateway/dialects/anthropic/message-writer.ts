@@ -32,8 +32,6 @@ export interface StreamEvent {
   readonly [field: string]: unknown;
 }
 
-const NO_USAGE: ReplyUsage = { promptTokens: 0, completionTokens: 0, cachedTokens: 0 };
-
 /** `input_tokens` excludes the cached ones. Caching costs nothing extra, so no token counts as a cache write. */
 function usageOf({ promptTokens, completionTokens, cachedTokens, reasoningTokens = 0 }: ReplyUsage): object {
   return {
@@ -80,9 +78,10 @@ export class MessageWriter {
     this.#reader = new AnswerReader({ thoughts: true, calls: format.calls });
   }
 
-  /** The usage is not known yet; `message_delta` has all of it. */
-  begin(): StreamEvent[] {
-    return [{ type: 'message_start', message: this.#message([], { stop_reason: null, stop_sequence: null }, NO_USAGE) }];
+  /** @param promptTokens the whole prompt; `message_delta` says how much of it was cached */
+  begin(promptTokens: number): StreamEvent[] {
+    const usage = { promptTokens, completionTokens: 0, cachedTokens: 0 };
+    return [{ type: 'message_start', message: this.#message([], { stop_reason: null, stop_sequence: null }, usage) }];
   }
 
   text(text: string): StreamEvent[] {

@@ -8,8 +8,8 @@ import { eventsOf, streamStateOf } from './stream-events.ts';
 /** `POST /v1/messages`. */
 export const messagesDialect: Dialect = {
   formatError: anthropicError,
-  parse(call, { newSeed }) {
-    const { request, stream, ignored, response } = parseMessageRequest(call.body, newSeed);
+  parse(call, { newSeed, images }) {
+    const { request, stream, ignored, response } = parseMessageRequest(call.body, newSeed, images);
     const format: MessageFormat = { ...response, id: `msg_${call.requestId}` };
     return {
       id: format.id,

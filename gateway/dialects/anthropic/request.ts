@@ -1,9 +1,12 @@
 import { z } from 'zod';
 
+import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest, SamplingOptions, Thinking, ToolChoice } from '#contract/inference/generation.ts';
+import type { Reading } from '#gateway/inference/request/attachments.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 import {
   checkedChatRequest,
+  checkToolNames,
   mayCallTools,
   outputFieldsOf,
   type RequestedOutput,
@@ -39,7 +42,7 @@ export interface MessageRequest extends Omit<Parsed, 'model'> {
 }
 
 /** @throws GridError that names the first field that is invalid or not supported */
-export function parseMessageRequest(body: unknown, randomSeed: () => number): MessageRequest {
+export function parseMessageRequest(body: unknown, randomSeed: () => number, images: ImageInput = 'accepted'): MessageRequest {
   if (Continuation.safeParse(body).success) throw new ThreadNotFound();
   const { data, ignored } = parseMessageBody(body);
   const { model, max_tokens: maxTokens, temperature, top_p: topP, top_k: topK } = data;
@@ -49,7 +52,7 @@ export function parseMessageRequest(body: unknown, randomSeed: () => number): Me
     { temperature, top_p: topP, top_k: topK, stop: stops },
     { maxTokens: Math.max(1, maxTokens), logprobs: undefined, randomSeed, ignored },
   );
-  const request = requestOf(data, stops.length === 0 ? sampling : { ...sampling, includeStop: true }, ignored);
+  const request = requestOf(data, stops.length === 0 ? sampling : { ...sampling, includeStop: true }, { images, ignored });
   const display = data.thinking?.display === 'omitted' ? 'omitted' : 'shown';
   return {
     request,
@@ -60,14 +63,16 @@ export function parseMessageRequest(body: unknown, randomSeed: () => number): Me
 }
 
 /** The body of `count_tokens`. @throws as `parseMessageRequest` */
-export function parseCountRequest(body: unknown): Parsed {
+export function parseCountRequest(body: unknown, images: ImageInput = 'accepted'): Parsed {
   if (Continuation.safeParse(body).success) throw new ThreadNotFound();
   const { data, ignored } = parsePromptBody(body);
-  return { model: data.model, ignored, request: requestOf(data, { maxTokens: 1, temperature: 0, topP: 1, seed: 0, stop: [] }, ignored) };
+  const sampling = { maxTokens: 1, temperature: 0, topP: 1, seed: 0, stop: [] };
+  return { model: data.model, ignored, request: requestOf(data, sampling, { images, ignored }) };
 }
 
-function requestOf(body: PromptBody, sampling: SamplingOptions, ignored: string[]): GenerationRequest {
-  const conversation = conversationOf(body, ignored);
+function requestOf(body: PromptBody, sampling: SamplingOptions, reading: Reading): GenerationRequest {
+  const { ignored } = reading;
+  const conversation = conversationOf(body, reading);
   const output = outputOf(body, ignored);
   const { schema } = output.format;
   const isPrefill = conversation.at(-1)?.role === 'assistant';
@@ -75,7 +80,10 @@ function requestOf(body: PromptBody, sampling: SamplingOptions, ignored: string[
   if (isPrefill && (schema !== undefined || (output.choice !== 'auto' && output.choice !== 'none')))
     refuse('messages', 'a last message of the assistant cannot be combined with an output format or a forced tool call; remove it');
   const messages = schema === undefined ? conversation : withSchemaInstruction(conversation, schema, 'response');
-  return checkedChatRequest({ messages, sampling, thinking: thinkingOf(body, isPrefill, ignored), ...outputFieldsOf(output) }, output);
+  return checkedChatRequest(
+    { messages, sampling, thinking: thinkingOf(body, isPrefill, ignored), ...outputFieldsOf(output, ignored) },
+    output,
+  );
 }
 
 /** Unlike in the OpenAI API, a model reasons only on request: clients expect the first block to be text. */
@@ -112,9 +120,9 @@ function toolsOf({ tools: given }: PromptBody, ignored: string[]): RequestedTool
     }
     const { name, description, input_schema: parameters, strict } = tool;
     const param = `tools[${index}]`;
-    if (tools.some((other) => other.name === name)) refuse(`${param}.name`, 'is the name of another tool too');
     tools.push({ param, schemaParam: `${param}.input_schema`, name, description, parameters, isStrict: strict === true });
   }
+  checkToolNames(tools);
   return tools;
 }
 

@@ -3,10 +3,10 @@ import { z } from 'zod';
 import { MAX_STOPS } from '#contract/inference/generation.ts';
 import {
   CallId,
-  Description,
   JsonSchema,
   ModelName,
   optional,
+  orIgnored,
   SamplingFields,
   Text,
   textWithin,
@@ -16,21 +16,8 @@ import {
 /** The request bodies of the Messages API. Fields that these schemas lack are ignored and reported. */
 
 const MAX_BLOCKS = 1_000;
-const MAX_TOOLS = 128;
 
 const textOr = <Block extends z.ZodType>(block: Block) => z.union([Text, z.array(block).max(MAX_BLOCKS)]);
-
-/**
- * `known`, or an object of any other type, which becomes `{ ignoredType }`. Anthropic adds types of tools and blocks all the time. For a
- * known type the fallback fails as a whole, so that the error names the field at fault in `known`.
- */
-function orIgnored<Known extends z.ZodType>(known: Known, types: readonly string[]) {
-  const other = z.looseObject({ type: z.string() }).transform(({ type }, { issues }) => {
-    if (types.includes(type)) issues.push({ code: 'invalid_type', expected: 'object', input: type });
-    return { ignoredType: type };
-  });
-  return z.union([known, other]);
-}
 
 const TextBlock = z.strictObject({ type: z.literal('text'), text: Text });
 export type TextBlock = z.infer<typeof TextBlock>;
@@ -41,6 +28,7 @@ const ImageBlock = z.strictObject({
     // The file's content decides its type.
     z.strictObject({ type: z.literal('base64'), media_type: optional(z.string()), data: z.string() }),
     z.strictObject({ type: z.literal('url'), url: z.string() }),
+    z.looseObject({ type: z.literal('file') }),
   ]),
 });
 
@@ -51,28 +39,34 @@ const DocumentBlock = z.strictObject({
   source: z.discriminatedUnion('type', [
     z.strictObject({ type: z.literal('text'), media_type: optional(z.string()), data: Text }),
     z.strictObject({ type: z.literal('content'), content: textOr(z.discriminatedUnion('type', [TextBlock, ImageBlock])) }),
+    // A PDF, or a file that the grid does not have.
+    z.looseObject({ type: z.enum(['base64', 'url', 'file']) }),
   ]),
 });
 
-const ContentBlock = z.discriminatedUnion('type', [
+const KnownBlock = z.discriminatedUnion('type', [
   TextBlock,
   ImageBlock,
   DocumentBlock,
   z.strictObject({ type: z.literal('search_result'), source: Text, title: Text, content: z.array(TextBlock).max(MAX_BLOCKS) }),
-  z.strictObject({ type: z.literal('tool_reference'), tool_name: ToolName }),
+  z.strictObject({ type: z.literal('tool_reference'), tool_name: Text }),
 ]);
+const KNOWN_BLOCKS = KnownBlock.options.map(({ shape }) => shape.type.value);
+const ContentBlock = orIgnored(KnownBlock, KNOWN_BLOCKS);
 export type ContentBlock = z.infer<typeof ContentBlock>;
 
-/** There is no fallback: the model would answer without a part of the question. */
-const UserBlock = z.discriminatedUnion('type', [
-  ...ContentBlock.options,
-  z.strictObject({
-    type: z.literal('tool_result'),
-    tool_use_id: CallId,
-    content: optional(textOr(ContentBlock)),
-    is_error: optional(z.boolean()),
-  }),
-]);
+const UserBlock = orIgnored(
+  z.discriminatedUnion('type', [
+    ...KnownBlock.options,
+    z.strictObject({
+      type: z.literal('tool_result'),
+      tool_use_id: CallId,
+      content: optional(textOr(ContentBlock)),
+      is_error: optional(z.boolean()),
+    }),
+  ]),
+  [...KNOWN_BLOCKS, 'tool_result'],
+);
 export type UserBlock = z.infer<typeof UserBlock>;
 
 const AssistantBlock = orIgnored(
@@ -80,7 +74,7 @@ const AssistantBlock = orIgnored(
     TextBlock,
     z.strictObject({ type: z.literal('thinking'), thinking: Text, signature: optional(z.string()) }),
     // Responses have `caller`, and clients send it back.
-    z.strictObject({ type: z.literal('tool_use'), id: CallId, name: ToolName, input: JsonSchema, caller: z.unknown().optional() }),
+    z.strictObject({ type: z.literal('tool_use'), id: CallId, name: Text, input: z.unknown().optional(), caller: z.unknown().optional() }),
   ]),
   ['text', 'thinking', 'tool_use'],
 );
@@ -97,7 +91,7 @@ const Tool = orIgnored(
   z.strictObject({
     type: optional(z.literal('custom')),
     name: ToolName,
-    description: optional(Description),
+    description: optional(Text),
     input_schema: JsonSchema,
     strict: optional(z.boolean()),
   }),
@@ -117,7 +111,7 @@ export const PromptBody = z.strictObject({
   model: ModelName,
   messages: z.array(Message).min(1).max(10_000),
   system: optional(textOr(TextBlock)),
-  tools: optional(z.array(Tool).max(MAX_TOOLS)),
+  tools: optional(z.array(Tool)),
   tool_choice: optional(ToolChoice),
   thinking: optional(z.strictObject({ type: z.enum(['enabled', 'adaptive', 'between_tools', 'disabled']), display: optional(z.string()) })),
   output_config: optional(

@@ -14,10 +14,20 @@ function serverSentEvents(events: readonly StreamEvent[]): string {
 
 export function eventsOf(format: MessageFormat): EventRenderer {
   const writer = new MessageWriter(format);
+  let promptTokens = 0;
+  let hasBegun = false;
+  /** `message_start` has the length of the prompt, so it waits for the first token. */
+  const afterStart = (events: readonly StreamEvent[]): string => {
+    const start = hasBegun ? [] : writer.begin(promptTokens);
+    hasBegun = true;
+    return serverSentEvents([...start, ...events]);
+  };
   return {
-    begin: () => serverSentEvents(writer.begin()),
-    text: (text) => serverSentEvents(writer.text(text)),
-    finished: (reason) => serverSentEvents(writer.finished(reason)),
+    begin: () => '',
+    prompt: (tokens) => void (promptTokens = tokens),
+    keepAlive: () => serverSentEvents([{ type: 'ping' }]),
+    text: (text) => afterStart(writer.text(text)),
+    finished: (reason) => afterStart(writer.finished(reason)),
     end: (usage) => serverSentEvents(writer.end(usage)),
     failed: (error) => serverSentEvents([{ type: 'error', ...anthropicError(error, format.id.slice('msg_'.length)).body }]),
   };

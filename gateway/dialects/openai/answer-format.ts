@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import type { ChatMessage } from '#contract/inference/generation.ts';
 import { withSchemaInstruction } from '#gateway/inference/request/chat-request.ts';
-import { Description, JsonSchema, optional, textWithin } from '#gateway/inference/request/schema-parts.ts';
+import { Text, JsonSchema, optional, textWithin } from '#gateway/inference/request/schema-parts.ts';
 
 /** The `response_format` field, which asks for JSON output, optionally with a schema. */
 export const ResponseFormat = z.discriminatedUnion('type', [
@@ -16,7 +16,7 @@ export const ResponseFormat = z.discriminatedUnion('type', [
       json_schema: optional(
         z.strictObject({
           name: optional(textWithin(0, 200)),
-          description: optional(Description),
+          description: optional(Text),
           schema: optional(JsonSchema),
           strict: optional(z.boolean()),
         }),

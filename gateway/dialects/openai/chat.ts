@@ -11,7 +11,7 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 /** `POST /v1/chat/completions`. */
 export const chatDialect: Dialect = {
   formatError,
-  parse(call, { created, newSeed, modelHash }) {
+  parse(call, { created, newSeed, modelHash, images }) {
     const {
       model,
       request,
@@ -24,7 +24,7 @@ export const chatDialect: Dialect = {
       logprobs,
       includeUsage: withUsage,
       tier: asked,
-    } = parseChatRequest(call.body, newSeed);
+    } = parseChatRequest(call.body, newSeed, images);
     const id = `chatcmpl-${call.requestId}`;
     const tier = tierFor(call, asked);
     const fingerprint = modelHash === undefined ? undefined : `fp_${modelHash.slice(0, 10)}`;

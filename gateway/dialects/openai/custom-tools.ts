@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { type AnswerKinds, AnswerReader } from '#gateway/inference/answer-reader.ts';
+import { Text } from '#gateway/inference/request/schema-parts.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
 
 /**
@@ -16,7 +17,7 @@ export const CUSTOM_PARAMETERS = {
 };
 
 /** The grammar of a custom tool's input. The model is shown it, but it is not enforced. */
-export const InputGrammar = { syntax: z.string().max(40), definition: z.string().max(20_000) };
+export const InputGrammar = { syntax: z.string().max(40), definition: Text };
 
 export function describeCustomTool(description: string | null | undefined, grammar?: { syntax: string; definition: string }): string {
   const format = grammar === undefined ? '' : `The input must follow this ${grammar.syntax} grammar:\n${grammar.definition}`;

@@ -17,7 +17,7 @@ export interface ModelObject {
 }
 
 /** @param name the model's own, or an alias */
-export function modelObject(name: string, { model, createdAt, kind, takesImages }: Omit<FoundModel, 'pool'>): ModelObject {
+export function modelObject(name: string, { model, createdAt, kind, images = 'text only' }: Omit<FoundModel, 'pool'>): ModelObject {
   return {
     id: name,
     object: 'model',
@@ -25,7 +25,7 @@ export function modelObject(name: string, { model, createdAt, kind, takesImages 
     owned_by: 'corpgrid',
     context_length: model.contextSize,
     kind: kind ?? null,
-    input_modalities: takesImages === true ? ['text', 'image'] : ['text'],
+    input_modalities: images === 'text only' ? ['text'] : ['text', 'image'],
   };
 }
 

@@ -3,15 +3,19 @@ import type { FastifyInstance, RouteHandlerMethod } from 'fastify';
 import { authenticate, bearerOf, callerOf } from '#gateway/http/requests.ts';
 import { completeWhole, serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
-import { sendWhole } from '#gateway/inference/http-reply.ts';
+import { sendWhole, type Whole } from '#gateway/inference/http-reply.ts';
+import type { Call, InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { applyTemplateWhole } from './apply-template.ts';
 import { batchRoutes } from './batches/batch-routes.ts';
 import { Batches } from './batches/batches.ts';
 import { chatDialect } from './chat.ts';
 import { textDialect } from './completions.ts';
 import { BadChatRequest } from './errors.ts';
 import { fileRoutes } from './files.ts';
+import { compactionDialect } from './responses/compaction.ts';
+import { inputTokensWhole } from './responses/input-tokens.ts';
 import { KeptResponses } from './responses/kept-responses.ts';
 import { responsesDialect } from './responses/responses.ts';
 import { embeddingWhole, rerankWhole } from './tasks.ts';
@@ -57,11 +61,17 @@ export function openaiRoutes(app: FastifyInstance, context: StreamingContext): v
       return { id, object: 'response', deleted: true };
     });
 
+    const compactWhole = (shared: InferenceContext, call: Call): Promise<Whole> =>
+      completeWhole(shared, compactionDialect(responses), call);
+    const countWhole = (shared: InferenceContext, call: Call): Promise<Whole> => inputTokensWhole(shared, call, responses);
     for (const [path, whole] of [
+      ['/v1/responses/compact', compactWhole],
+      ['/v1/responses/input_tokens', countWhole],
       ['/v1/embeddings', embeddingWhole],
       ['/v1/rerank', rerankWhole],
       ['/v1/tokenize', tokenizeWhole],
       ['/v1/detokenize', detokenizeWhole],
+      ['/v1/apply-template', applyTemplateWhole],
     ] as const) {
       scope.post(path, async (request, reply) => {
         const by = await callerOf(args, request);

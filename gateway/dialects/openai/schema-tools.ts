@@ -1,8 +1,8 @@
 import { z } from 'zod';
 
 import type { ToolCall, ToolChoice } from '#contract/inference/generation.ts';
-import type { RequestedTool } from '#gateway/inference/request/chat-request.ts';
-import { CallId, Description, JsonSchema, optional, Text, ToolName } from '#gateway/inference/request/schema-parts.ts';
+import { checkToolNames, type RequestedTool } from '#gateway/inference/request/chat-request.ts';
+import { CallId, JsonSchema, optional, Text, ToolName } from '#gateway/inference/request/schema-parts.ts';
 
 import { CUSTOM_PARAMETERS, customArguments, describeCustomTool, InputGrammar } from './custom-tools.ts';
 import { refuse } from './errors.ts';
@@ -21,7 +21,7 @@ export const Tool = z.discriminatedUnion('type', [
     type: z.literal('function'),
     function: z.strictObject({
       name: ToolName,
-      description: optional(Description),
+      description: optional(Text),
       parameters: optional(JsonSchema),
       strict: optional(z.boolean()),
     }),
@@ -30,7 +30,7 @@ export const Tool = z.discriminatedUnion('type', [
     type: z.literal('custom'),
     custom: z.strictObject({
       name: ToolName,
-      description: optional(Description),
+      description: optional(Text),
       format: optional(
         z.discriminatedUnion('type', [
           z.strictObject({ type: z.literal('text') }),
@@ -53,7 +53,7 @@ export const Choice = z.union([
   Mode,
   z.discriminatedUnion('type', [
     ...NamedTool.options,
-    z.strictObject({ type: z.literal('allowed_tools'), allowed_tools: z.strictObject({ mode: Mode, tools: z.array(NamedTool).max(128) }) }),
+    z.strictObject({ type: z.literal('allowed_tools'), allowed_tools: z.strictObject({ mode: Mode, tools: z.array(NamedTool) }) }),
   ]),
 ]);
 
@@ -65,9 +65,10 @@ export const Arguments = z
     typeof given === 'string' && given.trim() !== '' ? given : JSON.stringify(typeof given === 'string' ? {} : (given ?? {})),
   );
 
+/** An earlier call. Its name is what a model once wrote, and is repaired if it is not valid. */
 export const Call = z.discriminatedUnion('type', [
-  z.strictObject({ id: CallId, type: optional(z.literal('function')), function: z.strictObject({ name: ToolName, arguments: Arguments }) }),
-  z.strictObject({ id: CallId, type: z.literal('custom'), custom: z.strictObject({ name: ToolName, input: Text }) }),
+  z.strictObject({ id: CallId, type: optional(z.literal('function')), function: z.strictObject({ name: Text, arguments: Arguments }) }),
+  z.strictObject({ id: CallId, type: z.literal('custom'), custom: z.strictObject({ name: Text, input: Text }) }),
 ]);
 
 export function callOf(call: z.infer<typeof Call>): ToolCall {
@@ -124,16 +125,15 @@ interface ToolFields {
  */
 export function toolsOf(body: ToolFields, ignored: string[]): { tools: OfferedTool[]; choice: ToolChoice } {
   let tools = (body.tools ?? []).flatMap((tool, index) => offeredOf(tool, index, ignored));
-  const twice = tools.find(({ name }, index) => tools.findIndex((other) => other.name === name) !== index);
-  if (twice !== undefined) refuse(`${twice.param}.name`, 'is the name of another tool too');
-  const checked = (name: string): string =>
-    tools.some((tool) => tool.name === name) ? name : refuse('tool_choice', `'${name}' is not among the tools`);
+  checkToolNames(tools);
+  const names = new Set(tools.map(({ name }) => name));
+  const checked = (name: string): string => (names.has(name) ? name : refuse('tool_choice', `'${name}' is not among the tools`));
   const given = body.tool_choice ?? 'auto';
   let choice: ToolChoice;
   if (typeof given === 'string') choice = modeOf(given);
   else if (given.type === 'allowed_tools') {
-    const allowed = given.allowed_tools.tools.map((tool) => checked(nameOf(tool)));
-    tools = tools.filter(({ name }) => allowed.includes(name));
+    const allowed = new Set(given.allowed_tools.tools.map((tool) => checked(nameOf(tool))));
+    tools = tools.filter(({ name }) => allowed.has(name));
     choice = modeOf(given.allowed_tools.mode);
   } else choice = { name: checked(nameOf(given)) };
   if (tools.length > 0) return { tools, choice };

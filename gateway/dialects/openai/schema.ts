@@ -1,7 +1,10 @@
 import { z } from 'zod';
 
+import type { ImageInput } from '#contract/inference/chat-image.ts';
 import { type ChatMessage, type GenerationRequest, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import { type DraftMessage, type Part, type Reading, withAttachments } from '#gateway/inference/request/attachments.ts';
 import { BadChatRequest } from '#gateway/inference/request/bad-request.ts';
+import { type CallFields, withPairedCalls } from '#gateway/inference/request/call-history.ts';
 import { checkedChatRequest, mayCallTools, outputFieldsOf } from '#gateway/inference/request/chat-request.ts';
 
 import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
@@ -10,7 +13,7 @@ import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
 import { templateArgumentsOf, ThinkingFields, thinkingOf, ReasoningFields, reasoningOf } from './schema-thinking.ts';
 import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
-import { BadImage, ImageReader, joinParts } from '#gateway/inference/images.ts';
+import { BadImage } from '#gateway/inference/images.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
 import { CallId, ModelName, optional, SamplingFields, samplingOf, Text, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
 import { tierOf } from './service-tier.ts';
@@ -20,14 +23,17 @@ import { tierOf } from './service-tier.ts';
 const TextPart = z.strictObject({ type: z.literal('text'), text: Text });
 const Content = z.union([Text, z.array(TextPart).max(1000)]).nullable();
 const ImagePart = z.strictObject({ type: z.literal('image_url'), image_url: z.union([z.string(), z.strictObject({ url: z.string() })]) });
-const MixedContent = z.union([Text, z.array(z.discriminatedUnion('type', [TextPart, ImagePart])).max(1000)]).nullable();
+/** The attachments of OpenAI and vLLM that no engine of the grid reads. */
+const UNREAD = { file: 'A file', input_audio: 'A recording', audio_url: 'A recording', video_url: 'A video' } as const;
+const UnreadPart = z.looseObject({ type: z.enum(['file', 'input_audio', 'audio_url', 'video_url']) });
+const MixedContent = z.union([Text, z.array(z.discriminatedUnion('type', [TextPart, ImagePart, UnreadPart])).max(1000)]).nullable();
 
-const AssistantFields = { tool_calls: optional(z.array(Call).max(128)), ...ReasoningFields };
+const AssistantFields = { tool_calls: optional(z.array(Call)), ...ReasoningFields };
 const AssistantPart = z.discriminatedUnion('type', [
   // OpenAI's Agents SDK sends a whole assistant message back as one part.
   z.strictObject({ type: z.literal('text'), text: Text, ...AssistantFields }),
   // Left by other providers in a conversation that continues here.
-  z.looseObject({ type: z.enum(['refusal', 'reasoning', 'thinking', 'redacted_thinking']) }),
+  z.looseObject({ type: z.enum(['refusal', 'reasoning', 'thinking', 'redacted_thinking', 'image_url', ...UnreadPart.shape.type.options]) }),
 ]);
 
 const Message = z.discriminatedUnion('role', [
@@ -38,7 +44,7 @@ const Message = z.discriminatedUnion('role', [
     content: optional(z.union([Text, z.array(AssistantPart).max(1000)])),
     ...AssistantFields,
   }),
-  z.strictObject({ role: z.literal('tool'), content: MixedContent, tool_call_id: CallId }),
+  z.strictObject({ role: z.literal('tool'), content: MixedContent.optional(), tool_call_id: CallId }),
 ]);
 
 export const Body = z.strictObject({
@@ -51,7 +57,7 @@ export const Body = z.strictObject({
   n: optional(z.int().min(1).max(128)),
   logprobs: optional(z.boolean()),
   top_logprobs: optional(z.int().min(0).max(20)),
-  tools: optional(z.array(Tool).max(128)),
+  tools: optional(z.array(Tool)),
   tool_choice: optional(Choice),
   parallel_tool_calls: optional(z.boolean()),
   response_format: optional(ResponseFormat),
@@ -87,40 +93,51 @@ function textOf(content: z.infer<typeof Content> | null | undefined): string {
   return typeof content === 'string' ? content : content.map((part) => part.text).join('\n');
 }
 
-/** @param at the message's index @throws BadChatRequest */
-function mixedContentOf(content: z.infer<typeof MixedContent>, at: number, images: ImageReader): Pick<ChatMessage, 'content' | 'images'> {
-  if (!Array.isArray(content)) return { content: content ?? '' };
+/** @param at the message's index */
+function partsOf(content: z.infer<typeof MixedContent> | undefined, at: number): Part[] {
+  if (!Array.isArray(content)) return [content ?? ''];
+  return content.map((part, index): Part => {
+    if (part.type === 'text') return part.text;
+    const field = `messages[].content[].type=${part.type}`;
+    if (part.type !== 'image_url') return { what: UNREAD[part.type], field };
+    const url = typeof part.image_url === 'string' ? part.image_url : part.image_url.url;
+    return { what: 'An image', field, read: (images) => images.fromUrl(url, `messages[${at}].content[${index}].image_url`) };
+  });
+}
+
+export const CALL_FIELDS: CallFields = {
+  name: 'messages[].tool_calls[].function.name',
+  callId: 'messages[].tool_calls[].id',
+  resultId: 'messages[].tool_call_id',
+};
+
+/** @throws BadChatRequest */
+function messagesOf({ messages }: Body, reading: Reading): ChatMessage[] {
+  const drafts = messages.map((message, at): DraftMessage => {
+    if (message.role === 'assistant') return assistantMessageOf(message, reading.ignored);
+    if (message.role === 'user') return { role: 'user', parts: partsOf(message.content, at) };
+    if (message.role === 'tool') return { role: 'tool', parts: partsOf(message.content, at), toolCallId: message.tool_call_id };
+    return { role: 'system', parts: [textOf(message.content)] };
+  });
   try {
-    return joinParts(
-      content.map((part, index) => {
-        if (part.type === 'text') return part.text;
-        const url = typeof part.image_url === 'string' ? part.image_url : part.image_url.url;
-        return images.fromUrl(url, `messages[${at}].content[${index}].image_url`);
-      }),
-    );
+    return withAttachments(withPairedCalls(drafts, CALL_FIELDS, reading.ignored), reading);
   } catch (error) {
     throw error instanceof BadImage ? new BadChatRequest('invalid_image', error.path ?? '', error.message) : error;
   }
 }
 
-function messagesOf({ messages }: Body, ignored: string[]): ChatMessage[] {
-  const images = new ImageReader();
-  return messages.map((message, at): ChatMessage => {
-    if (message.role === 'assistant') return assistantMessageOf(message, ignored);
-    if (message.role === 'user') return { role: 'user', ...mixedContentOf(message.content, at, images) };
-    if (message.role === 'tool') return { role: 'tool', ...mixedContentOf(message.content, at, images), toolCallId: message.tool_call_id };
-    return { role: 'system', content: textOf(message.content) };
-  });
-}
-
-function assistantMessageOf(message: Extract<z.infer<typeof Message>, { role: 'assistant' }>, ignored: string[]): ChatMessage {
+function assistantMessageOf(message: Extract<z.infer<typeof Message>, { role: 'assistant' }>, ignored: string[]): DraftMessage {
   const given = Array.isArray(message.content) ? message.content : [];
   for (const { type } of given) if (type !== 'text') ignored.push(`messages[].content[].type=${type}`);
   const parts = given.filter((part) => part.type === 'text');
   const content = textOf(typeof message.content === 'string' ? message.content : parts);
   const places = [message, ...parts];
   const calls = places.find(({ tool_calls: made }) => made != null && made.length > 0)?.tool_calls ?? [];
-  const turn: ChatMessage = { role: 'assistant', content, ...places.map(reasoningOf).find(({ thoughts }) => thoughts !== undefined) };
+  const turn: DraftMessage = {
+    role: 'assistant',
+    parts: [content],
+    ...places.map(reasoningOf).find(({ thoughts }) => thoughts !== undefined),
+  };
   return calls.length === 0 ? turn : { ...turn, toolCalls: calls.map(callOf) };
 }
 
@@ -172,9 +189,10 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
 /**
  * @param body the parsed JSON of the request
  * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that has none
+ * @param images whether the model can read images
  * @throws BadChatRequest that names the first field that is invalid or not supported
  */
-export function parseChatRequest(body: unknown, randomSeed: () => number): ChatRequest {
+export function parseChatRequest(body: unknown, randomSeed: () => number, images: ImageInput = 'accepted'): ChatRequest {
   const { data, ignored } = parseBody(body);
   ignored.push(...overriddenIn(data));
   const streaming = streamOf(data, ignored);
@@ -185,7 +203,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number): ChatR
   const format = { param: 'response_format.json_schema.schema', schema: schemaOf(data.response_format), isStrict };
   const output = { tools, choice, parallel: data.parallel_tool_calls ?? true, format };
   const request: GenerationRequest = {
-    messages: withSchema(withOneSystem(messagesOf(data, ignored)), data.response_format),
+    messages: withSchema(withOneSystem(messagesOf(data, { images, ignored })), data.response_format),
     sampling: samplingOf(data, {
       maxTokens: data.max_completion_tokens ?? data.max_tokens ?? NO_TOKEN_LIMIT,
       logprobs: data.logprobs === true ? (data.top_logprobs ?? 0) : undefined,
@@ -195,7 +213,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number): ChatR
     thinking,
     ...templateArgumentsOf(data, refuse),
     ...runOf(data),
-    ...outputFieldsOf(output),
+    ...outputFieldsOf(output, ignored),
   };
   return {
     model: data.model,

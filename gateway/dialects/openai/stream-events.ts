@@ -109,6 +109,7 @@ export function responseWriterOf(format: Extract<ChoiceFormat, { kind: 'response
 export function responseEvents(writer: ResponseWriter, formatError: FormatError): EventRenderer {
   return {
     begin: () => writer.begin(),
+    keepAlive: () => writer.keepAlive(),
     text: (text) => writer.text(text),
     finished: (reason) => writer.finished(reason),
     end: (usage) => writer.end(usage),

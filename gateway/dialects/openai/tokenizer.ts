@@ -1,16 +1,16 @@
 import { z } from 'zod';
 
-import type { TaskValues } from '#actors/generation/generation-sink.ts';
+import type { ImageInput } from '#contract/inference/chat-image.ts';
 import { MAX_TOKENIZED, ModelTask } from '#contract/inference/generation.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
-import { admitAndParse, type Call, type InferenceContext } from '#gateway/inference/intake.ts';
+import type { Call, InferenceContext } from '#gateway/inference/intake.ts';
+import { admitConversation, promptWork, startTokenizer, type TokenizerWork } from '#gateway/inference/prompt-tokens.ts';
 import { checkFinal } from '#gateway/inference/request/final-check.ts';
 import { ModelName, optional, Text, Token } from '#gateway/inference/request/schema-parts.ts';
-import { startTask } from '#gateway/inference/task.ts';
-import { GridError } from '#runtime/errors.ts';
 
-import { BadChatRequest, openAiError } from './errors.ts';
+import { BadChatRequest, openAiError, refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
+import { Body as ChatBody, parseChatRequest } from './schema.ts';
 
 /** `POST /v1/tokenize` and `POST /v1/detokenize`. They accept and return the field names of both llama-server and vLLM. */
 
@@ -23,29 +23,36 @@ export const TokenizeBody = z.strictObject({
   // vLLM's.
   prompt: optional(Text),
   add_special_tokens: optional(z.boolean()),
+  // With it, the body is that of a chat request.
+  messages: optional(ChatBody.shape.messages),
 });
 export const DetokenizeBody = z.strictObject({ model: ModelName, tokens: z.array(Token).max(MAX_TOKENIZED) });
 
 const IDS_ONLY = 'Only token ids are returned; /detokenize returns their text.';
-const parseTokenize = bodyParser(TokenizeBody, {
-  messages: "Send a text as 'content' or 'prompt'.",
-  with_pieces: IDS_ONLY,
-  return_token_strs: IDS_ONLY,
-});
+const parseTokenize = bodyParser(TokenizeBody, { with_pieces: IDS_ONLY, return_token_strs: IDS_ONLY });
 const parseDetokenize = bodyParser(DetokenizeBody);
 
-interface TokenizerRequest {
-  readonly model: string;
-  readonly task: ModelTask;
-  readonly ignored: readonly string[];
+interface TokenizerRequest extends Omit<TokenizerWork, 'formatError'> {
   /** The request field that holds the input. */
   readonly field: string;
-  /** Undefined if the values lack the result. */
-  readonly render: (values: TaskValues) => object | undefined;
 }
 
-function tokenizeRequest(body: unknown): TokenizerRequest {
+const renderTokens: TokenizerWork['render'] = ({ tokens }) => tokens && { tokens, count: tokens.length };
+
+/** The task for the prompt that `POST /v1/chat/completions` would give the model for the same body. @throws BadChatRequest */
+export function chatPromptWork(body: unknown, images?: ImageInput): ReturnType<typeof promptWork> {
+  const chat = parseChatRequest(body, () => 0, images);
+  // The template always opens the assistant's turn, and clients of vLLM send that default.
+  const opensTurn = (body as { readonly add_generation_prompt?: unknown }).add_generation_prompt === true;
+  const ignored = chat.ignored.filter((name) => !(opensTurn && name === 'add_generation_prompt'));
+  return promptWork({ ...chat, ignored }, 'messages[].content[].type=image_url');
+}
+
+function tokenizeRequest(body: unknown, images?: ImageInput): TokenizerRequest {
   const { data, ignored } = parseTokenize(body);
+  if (data.messages != null && (data.content ?? data.prompt) == null)
+    return { ...chatPromptWork(body, images), field: 'messages', render: renderTokens };
+  if (data.messages != null) refuse('messages', "cannot be combined with 'content' or 'prompt'");
   const text = data.content ?? data.prompt;
   if (text == null) throw new BadChatRequest('missing_required_parameter', 'content', "Missing required parameter: 'content' or 'prompt'.");
   const field = data.content == null ? 'prompt' : 'content';
@@ -53,30 +60,19 @@ function tokenizeRequest(body: unknown): TokenizerRequest {
   // Each server's default goes with its name for the text.
   const addSpecial = data.add_special ?? data.add_special_tokens ?? field === 'prompt';
   const task = checkFinal(ModelTask, { kind: 'tokenize', text, controlTokens: data.parse_special ?? true, addSpecial }, () => field);
-  return { model: data.model, task, ignored, field, render: ({ tokens }) => tokens && { tokens, count: tokens.length } };
+  return { model: data.model, task, ignored, field, render: renderTokens };
 }
 
 function detokenizeRequest(body: unknown): TokenizerRequest {
   const { data, ignored } = parseDetokenize(body);
   const task = checkFinal(ModelTask, { kind: 'detokenize', tokens: data.tokens });
-  const render = ({ text }: TaskValues): object | undefined => (text === undefined ? undefined : { content: text, prompt: text });
+  const render: TokenizerWork['render'] = ({ text }) => (text === undefined ? undefined : { content: text, prompt: text });
   return { model: data.model, task, ignored, field: 'tokens', render };
 }
 
-async function start(context: InferenceContext, call: Call, parse: (body: unknown) => TokenizerRequest): Promise<Whole> {
-  const { model, task, ignored, field, render } = await admitAndParse(context, call, parse);
-  const formatError = (error: unknown): ReturnType<typeof openAiError> => openAiError(error, call.requestId, field);
-  let body: object | undefined;
-  return startTask(context, call, {
-    model,
-    tier: 'default',
-    task,
-    ignored,
-    values: (values) => void (body = render(values)),
-    render: () =>
-      body === undefined ? formatError(new GridError('MODEL_FAILED', 'the device returned no result')) : { status: 200, body },
-    formatError,
-  });
+async function start(context: InferenceContext, call: Call, parse: typeof tokenizeRequest): Promise<Whole> {
+  const { field, ...work } = await admitConversation(context, call, parse);
+  return startTokenizer(context, call, { ...work, formatError: (error) => openAiError(error, call.requestId, field) });
 }
 
 export function tokenizeWhole(context: InferenceContext, call: Call): Promise<Whole> {

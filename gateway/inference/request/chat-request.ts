@@ -1,9 +1,16 @@
-import { type ChatMessage, GenerationRequest, MAX_SCHEMA, type ToolChoice, type ToolUse } from '#contract/inference/generation.ts';
-import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
+import {
+  type ChatMessage,
+  GenerationRequest,
+  MAX_SCHEMA,
+  type ToolChoice,
+  type ToolSpec,
+  type ToolUse,
+} from '#contract/inference/generation.ts';
+import { answerGrammar, type AnswerShape, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
 import { typeOnly } from '#contract/inference/grammar/json-schema.ts';
 
 import { BadChatRequest, refuse } from './bad-request.ts';
-import { checkFinal } from './final-check.ts';
+import { checkFinal, MAX_BYTES } from './final-check.ts';
 import { paramOf } from './schema-errors.ts';
 
 /** Translates the tools and the output format of a chat request, in any dialect, into the contract's fields. */
@@ -26,13 +33,31 @@ export interface RequestedOutput {
   readonly format: { readonly param: string; readonly schema: unknown; readonly isStrict: boolean };
 }
 
-/** @throws BadChatRequest for a schema that is too long, or strict and not enforceable */
-export function outputFieldsOf(output: RequestedOutput): Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> {
+/** The least that a tool counts towards the size of a request, because even the shortest one adds its rules to the grammar. */
+const MIN_TOOL_BYTES = 1_024;
+
+/** @throws BadChatRequest if two tools have the same name */
+export function checkToolNames(tools: readonly RequestedTool[]): void {
+  const names = new Set<string>();
+  for (const { name, param } of tools) {
+    if (names.has(name)) refuse(`${param}.name`, 'is the name of another tool too');
+    names.add(name);
+  }
+}
+
+/**
+ * @param ignored receives the fields that have no effect
+ * @throws BadChatRequest for tools or a schema that are too long, and for a strict schema that is not enforceable
+ */
+export function outputFieldsOf(output: RequestedOutput, ignored: string[]): Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> {
   const { schema } = output.format;
   const toolUse = toolUseOf(output);
   let jsonSchema = schema === undefined ? undefined : JSON.stringify(schema);
   checkSizes(output, jsonSchema, toolUse);
-  const grammar = grammarOf(output, toolUse, () => (jsonSchema = JSON.stringify(typeOnly(schema))));
+  const grammar = grammarOf(output, toolUse, {
+    onAmbiguous: () => (jsonSchema = JSON.stringify(typeOnly(schema))),
+    onInvalidTool: (tool) => ignored.push(output.tools[tool]?.schemaParam.replaceAll(/\[\d+\]/g, '[]') ?? 'tools'),
+  });
   return {
     ...(toolUse === undefined ? {} : { toolUse }),
     ...(grammar === undefined ? {} : { grammar }),
@@ -64,12 +89,20 @@ function checkSizes({ tools, format }: RequestedOutput, schema: string | undefin
   if (schema !== undefined && schema.length > MAX_SCHEMA) refuse(format.param, why());
   const long = tools[toolUse?.tools.findIndex(({ parameters }) => parameters.length > MAX_SCHEMA) ?? -1];
   if (long !== undefined) refuse(long.schemaParam, why());
+  const sizeOf = ({ name, description = '', parameters }: ToolSpec): number =>
+    Math.max(MIN_TOOL_BYTES, name.length + description.length + parameters.length);
+  if ((toolUse?.tools ?? []).reduce((sum, tool) => sum + sizeOf(tool), 0) > MAX_BYTES)
+    refuse('tools', `expected at most ${MAX_BYTES / 1024 ** 2} MiB, in which each tool counts as at least 1 KiB; offer fewer tools`);
 }
 
-function grammarOf({ tools, format }: RequestedOutput, toolUse: ToolUse | undefined, onAmbiguous: () => void): string | undefined {
+function grammarOf(
+  { tools, format }: RequestedOutput,
+  toolUse: ToolUse | undefined,
+  events: Pick<AnswerShape, 'onAmbiguous' | 'onInvalidTool'>,
+): string | undefined {
   const toolSchemas = tools.map(({ parameters, isStrict }) => ({ schema: parameters, isStrict }));
   try {
-    return answerGrammar({ schema: format.schema, isStrict: format.isStrict, toolUse, toolSchemas, onAmbiguous });
+    return answerGrammar({ schema: format.schema, isStrict: format.isStrict, toolUse, toolSchemas, ...events });
   } catch (error) {
     if (!(error instanceof UnsupportedAnswer)) throw error;
     const where = error.tool === null ? format.param : (tools[error.tool]?.schemaParam ?? 'tools');

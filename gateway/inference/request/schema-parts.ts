@@ -11,6 +11,18 @@ import { refuse } from './bad-request.ts';
 /** JSON clients write null for "not given". */
 export const optional = <T extends z.ZodType>(schema: T) => schema.nullish();
 
+/**
+ * `known`, or an object of any other type, which becomes `{ ignoredType }`. Providers add types of tools, items and blocks all the time. For
+ * a known type the fallback fails as a whole, so that the error names the field at fault in `known`.
+ */
+export function orIgnored<Known extends z.ZodType>(known: Known, types: readonly string[]) {
+  const other = z.looseObject({ type: z.string() }).transform(({ type }, { issues }) => {
+    if (types.includes(type)) issues.push({ code: 'invalid_type', expected: 'object', input: type });
+    return { ignoredType: type };
+  });
+  return z.union([known, other]);
+}
+
 /** Text of bounded length. An unpaired surrogate has no UTF-8 encoding, so it could not be signed or stored unchanged. */
 export const textWithin = (least: number, max: number) =>
   z
@@ -26,13 +38,15 @@ const contentWithin = (max: number) =>
     .overwrite((text) => text.toWellFormed());
 export const Text = contentWithin(1_000_000);
 export const ModelName = textWithin(1, 120);
-export const Description = contentWithin(20_000);
 export const ToolName = z
   .string()
   .regex(new RegExp(`^[\\w.-]{1,${MAX_TOOL_NAME}}$`), `must be 1 to ${MAX_TOOL_NAME} letters, digits, dots, dashes or underscores`);
 export const JsonSchema = z.record(z.string(), z.unknown());
-/** An id only pairs a call with its result. One that agents would not accept, such as one with a signature in it, is replaced by its hash. */
-export const CallId = Text.overwrite((id) => (id === '' || id.length > 100 ? `call_${sha256Hex(Buffer.from(id)).slice(0, 24)}` : id));
+/** An id only pairs a call with its result. One that agents would not accept, such as none or one with a signature in it, is replaced by its hash. */
+export const CallId = optional(Text).transform((given) => {
+  const id = given ?? '';
+  return id === '' || id.length > 100 ? `call_${sha256Hex(Buffer.from(id)).slice(0, 24)}` : id;
+});
 const Stop = textWithin(0, 200);
 /** -1 means no limit, as in llama.cpp, and so does Ollama's -2. */
 export const TokenLimit = z.int().refine((limit) => limit > 0 || limit === -1 || limit === -2, 'expected at least 1, or -1 for no limit');

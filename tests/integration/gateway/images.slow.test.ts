@@ -42,17 +42,17 @@ describe.skipIf(LLAMA_SERVER === undefined)('images in a chat', () => {
     const messages = [{ role: 'user' as const, content: [...parts, { type: 'text' as const, text: String(text) }] }];
     const request = { model: String(model), messages, max_tokens: 12, temperature: 0, ...more };
     const { data, response } = await openai.chat.completions.create(request).withResponse();
-    const [receipt, device] = ['receipt', 'device'].map((name) => response.headers.get(`x-corpgrid-${name}`));
-    return { text: data.choices[0]?.message.content ?? '', promptTokens: data.usage?.prompt_tokens ?? 0, receipt, device };
+    const [receipt, device, ignored] = ['receipt', 'device', 'ignored'].map((name) => response.headers.get(`x-corpgrid-${name}`));
+    return { text: data.choices[0]?.message.content ?? '', promptTokens: data.usage?.prompt_tokens ?? 0, receipt, device, ignored };
   }
 
   async function receiptOf({ receipt }: { receipt: string | null | undefined }): Promise<AnswerReceipt> {
     return AnswerReceipt.parse((await call(grid.url, 'GET', `/api/receipts/${receipt}`, { key })).body);
   }
 
-  it('are refused with the fix while the model has no projector, and while no engine can load it', async () => {
+  it('become notes while the model has no projector, and are refused with the fix while no engine can load it', async () => {
     const plain = JSON.parse((await grid.corpgrid('models', 'pull', file('tiny.gguf'), '--json')).stdout) as ModelReport;
-    await expect(ask(RED)).rejects.toMatchObject({ status: 400, message: expect.stringContaining('--projector') });
+    expect(await ask(RED)).toMatchObject({ device: devices.builtIn, ignored: 'messages[].content[].type=image_url' });
     const pulled = await grid.corpgrid('models', 'pull', file('tiny.gguf'), '--projector', file('eyes.gguf'), '--json');
     const report = JSON.parse(pulled.stdout) as ModelReport;
     expect(report).toMatchObject({ sha256: plain.sha256, projector: { sha256: sha256Hex(readFileSync(file('eyes.gguf'))) } });

@@ -1,20 +1,20 @@
 import { z } from 'zod';
 
-import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
 import { CallId, optional, Text, textWithin } from '#gateway/inference/request/schema-parts.ts';
 import { unknownFieldFilter } from '#gateway/inference/request/unknown-fields.ts';
 
 import { Arguments } from '../schema-tools.ts';
 
-/** The items of a Responses API conversation: messages, function calls, their outputs, and reasoning. */
+/** The items of a Responses API conversation: messages, function calls, their outputs, reasoning, and summaries. */
 
 const InputText = z.strictObject({ type: z.enum(['input_text', 'output_text', 'text']), text: Text });
 const InputImage = z.strictObject({ type: z.literal('input_image'), image_url: optional(z.string()) });
-export const Content = z.union([Text, z.array(z.discriminatedUnion('type', [InputText, InputImage])).max(1_000)]);
-/** The name of a tool or a namespace. */
-export const Name = textWithin(1, MAX_TOOL_NAME);
-const Ids = { id: optional(textWithin(0, 200)), status: optional(textWithin(0, 40)) };
-const Called = { call_id: CallId, name: Name, namespace: optional(Name), ...Ids };
+const Refusal = z.strictObject({ type: z.literal('refusal'), refusal: Text });
+/** No engine reads these. */
+const Unread = z.looseObject({ type: z.enum(['input_file', 'input_audio']) });
+export const Content = z.union([Text, z.array(z.discriminatedUnion('type', [InputText, InputImage, Refusal, Unread])).max(1_000)]);
+const Ids = { id: optional(Text), status: optional(textWithin(0, 40)) };
+const Called = { call_id: CallId, name: Text, namespace: optional(Text), ...Ids };
 export const Item = z.discriminatedUnion('type', [
   z.strictObject({
     type: z.literal('message').optional(),
@@ -33,6 +33,7 @@ export const Item = z.discriminatedUnion('type', [
     encrypted_content: optional(z.string()),
     ...Ids,
   }),
+  z.strictObject({ type: z.literal('compaction'), encrypted_content: z.string(), ...Ids }),
 ]);
 export type ConversationItem = z.infer<typeof Item>;
 

@@ -79,6 +79,18 @@ export class ResponseWriter {
     return this.#event('response.created', { response }) + this.#event('response.in_progress', { response });
   }
 
+  /**
+   * Repeats `response.in_progress`. It has the output so far, because OpenAI's client replaces its copy of the response with it. It repeats
+   * the last sequence number, because a resumed stream must number its events alike.
+   */
+  keepAlive(): string {
+    const output = this.#items.map((item, at) => ({
+      ...this.#itemObject(item, 'completed'),
+      ...(this.#writing && at === this.#items.length - 1 && { status: 'in_progress' }),
+    }));
+    return this.#event('response.in_progress', { response: { ...this.object('in_progress', null), output } }, this.#sequence - 1);
+  }
+
   text(text: string): string {
     return this.#take(this.#reader.push(text));
   }
@@ -234,13 +246,13 @@ export class ResponseWriter {
     });
   }
 
-  #event(type: string, fields: object): string {
-    const data = JSON.stringify({ type, sequence_number: this.#sequence++, ...fields });
+  #event(type: string, fields: object, sequence = this.#sequence++): string {
+    const data = JSON.stringify({ type, sequence_number: sequence, ...fields });
     return `event: ${type}\ndata: ${data}\n\n`;
   }
 }
 
-function usageObject({ promptTokens, completionTokens, cachedTokens, reasoningTokens = 0 }: ReplyUsage): object {
+export function usageObject({ promptTokens, completionTokens, cachedTokens, reasoningTokens = 0 }: ReplyUsage): object {
   return {
     input_tokens: promptTokens,
     input_tokens_details: { cached_tokens: cachedTokens },

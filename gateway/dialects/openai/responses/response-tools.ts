@@ -1,27 +1,28 @@
 import { z } from 'zod';
 
 import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
-import { Description, JsonSchema, optional } from '#gateway/inference/request/schema-parts.ts';
+import { Text, JsonSchema, optional, textWithin } from '#gateway/inference/request/schema-parts.ts';
 
 import { InputGrammar } from '../custom-tools.ts';
 import { Mode, SkippedTool } from '../schema-tools.ts';
-import { Name } from './conversation-items.ts';
 import { qualified } from './tool-namespaces.ts';
 
 /** The tools of a Responses request, and their translation into those of a chat request. */
 
+/** The name of a tool or a namespace. */
+const Name = textWithin(1, MAX_TOOL_NAME);
 const Callable = z.discriminatedUnion('type', [
   z.strictObject({
     type: z.literal('function'),
     name: Name,
-    description: optional(Description),
+    description: optional(Text),
     parameters: optional(JsonSchema),
     strict: optional(z.boolean()),
   }),
   z.strictObject({
     type: z.literal('custom'),
     name: Name,
-    description: optional(Description),
+    description: optional(Text),
     format: optional(
       z.discriminatedUnion('type', [
         z.strictObject({ type: z.literal('text') }),
@@ -37,8 +38,8 @@ export const Tool = z.discriminatedUnion('type', [
     .strictObject({
       type: z.literal('namespace'),
       name: Name,
-      description: optional(Description),
-      tools: z.array(Callable).min(1).max(128),
+      description: optional(Text),
+      tools: z.array(Callable).min(1),
     })
     .refine(({ name, tools }) => tools.every((tool) => qualified(tool.name, name).length <= MAX_TOOL_NAME), {
       path: ['name'],
@@ -50,10 +51,7 @@ export const Tool = z.discriminatedUnion('type', [
 const NamedTool = z.strictObject({ type: z.enum(['function', 'custom']), name: Name });
 export const Choice = z.union([
   Mode,
-  z.discriminatedUnion('type', [
-    NamedTool,
-    z.strictObject({ type: z.literal('allowed_tools'), mode: Mode, tools: z.array(NamedTool).max(128) }),
-  ]),
+  z.discriminatedUnion('type', [NamedTool, z.strictObject({ type: z.literal('allowed_tools'), mode: Mode, tools: z.array(NamedTool) })]),
 ]);
 
 export interface PlacedTool {

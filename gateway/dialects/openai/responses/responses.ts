@@ -13,8 +13,15 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 export function responsesDialect(responses: KeptResponses): Dialect {
   return {
     formatError,
-    parse({ by: { keyId }, body, requestId }, { created, newSeed, sampling: { temperature, topP } = {} }) {
-      const { chat, added, ignored, echo: given, ...form } = parseResponsesRequest(body, newSeed, responses.of(keyId));
+    parse({ by: { keyId }, body, requestId }, { created, newSeed, images, sampling: { temperature, topP } = {} }) {
+      const {
+        chat,
+        conversation: _conversation,
+        added,
+        ignored,
+        echo: given,
+        ...form
+      } = parseResponsesRequest(body, newSeed, responses.of(keyId), images);
       const { model, request, quorum, tier, stream, calls, customTools } = chat;
       const id = `resp_${requestId.replaceAll('-', '')}`;
       const echo = { ...given, ...(temperature !== undefined && { temperature }), ...(topP !== undefined && { top_p: topP }) };
@@ -37,7 +44,7 @@ export function responsesDialect(responses: KeptResponses): Dialect {
         const response = writer.whole(usage);
         if (added === null) return response;
         const output = itemsOf(response.output);
-        // An agent can return anything, such as a call whose name is too long for a later request.
+        // An agent can return anything, such as a text that is too long for a later request.
         if (output === undefined) return response;
         responses.keep({ id, keyId, turn: { previous: added.previous, items: [...added.items, ...output] }, response });
         return response;

@@ -1,12 +1,13 @@
 import { z } from 'zod';
 
+import type { ImageInput } from '#contract/inference/chat-image.ts';
 import { decodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import { MAX_BYTES, tooLarge } from '#gateway/inference/request/final-check.ts';
 import {
-  Description,
   JsonSchema,
   ModelName,
   optional,
+  orIgnored,
   SamplingFields,
   Text,
   textWithin,
@@ -17,7 +18,7 @@ import { BadChatRequest } from '../errors.ts';
 import { bodyParser } from '../request-body.ts';
 import { RunFields, StreamFields } from '../schema-run.ts';
 import { Effort } from '../schema-thinking.ts';
-import { type ChatRequest, parseChatRequest } from '../schema.ts';
+import { CALL_FIELDS, type ChatRequest, parseChatRequest } from '../schema.ts';
 import { Content, type ConversationItem, Item } from './conversation-items.ts';
 import { type KeptTurn, NOTHING_KEPT, type Referable } from './kept-responses.ts';
 import type { ResponseForm } from './response-objects.ts';
@@ -30,10 +31,15 @@ import { qualified } from './tool-namespaces.ts';
  */
 
 const ItemReference = z.strictObject({ type: z.literal('item_reference'), id: textWithin(1, 200) });
-/** Calls of built-in tools in a conversation that began at OpenAI. */
-const SkippedItem = z.looseObject({ type: z.enum(['web_search_call', 'image_generation_call', 'tool_search_call', 'tool_search_output']) });
-const isSkipped = (item: { readonly type?: string | undefined }): item is z.infer<typeof SkippedItem> =>
-  SkippedItem.shape.type.options.some((type) => type === item.type);
+const KnownItem = z.discriminatedUnion('type', [...Item.options, ItemReference]);
+/**
+ * Any other item was left by another provider, such as a call of a built-in tool. `compaction_trigger` is refused, because it asks for another
+ * kind of response.
+ */
+const InputItem = orIgnored(KnownItem, [
+  ...KnownItem.options.flatMap(({ shape }) => [...shape.type._zod.values].map(String)),
+  'compaction_trigger',
+]);
 const ENCRYPTED_REASONING = 'reasoning.encrypted_content';
 const Format = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('text') }),
@@ -41,7 +47,7 @@ const Format = z.discriminatedUnion('type', [
   z.strictObject({
     type: z.literal('json_schema'),
     name: optional(textWithin(0, 200)),
-    description: optional(Description),
+    description: optional(Text),
     schema: JsonSchema,
     strict: optional(z.boolean()),
   }),
@@ -49,19 +55,13 @@ const Format = z.discriminatedUnion('type', [
 
 export const Body = z.strictObject({
   model: ModelName,
-  input: z.union([
-    Text.min(1),
-    z
-      .array(z.discriminatedUnion('type', [...Item.options, ItemReference, SkippedItem]))
-      .min(1)
-      .max(10_000),
-  ]),
+  input: z.union([Text.min(1), z.array(InputItem).min(1).max(10_000)]),
   previous_response_id: optional(textWithin(1, 200)),
   instructions: optional(Text),
   stream: optional(z.boolean()),
   max_output_tokens: optional(TokenLimit),
   ...SamplingFields,
-  tools: optional(z.array(Tool).max(128)),
+  tools: optional(z.array(Tool)),
   tool_choice: optional(Choice),
   parallel_tool_calls: optional(z.boolean()),
   text: optional(z.strictObject({ format: optional(Format) })),
@@ -82,6 +82,8 @@ const parseBody = bodyParser(Body, { prompt: "This grid does not store prompts: 
 
 export interface ResponsesRequest extends ResponseForm {
   readonly chat: ChatRequest;
+  /** All items, including those of the stored responses that the request refers to. */
+  readonly conversation: readonly ConversationItem[];
   /** The fields that have no effect. */
   readonly ignored: readonly string[];
   /** What this request adds to the conversation; null if its response is not stored. */
@@ -90,11 +92,14 @@ export interface ResponsesRequest extends ResponseForm {
 
 function chatContentOf(content: z.infer<typeof Content>): string | object[] {
   if (typeof content === 'string') return content;
-  if (content.every((part) => part.type !== 'input_image')) return content.map(({ text }) => text).join('\n');
-  // An image that has only a `file_id` is refused like any other without a data URL.
-  return content.map((part) =>
-    part.type === 'input_image' ? { type: 'image_url', image_url: part.image_url ?? '' } : { type: 'text', text: part.text },
-  );
+  const parts = content.map((part) => {
+    // An image that has only a `file_id` is treated like any other without a data URL.
+    if (part.type === 'input_image') return { type: 'image_url', image_url: part.image_url ?? '' };
+    if (part.type === 'refusal') return { type: 'text', text: part.refusal };
+    if (part.type === 'input_file') return { type: 'file' };
+    return part.type === 'input_audio' ? { type: part.type } : { type: 'text', text: part.text };
+  });
+  return parts.every(({ type }) => type === 'text') ? parts.map(({ text }) => text).join('\n') : parts;
 }
 
 interface Turn {
@@ -116,6 +121,13 @@ function callOf(item: Extract<ConversationItem, { type: 'function_call' | 'custo
   return { id: item.call_id, type: 'function', function: { name, arguments: item.arguments } };
 }
 
+/** Only the provider that encrypted a summary can read it. */
+function summaryOf({ encrypted_content: encoded }: Extract<ConversationItem, { type: 'compaction' }>): string {
+  const summary = decodeReasoning(encoded);
+  if (summary === null) return '[An earlier part of this conversation is left out here.]';
+  return `[A summary of the conversation so far:]\n${summary}`;
+}
+
 /** Consecutive calls form one assistant turn, together with the reasoning that precedes its message or calls. */
 function messagesOf(items: readonly ConversationItem[], instructions: string | null | undefined): object[] {
   const messages: Turn[] = [];
@@ -131,12 +143,12 @@ function messagesOf(items: readonly ConversationItem[], instructions: string | n
     if (item.type === 'function_call' || item.type === 'custom_tool_call') {
       const call = callOf(item);
       const last = messages.at(-1);
-      if (last?.role === 'assistant' && reasoningFields.reasoning_content === undefined)
-        last.tool_calls = [...(last.tool_calls ?? []), call];
+      if (last?.role === 'assistant' && reasoningFields.reasoning_content === undefined) (last.tool_calls ??= []).push(call);
       else messages.push({ role: 'assistant', content: null, tool_calls: [call], ...reasoningFields });
     } else if (item.type === 'function_call_output' || item.type === 'custom_tool_call_output') {
       messages.push({ role: 'tool', content: chatContentOf(item.output), tool_call_id: item.call_id });
-    } else messages.push({ role: item.role, content: chatContentOf(item.content), ...(item.role === 'assistant' ? reasoningFields : {}) });
+    } else if (item.type === 'compaction') messages.push({ role: 'user', content: summaryOf(item) });
+    else messages.push({ role: item.role, content: chatContentOf(item.content), ...(item.role === 'assistant' ? reasoningFields : {}) });
   }
   return messages;
 }
@@ -173,14 +185,26 @@ const NAMES: readonly (readonly [RegExp, string])[] = [
   [/^(tools\[\d+\])\.(?:function|custom)\./, '$1.'],
 ];
 
+/** Maps the ignored fields of a chat request to those of this API. */
+const IGNORED_NAMES = new Map([
+  ['messages[].content[].type=image_url', 'input[].content[].type=input_image'],
+  ['messages[].content[].type=file', 'input[].content[].type=input_file'],
+  ['messages[].content[].type=input_audio', 'input[].content[].type=input_audio'],
+  [CALL_FIELDS.name, 'input[].name'],
+  [CALL_FIELDS.callId, 'input[].call_id'],
+  [CALL_FIELDS.resultId, 'input[].call_id'],
+  ['tools[].function.parameters', 'tools[].parameters'],
+]);
+
 /** The known fields that have no effect in this request. */
 function ignoredIn({ input, include, truncation }: Body): string[] {
   const items = typeof input === 'string' ? [] : input;
-  const isForeign = (encoded: string): boolean => encoded !== '' && decodeReasoning(encoded) === null;
+  const isForeign = (item: z.infer<typeof InputItem>): boolean =>
+    'encrypted_content' in item && Boolean(item.encrypted_content) && decodeReasoning(item.encrypted_content ?? '') === null;
   return [
-    ...items.filter(isSkipped).map(({ type }) => `input[].type=${type}`),
-    // Reasoning that another provider encrypted is ignored, because only that provider can decrypt it.
-    ...(items.some((item) => item.type === 'reasoning' && isForeign(item.encrypted_content ?? '')) ? ['input[].encrypted_content'] : []),
+    ...items.flatMap((item) => ('ignoredType' in item ? [`input[].type=${item.ignoredType}`] : [])),
+    // What another provider encrypted is ignored, because only that provider can decrypt it.
+    ...(items.some(isForeign) ? ['input[].encrypted_content'] : []),
     ...(include ?? []).filter((name) => name !== ENCRYPTED_REASONING).map((name) => `include[]=${name}`),
     // The grid never truncates: an input that exceeds the context is refused.
     ...(truncation === 'auto' ? ['truncation'] : []),
@@ -192,7 +216,7 @@ function itemsOf({ input }: Body, kept: Referable): readonly ConversationItem[] 
   if (typeof input === 'string') return [{ role: 'user', content: input }];
   let referred = 0;
   return input.flatMap((item, at): ConversationItem | [] => {
-    if (isSkipped(item)) return [];
+    if ('ignoredType' in item) return [];
     if (item.type !== 'item_reference') return item;
     const known = kept.item(item.id, `input[${at}].id`);
     // A short reference may expand to a megabyte, and may be repeated thousands of times.
@@ -203,17 +227,24 @@ function itemsOf({ input }: Body, kept: Referable): readonly ConversationItem[] 
 }
 
 /** @throws BadChatRequest that names the first field that is invalid or not supported */
-export function parseResponsesRequest(body: unknown, randomSeed: () => number, kept: Referable = NOTHING_KEPT): ResponsesRequest {
+export function parseResponsesRequest(
+  body: unknown,
+  randomSeed: () => number,
+  kept: Referable = NOTHING_KEPT,
+  images?: ImageInput,
+): ResponsesRequest {
   const { data, ignored } = parseBody(body);
   const tools = chatToolsOf(data.tools ?? []);
   const before = data.previous_response_id == null ? null : kept.upTo(data.previous_response_id);
   const items = itemsOf(data, kept);
   const isKept = kept.isKept && data.store !== false;
   try {
-    const chat = parseChatRequest(chatBodyOf(data, [...(before?.items ?? []), ...items], tools), randomSeed);
+    const conversation = [...(before?.items ?? []), ...items];
+    const chat = parseChatRequest(chatBodyOf(data, conversation, tools), randomSeed, images);
     return {
       chat,
-      ignored: [...ignored, ...ignoredIn(data), ...chat.ignored],
+      conversation,
+      ignored: [...ignored, ...ignoredIn(data), ...chat.ignored.map((name) => IGNORED_NAMES.get(name) ?? name)],
       added: isKept ? { previous: before?.previous ?? null, items } : null,
       echo: echoOf(data, isKept),
       namespaces: Object.fromEntries(tools.flatMap(({ inNamespace }) => (inNamespace === undefined ? [] : [inNamespace]))),

@@ -24,9 +24,11 @@ describe('images in a request', () => {
     const content = [{ type: 'input_image', image_url: dataUrl(RED) }];
     const { messages } = responses([
       { role: 'user', content },
+      { type: 'function_call', call_id: '1', name: 'look' },
       { type: 'function_call_output', call_id: '1', output: content },
     ]);
-    expect(messages).toMatchObject(['user', 'tool'].map((role) => ({ role, images: [{ ...STORED, at: 0 }] })));
+    const images = [{ ...STORED, at: 0 }];
+    expect(messages).toMatchObject([{ role: 'user', images }, { role: 'assistant' }, { role: 'tool', images }]);
     const part = (fields: object) => () => responses([{ role: 'user', content: [{ type: 'input_image', ...fields }] }]);
     expect(part({ image_url: 'https://example.com/a.png' })).toThrow(/at 'input.*does not download/);
     expect(part({ file_id: 'file-1' })).toThrow('base64');

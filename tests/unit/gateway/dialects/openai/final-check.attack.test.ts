@@ -72,7 +72,15 @@ describe('a lone surrogate', () => {
 
   it.each<[string, object]>([
     ['messages[0].content', { messages: [{ role: 'user', content: half }] }],
-    ['messages[0].tool_call_id', { messages: [{ role: 'tool', content: 'x', tool_call_id: half }] }],
+    [
+      'messages[1].tool_call_id',
+      {
+        messages: [
+          { role: 'assistant', tool_calls: [call] },
+          { role: 'tool', content: 'x', tool_call_id: half },
+        ],
+      },
+    ],
     ['messages[0].tool_calls[0].id', { messages: [{ role: 'assistant', tool_calls: [call] }] }],
     ['tools[0].function.description', { tools: [{ type: 'function', function: { name: 'f', description: half } }] }],
   ])('is replaced in %s, so that the request can be signed', (_param, fields) => {

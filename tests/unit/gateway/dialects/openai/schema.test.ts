@@ -281,10 +281,10 @@ describe('a chat request', () => {
     ['a penalty out of range', { ...minimal, frequency_penalty: 3 }, 'frequency_penalty', 'invalid_value', /frequency/],
     ['a bias on a word', { ...minimal, logit_bias: { word: 1 } }, 'logit_bias.word', 'invalid_value', /logit_bias/],
     [
-      'a tool result without a call',
-      { ...minimal, messages: [{ role: 'tool', content: 'x' }] },
+      'a tool result whose id is no text',
+      { ...minimal, messages: [{ role: 'tool', content: 'x', tool_call_id: 1 }] },
       'messages[0].tool_call_id',
-      'missing_required_parameter',
+      'invalid_type',
       /tool_call_id/,
     ],
     ['a temperature above 2', { ...minimal, temperature: 2.5 }, 'temperature', 'invalid_value', /temperature/],
@@ -314,7 +314,7 @@ describe('a chat request', () => {
       /content/,
     ],
     ['a number for content', user(5), 'messages[0].content', 'invalid_value', /a string or a list/],
-    ['a sound', user([{ type: 'text', text: 'a' }, { type: 'input_audio', input_audio: { data: 'x' } }]), 'messages[0].content[1].type', 'invalid_value', /supported: "text"/], // prettier-ignore
+    ['a part of another API', user([{ type: 'text', text: 'a' }, { type: 'input_text', text: 'b' }]), 'messages[0].content[1].type', 'invalid_value', /supported: "text"/], // prettier-ignore
   ];
 
   it.each(wrong)('with %s is refused with the name of its field', (_what, body, param, code, message) => {

@@ -44,8 +44,8 @@ async function endpointWith(say: (sink: GenerationSink) => void, tokensPerMinute
   };
 }
 
-it.each([false, true])('a malformed response from a machine is returned but cannot be referenced (stream: %s)', async (stream) => {
-  // A lone surrogate, which no request may have in a name.
+it.each([false, true])('a response with a malformed name is returned, and can be continued (stream: %s)', async (stream) => {
+  // A lone surrogate.
   const name = String.raw`x\ud800`;
   const ask = await endpointWith((sink) => {
     sink.started('device');
@@ -56,7 +56,16 @@ it.each([false, true])('a malformed response from a machine is returned but cann
   expect(answer).toContain(name);
   expect(answer).toContain('"status":"completed"');
   const [, id = ''] = /"id":"(resp_\w+)"/.exec(answer) ?? [];
-  expect(await ask({ previous_response_id: id })).toContain('not found');
+  expect(await ask({ previous_response_id: id })).toContain('"status":"completed"');
+});
+
+it('a response that no request could contain is returned but cannot be referenced', async () => {
+  const ask = await endpointWith((sink) => {
+    sink.text('a'.repeat(1_000_001), 5, []);
+    sink.ended({ finish: 'stop', device: 'device', ...USED });
+  });
+  const [, id = ''] = /"id":"(resp_\w+)"/.exec(await ask({})) ?? [];
+  expect(await ask({ previous_response_id: id })).toContain(`'${id}' not found`);
 });
 
 it('referenced items count towards the key’s token limit before the request is served', async () => {

@@ -13,6 +13,7 @@ it('reasoning of earlier turns is attached to the text or call that follows it',
     { type: 'function_call', call_id: 'c', name: 'f', arguments: '{}' },
     { type: 'function_call', call_id: 'd', name: 'f', arguments: '{}' },
     { type: 'function_call_output', call_id: 'c', output: '3' },
+    { type: 'function_call_output', call_id: 'd', output: '4' },
   ];
   const { chat, echo } = parseResponsesRequest({ model: 'tiny', input, reasoning: { effort: 'low', summary: 'auto' } }, () => 1);
   expect(chat.request).toMatchObject({
@@ -22,6 +23,7 @@ it('reasoning of earlier turns is attached to the text or call that follows it',
       { role: 'assistant', content: 'two', thoughts: 'first' },
       { role: 'assistant', content: '', thoughts: 'second', toolCalls: [{ id: 'c' }, { id: 'd' }] },
       { role: 'tool', content: '3' },
+      { role: 'tool', content: '4' },
     ],
   });
   expect(echo['reasoning']).toEqual({ effort: 'low', summary: 'auto' });
@@ -79,8 +81,8 @@ it.each([
 });
 
 it.each([
-  [{ type: 'computer_call', id: 'cu_1' }, 'type', /supported: "message", "function_call", "custom_tool_call", .*"item_reference"/],
-  [{ type: 'function_call', name: 'f', arguments: '{}' }, 'call_id', /^Missing required parameter/],
+  [{ type: 'compaction_trigger' }, 'type', /supported: "message", "function_call", "custom_tool_call", .*"item_reference"/],
+  [{ type: 'function_call', call_id: 'c', arguments: '{}' }, 'name', /^Missing required parameter/],
 ])('refuses an unsupported item with its actual cause: %j', (item, param, message) => {
   const parse = (): unknown => parseResponsesRequest({ model: 'tiny', input: [{ role: 'user', content: 'one' }, item] }, () => 1);
   expect(parse).toThrow(expect.objectContaining({ path: `input[1].${param}`, message: expect.stringMatching(message) as unknown }));

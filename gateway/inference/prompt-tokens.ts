@@ -1,0 +1,48 @@
+import type { TaskValues } from '#actors/generation/generation-sink.ts';
+import { hasImages, type ImageInput } from '#contract/inference/chat-image.ts';
+import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { HttpReply } from './dialect.ts';
+import type { Whole } from './http-reply.ts';
+import { admitAndParse, type Call, findModel, type InferenceContext, NamedBody } from './intake.ts';
+import { promptTask, startTask } from './task.ts';
+
+/** The endpoints that run a model's chat template or tokenizer, and generate nothing. */
+
+export interface TokenizerWork {
+  readonly model: string;
+  readonly task: ModelTask;
+  readonly ignored: readonly string[];
+  /** The response; undefined if the values lack the result. */
+  readonly render: (values: TaskValues) => object | undefined;
+  readonly formatError: (error: unknown) => HttpReply;
+}
+
+/** As `admitAndParse`, for a conversation: an image is a note in the prompt of a model that cannot read it. */
+export function admitConversation<T>(context: InferenceContext, call: Call, parse: (body: unknown, images?: ImageInput) => T): Promise<T> {
+  return admitAndParse(context, call, async (body) => {
+    const named = NamedBody.safeParse(body).data;
+    return parse(body, named && (await findModel(context, call.by, named.model))?.images);
+  });
+}
+
+/** The task for the tokens of a request's prompt. @param imageField the name under which its images, which have no tokens, are reported */
+export function promptWork(
+  { model, request, ignored }: Pick<TokenizerWork, 'model' | 'ignored'> & { readonly request: GenerationRequest },
+  imageField: string,
+): Pick<TokenizerWork, 'model' | 'task' | 'ignored'> {
+  return { model, task: promptTask(request), ignored: hasImages(request) ? [...ignored, imageField] : ignored };
+}
+
+/** @throws as `startTask` */
+export function startTokenizer(context: InferenceContext, call: Call, { render, ...work }: TokenizerWork): Promise<Whole> {
+  let body: object | undefined;
+  return startTask(context, call, {
+    ...work,
+    tier: 'default',
+    values: (values) => void (body = render(values)),
+    render: () =>
+      body === undefined ? work.formatError(new GridError('MODEL_FAILED', 'the device returned no result')) : { status: 200, body },
+  });
+}

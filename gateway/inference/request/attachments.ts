@@ -1,0 +1,62 @@
+import type { ImageInput } from '#contract/inference/chat-image.ts';
+import type { ChatMessage } from '#contract/inference/generation.ts';
+
+import { BadImage, type Image, ImageReader, joinParts } from '../images.ts';
+
+/**
+ * Reads the attachments of a conversation. Clients resend what they hold, so a refusal would repeat with every later turn. An attachment that
+ * the model cannot read therefore becomes a note, which tells the model that something is missing.
+ */
+
+export interface Attachment {
+  /** What the note calls it, such as `An image`. */
+  readonly what: string;
+  /** Its name in `x-corpgrid-ignored`. */
+  readonly field: string;
+  /** Only an image has it. @throws BadImage */
+  readonly read?: (images: ImageReader) => Image;
+}
+
+export type Part = string | Attachment;
+
+/** A message whose attachments have not been read yet. */
+export interface DraftMessage extends Omit<ChatMessage, 'content' | 'images'> {
+  readonly parts: readonly Part[];
+}
+
+export interface Reading {
+  readonly images: ImageInput;
+  /** Receives the fields that have no effect. */
+  readonly ignored: string[];
+}
+
+/**
+ * Reads from the last message backwards, so that the oldest images are left out of a conversation that exceeds the limits.
+ *
+ * @throws BadImage only for an image in a last message of the user, who can still correct it
+ */
+export function withAttachments(drafts: readonly DraftMessage[], { images, ignored }: Reading): ChatMessage[] {
+  const reader = new ImageReader();
+  const leftOut = new Set<string>();
+
+  function read(part: Part, isNew: boolean): string | Image {
+    if (typeof part === 'string') return part;
+    // A new image that only another device could read gets the error of the pool or the engine, which names the fix.
+    const isRead = images !== 'text only' && (images !== 'no device' || isNew);
+    try {
+      const image = isRead ? part.read?.(reader) : undefined;
+      if (image !== undefined && (isNew || images !== 'no WebP' || image.mediaType !== 'image/webp')) return image;
+    } catch (error) {
+      if (isNew || !(error instanceof BadImage)) throw error;
+    }
+    leftOut.add(part.field);
+    return `[${part.what} is left out here, because you cannot read it.]`;
+  }
+
+  const messages = drafts.toReversed().map(({ role, parts, ...rest }, age): ChatMessage => {
+    const isNew = age === 0 && role === 'user';
+    return { role, ...joinParts(parts.map((part) => read(part, isNew))), ...rest };
+  });
+  ignored.push(...leftOut);
+  return messages.reverse();
+}
