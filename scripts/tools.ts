@@ -222,6 +222,13 @@ const TOOLS: readonly Tool[] = [
     without: 'the Windows code under Wine, with the Node that CORPGRID_WINE names (docs/testing.md)',
     files: [platforms('wine')],
   },
+  ...['codex', 'opencode'].map((name) => ({
+    name,
+    command: process.env[`CORPGRID_${name.toUpperCase()}`] ?? name,
+    args: ['--version'],
+    without: 'the settings of docs/clients.md in the real coding agents',
+    files: ['tests/conformance/coding-agents.slow.test.ts'],
+  })),
   { name: 'jq', command: 'jq', args: ['--version'], without: 'the walk-through of docs/http-api.md' },
   {
     name: 'python-socketio',
