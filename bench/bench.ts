@@ -21,6 +21,7 @@ import { inference } from './inference.ts';
 import { kernels } from './kernels.ts';
 import { leases } from './leases.ts';
 import { link } from './link.ts';
+import { longChat } from './long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
 import { placement } from './placement.ts';
@@ -54,6 +55,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   kernels,
   leases,
   link,
+  'long-chat': longChat,
   machine,
   'memory-ledger': memoryLedger,
   placement,

@@ -1,4 +1,3 @@
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { startGrid } from '#tests/support/grid.ts';
@@ -7,10 +6,11 @@ import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { type Benchmark, median, rounded } from './benchmark.ts';
 import { withGreedyKey, Client, GREEDY_STREAMS, type Target } from './bridge-load.ts';
 import { untilLoaded } from './failover-stream-fleet.ts';
-import { CONTEXT, writeRandomModel } from './inference/random-model.ts';
+import { MODEL } from './inference/completions-client.ts';
+import { CONTEXT } from './inference/contenders.ts';
+import { trainedModel } from './inference/trained-model.ts';
 
-const MODEL = 'random';
-const GREEDY = { stream: true, tokens: 200, model: MODEL };
+const GREEDY = { stream: true, tokens: 200, model: MODEL, prompt: 'Write a long story about a lighthouse.' };
 /** The modest key sends occasional short prompts with short completions. */
 const WORDS = ['who', 'when', 'what', 'tell', 'look', 'name', 'fox', 'grid', 'river', 'sky', 'day', 'tree'];
 const TOKENS = 8;
@@ -18,7 +18,7 @@ const PAUSE_MS = 200;
 
 /**
  * The time to first token of a key with little traffic, alternately alone and beside a key with 100 open streams. It uses one agent with
- * default settings and a real engine. `bench -- bridge` measures the same with a scripted engine.
+ * default settings and a trained model. `bench -- bridge` measures the same with a scripted engine.
  */
 export const fairModels: Benchmark = {
   about: 'time to first token of one key beside another with 100 streams, from a real engine',
@@ -30,8 +30,7 @@ export const fairModels: Benchmark = {
     const questions = (): string[] => Array.from({ length: answers }, () => `${word()} ${word()} ${word()}`);
     const grid = await startGrid();
     try {
-      const file = path.join(grid.folder, `${MODEL}.gguf`);
-      writeRandomModel(file);
+      const { path: file } = await trainedModel(grid.folder);
       const { device } = await grid.startAgent('worker', { slots: 0, models: [file], contextSize: CONTEXT });
       await untilLoaded(grid, device, MODEL);
       const keyOf = async (name: string): Promise<Target> => {

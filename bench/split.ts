@@ -13,6 +13,7 @@ import { type Benchmark, rounded, type Target } from './benchmark.ts';
 import { untilLoaded } from './failover-stream-fleet.ts';
 import { writeRandomModel } from './inference/random-model.ts';
 import { compareSingleStage } from './inference/single-stage.ts';
+import { trainedModel } from './inference/trained-model.ts';
 import { type DelayProxy, startDelayProxy } from './split/delay-proxy.ts';
 import { measureDownloads, measureMemory, measureRestart, measureTraffic } from './split/footprint.ts';
 import { measureKills } from './split/kills.ts';
@@ -74,15 +75,9 @@ async function measureGrid(modelPath: string, size: Size, record: Recorder): Pro
   }
 }
 
-async function measureSingleStage(modelPath: string, program: string, { rounds, hasTargets }: Size, record: Recorder): Promise<void> {
-  const { ratio } = await compareSingleStage(modelPath, program, { rounds, tokens: 16 });
+async function measureSingleStage(folder: string, program: string, { rounds, hasTargets }: Size, record: Recorder): Promise<void> {
+  const { ratio } = await compareSingleStage(await trainedModel(folder), program, { rounds, tokens: 32 });
   record.ratio('one stage / llama-server', ratio, hasTargets ? { atLeast: 0.97 } : undefined);
-  if (!hasTargets) return;
-  // The model of the benchmark `inference`, on which a fixed cost per token shows more clearly.
-  const smallPath = path.join(path.dirname(modelPath), 'small.gguf');
-  writeRandomModel(smallPath, { wordsOnly: true });
-  const small = await compareSingleStage(smallPath, program, { rounds, tokens: 32 });
-  record.ratio('one stage / llama-server, 12 layers', small.ratio, { atLeast: 0.97 });
 }
 
 export const split: Benchmark = {
@@ -103,7 +98,7 @@ export const split: Benchmark = {
       const modelPath = path.join(folder, `${WHOLE}.gguf`);
       writeRandomModel(modelPath, { layers: size.layers, wordsOnly: true });
       record.figure('model file MB', statSync(modelPath).size / 1e6);
-      if (LLAMA_SERVER !== undefined) await measureSingleStage(modelPath, LLAMA_SERVER, size, record);
+      if (LLAMA_SERVER !== undefined) await measureSingleStage(folder, LLAMA_SERVER, size, record);
       await measureGrid(modelPath, size, record);
     } finally {
       await rm(folder, { recursive: true, force: true });

@@ -1,6 +1,19 @@
 import { z } from 'zod';
 
-export const MODEL = 'random';
+export const MODEL = 'bench';
+
+/** The defaults of the OpenAI API, and so of the grid: a draw from the whole vocabulary. They are sent, because llama-server has others. */
+const SAMPLING = { temperature: 1, top_p: 1, top_k: 0, min_p: 0 };
+/** The logit bias that bans a token. */
+export const BAN = -100;
+
+/** A request that every contender gets alike. */
+export interface Completion {
+  readonly prompt: readonly number[];
+  readonly maxTokens: number;
+  /** Tokens that must not be drawn. */
+  readonly banned: readonly number[];
+}
 
 const Event = z.object({
   usage: z
@@ -13,17 +26,17 @@ const Event = z.object({
 });
 
 /**
- * Streams a greedy completion from `/v1/completions` to its end, and returns its number of tokens. The grid and llama-server get the same
- * request.
+ * Streams a completion from `/v1/completions` to its end, and returns its number of tokens.
  *
  * @throws Error if the stream was interrupted, or the server did not compute exactly the prompt's tokens
  */
-export async function complete(url: string, key: string, prompt: readonly number[], maxTokens: number): Promise<number> {
+export async function complete(url: string, key: string, { prompt, maxTokens, banned }: Completion): Promise<number> {
+  const bias = Object.fromEntries(banned.map((token) => [token, BAN]));
   const streamed = { stream: true, stream_options: { include_usage: true } };
   const response = await fetch(`${url}/v1/completions`, {
     method: 'POST',
     headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json' },
-    body: JSON.stringify({ model: MODEL, prompt, max_tokens: maxTokens, temperature: 0, ...streamed }),
+    body: JSON.stringify({ model: MODEL, prompt, max_tokens: maxTokens, logit_bias: bias, ...SAMPLING, ...streamed }),
   });
   const text = await response.text();
   const [last = '{}', done] = Array.from(text.matchAll(/^data: (.*)$/gm), ([, event]) => event).slice(-2);

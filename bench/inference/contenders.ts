@@ -1,29 +1,26 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { randomUUID } from 'node:crypto';
+import { randomInt, randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { constants, setPriority } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { getLlama, LlamaLogLevel, type Token } from 'node-llama-cpp';
-
-import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
+import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { untilLoaded } from '#bench/failover-stream-fleet.ts';
-import { realHost } from '#runtime/host.ts';
 import { startGrid } from '#tests/support/grid.ts';
 
-import { complete, MODEL } from './completions-client.ts';
-import { CONTEXT } from './random-model.ts';
+import { BAN, complete, type Completion, MODEL } from './completions-client.ts';
 
 export const SEQUENCES = 8;
-/** One thread for every contender, which is least affected by other load. */
+export const CONTEXT = 1_024;
+/** One thread for every contender, which is an agent's default on two cores, and least affected by other load. */
 const THREADS = 1;
 const BATCH = 512;
 
-/** An engine that completes token prompts greedily. */
+/** An engine that completes token prompts with the grid's default sampling. */
 export interface Contender {
   /** Resolves with the number of generated tokens. */
-  generate(prompt: readonly number[], maxTokens: number): Promise<number>;
+  generate(completion: Completion): Promise<number>;
   end(): Promise<void>;
 }
 
@@ -42,29 +39,22 @@ export async function ourGrid(modelPath: string, shape = SHAPE): Promise<Served>
     const { device } = await grid.startAgent('worker', { slots: 0, models: [modelPath], threads: THREADS, ...shape });
     await untilLoaded(grid, device, MODEL);
     const { key } = (await grid.client.post('/api/keys', { name: 'bench', tenant: 'bench' })) as { key: string };
-    return { url: grid.url, key, generate: (prompt, maxTokens) => complete(grid.url, key, prompt, maxTokens), end: () => grid.end() };
+    return { url: grid.url, key, generate: (completion) => complete(grid.url, key, completion), end: () => grid.end() };
   } catch (error) {
     await grid.end();
     throw error;
   }
 }
 
-/** The agent's inference host alone, with its process, thread, scheduler and flow control. It computes nothing for receipts. */
-export async function ourHost(modelPath: string): Promise<Contender> {
-  const host = createInferenceHost({
-    host: realHost(), modelPath, name: MODEL, contextSize: CONTEXT, sequences: SEQUENCES, threads: THREADS, log: { info() {}, warn() {} }, onState() {},
-  }); // prettier-ignore
-  return hostContender(host);
-}
-
 /** Loads the host's model. */
 export async function hostContender(host: InferenceHost): Promise<Contender> {
   await host.load();
   return {
-    generate: (prompt, maxTokens) =>
+    generate: ({ prompt, maxTokens, banned }) =>
       new Promise((resolve, reject) => {
         let tokens = 0;
-        const sampling = { maxTokens, temperature: 0, topP: 1, seed: 1, stop: [] };
+        const draws = { temperature: 1, topP: 1, seed: randomInt(2 ** 32), seedPerPosition: true, unsortedDraws: true };
+        const sampling = { maxTokens, ...draws, logitBias: banned.map((token) => ({ token, bias: BAN })), stop: [] };
         const handle = host.generate(
           { generation: randomUUID(), request: { prompt: [...prompt], sampling } },
           {
@@ -77,29 +67,6 @@ export async function hostContender(host: InferenceHost): Promise<Contender> {
         );
       }),
     end: () => host.unload(),
-  };
-}
-
-/** The library as its documentation shows it, in this process. */
-export async function bareLibrary(modelPath: string): Promise<Contender> {
-  const llama = await getLlama({ gpu: false, build: 'never', skipDownload: true, progressLogs: false, logLevel: LlamaLogLevel.error });
-  const model = await llama.loadModel({ modelPath });
-  const context = await model.createContext({ contextSize: CONTEXT, sequences: SEQUENCES, batchSize: BATCH, threads: THREADS });
-  return {
-    async generate(prompt, maxTokens) {
-      const sequence = context.getSequence();
-      let tokens = 0;
-      try {
-        for await (const _token of sequence.evaluate([...prompt] as Token[], { temperature: 0, yieldEogToken: true })) {
-          tokens += 1;
-          if (tokens >= maxTokens) break;
-        }
-      } finally {
-        await sequence.dispose();
-      }
-      return tokens;
-    },
-    end: () => llama.dispose(),
   };
 }
 
@@ -143,7 +110,7 @@ export async function llamaServer(
     if (why === null) await ended(child);
     throw new Error(`llama-server did not start: ${why ?? 'it was silent for a minute'}`);
   }
-  return { url, key: 'none', generate: (prompt, maxTokens) => complete(url, 'none', prompt, maxTokens), end: () => ended(child) };
+  return { url, key: 'none', generate: (completion) => complete(url, 'none', completion), end: () => ended(child) };
 }
 
 async function healthy(url: string): Promise<boolean> {

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { encodeGguf, type GgufTensor, type GgufValue } from '#tests/support/gguf/gguf-writer.ts';
 import { BEGIN_TOKEN, END_TOKEN, tinyVocabulary, UNKNOWN_TOKEN } from '#tests/support/gguf/tiny-vocabulary.ts';
 
-/** A Llama with 134 million random weights in Q8_0. It has the shape of small real models and needs no download. */
+/** A Llama with random weights in Q8_0, for measurements that need another number of layers or another template than a trained model has. */
 export const WIDTH = 768;
 const HIDDEN = 2_048;
 const LAYERS = 12;

@@ -5,8 +5,8 @@ import { median } from '#bench/benchmark.ts';
 import { realHost } from '#runtime/host.ts';
 
 import { MODEL } from './completions-client.ts';
-import { type Contender, hostContender, llamaServer, SEQUENCES } from './contenders.ts';
-import { CONTEXT, FIRST_WORD } from './random-model.ts';
+import { type Contender, CONTEXT, hostContender, llamaServer, SEQUENCES } from './contenders.ts';
+import type { TrainedModel } from './trained-model.ts';
 
 const PROMPT_TOKENS = 8;
 
@@ -18,22 +18,20 @@ export interface SingleStageResult {
   readonly ratio: number;
 }
 
-/**
- * Compares one stage that has all layers with llama-server, on one thread each and in alternating rounds.
- *
- * @param modelPath from `writeRandomModel` with `wordsOnly`
- */
-export async function compareSingleStage(modelPath: string, program: string, { rounds = 7, tokens = 64 } = {}): Promise<SingleStageResult> {
-  const stage = await singleStage(modelPath);
+/** Compares one stage that has all layers with llama-server, on one thread each and in alternating rounds. */
+export async function compareSingleStage(
+  model: TrainedModel,
+  program: string,
+  { rounds = 7, tokens = 64 } = {},
+): Promise<SingleStageResult> {
+  const stage = await singleStage(model.path);
   try {
-    const server = await llamaServer(modelPath, program);
+    const server = await llamaServer(model.path, program);
     try {
-      let nextWord = FIRST_WORD;
       const speedOf = async (contender: Contender): Promise<number> => {
-        // Each prompt is new, so that no cached prefix helps.
-        const prompt = Array.from({ length: PROMPT_TOKENS }, () => nextWord++);
+        const completion = { prompt: model.prompt(PROMPT_TOKENS), maxTokens: tokens, banned: model.endTokens };
         const from = performance.now();
-        return (1000 * (await contender.generate(prompt, tokens))) / (performance.now() - from);
+        return (1000 * (await contender.generate(completion))) / (performance.now() - from);
       };
       const pairs: { ours: number; theirs: number }[] = [];
       for (let round = 0; round <= rounds; round++) pairs.push({ ours: await speedOf(stage), theirs: await speedOf(server) });

@@ -1,11 +1,14 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import os from 'node:os';
 import path from 'node:path';
 
+import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
 import { chatTemplates } from '#tests/support/llama-source.ts';
 
-import { median, rounded, type Target } from '../benchmark.ts';
-import { MODEL } from './completions-client.ts';
-import { llamaServer, ourGrid, type Served } from './contenders.ts';
-import { writeRandomModel } from './random-model.ts';
+import { type Benchmark, type Findings, median, rounded } from './benchmark.ts';
+import { MODEL } from './inference/completions-client.ts';
+import { llamaServer, ourGrid, type Served } from './inference/contenders.ts';
+import { writeRandomModel } from './inference/random-model.ts';
 
 /** A coding agent's conversation: a long system prompt with tools, then short turns that extend it. */
 
@@ -53,23 +56,25 @@ async function firstToken({ url, key }: Served, messages: readonly object[]): Pr
   return { ms, promptTokens };
 }
 
-export interface LongChat {
-  readonly figures: Record<string, number>;
-  readonly ratios: Record<string, number>;
-  readonly targets: Record<string, Target>;
-}
+export const longChat: Benchmark = {
+  about: 'time to first token in a chat with 20 tools and a prompt of 16,000 tokens, beside llama-server',
+  run: ({ quick }) => measure(quick ? 6_000 : 16_000),
+};
 
-/** The model has one layer, which shortens the first turn and so makes both targets harder. @param program undefined: no llama-server */
-export async function longChat(folder: string, program: string | undefined): Promise<LongChat> {
-  const tokens = 16_000;
+/**
+ * The model has one layer of random weights, and a template with tools. That shortens the first turn, and leaves mostly the time to render
+ * and tokenize the prompt, which makes both targets harder.
+ */
+async function measure(tokens: number): Promise<Findings> {
+  await using stack = new AsyncDisposableStack();
+  const folder = stack.adopt(await mkdtemp(path.join(os.tmpdir(), 'corpgrid-chat-')), (made) => rm(made, { recursive: true }));
   const shape = { contextSize: tokens + 1_024, sequences: 1 };
   const model = path.join(folder, `${MODEL}.gguf`);
   const template = chatTemplates().get('Qwen-Qwen2.5-7B-Instruct') ?? '';
   writeRandomModel(model, { wordsOnly: true, layers: 1, contextLength: shape.contextSize, template });
-  await using stack = new AsyncDisposableStack();
   const start = async (starting: Promise<Served>): Promise<Served> => stack.adopt(await starting, (served) => served.end());
   const contenders = [await start(ourGrid(model, shape))];
-  if (program !== undefined) contenders.push(await start(llamaServer(model, program, { ...shape, cachesPrompts: true })));
+  if (LLAMA_SERVER !== undefined) contenders.push(await start(llamaServer(model, LLAMA_SERVER, { ...shape, cachesPrompts: true })));
 
   const messages = [{ role: 'system', content: SENTENCE.repeat((tokens - FIXED_TOKENS) / SENTENCE.length) }];
   const turns = contenders.map((): Turn[] => []);
@@ -93,5 +98,6 @@ export async function longChat(folder: string, program: string | undefined): Pro
     },
     ratios: { firstToLaterTurn: rounded(ms / laterMs), ...(server && { gridToServerLaterTurn: rounded(laterMs / server.laterMs) }) },
     targets: { firstToLaterTurn: { atLeast: 10 }, gridToServerLaterTurn: { atMost: 1.2 } },
+    absent: server === undefined ? { 'llama-server': 'set CORPGRID_LLAMA_SERVER' } : {},
   };
 }
