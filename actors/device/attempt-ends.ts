@@ -1,7 +1,7 @@
 import type { AttemptEvent } from '#actors/job/jobs.protocol.ts';
 import type { AttemptOutcome } from '#actors/placement/placement.protocol.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { isGridFault, LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
+import { causeInText } from '#contract/agent/legacy/failure-texts.ts';
 
 type Ended = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
 
@@ -12,12 +12,14 @@ type Ended = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
 export function attemptEndOf(
   message: Ended,
   mayRelease: boolean,
-): { readonly event: AttemptEvent['event']; readonly outcome: AttemptOutcome } {
-  const failure = isGridFault(message.reason) ? 'unserved' : 'failed';
-  // A machine that refuses an epoch would refuse the next lease of the same coordinator too, so placement backs off from it.
-  if (message.reason === LOWER_EPOCH) return { event: 'released', outcome: 'unserved' };
+): Pick<AttemptEvent, 'event' | 'damagedObject'> & { readonly outcome: AttemptOutcome } {
   if (message.type === 'attemptReleased')
-    return mayRelease ? { event: 'released', outcome: 'none' } : { event: 'failed', outcome: failure };
+    return mayRelease ? { event: 'released', outcome: 'none' } : { event: 'failed', outcome: 'failed' };
+  const { code, object } = message.cause ?? causeInText(message.reason);
+  // A machine that refuses an epoch would refuse the next lease of the same coordinator too, so placement backs off from it.
+  if (code === 'stale-epoch') return { event: 'released', outcome: 'unserved' };
+  const failure = code === 'transfer' ? 'unserved' : 'failed';
   if (message.fault === 'machine') return { event: 'released', outcome: failure };
-  return { event: 'failed', outcome: message.fault === 'program' ? 'programFailed' : failure };
+  const damaged = code === 'damaged-object' && object !== undefined ? { damagedObject: object } : {};
+  return { event: 'failed', outcome: message.fault === 'program' ? 'programFailed' : failure, ...damaged };
 }

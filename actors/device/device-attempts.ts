@@ -175,9 +175,9 @@ export class DeviceAttempts {
 
   /** The agent ended an attempt without a result. `mayRelease` is described at `attemptEndOf`. */
   ended(message: EndMessage, mayRelease: boolean): void {
-    const { event, outcome } = attemptEndOf(message, mayRelease);
+    const { outcome, ...end } = attemptEndOf(message, mayRelease);
     for (const { job, index, fence } of this.#release([message.fence], outcome))
-      this.#options.jobs().attempt({ job, index, fence, event, reason: message.reason });
+      this.#options.jobs().attempt({ job, index, fence, ...end, reason: message.reason });
   }
 
   /** A job has restarted: reports its attempts, and repeats the messages that it has not answered. */

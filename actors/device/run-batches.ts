@@ -8,7 +8,7 @@ export function inRunBatches(waiting: readonly RunCommand[], takesBatches: boole
   return [...batches.values()].flatMap(splitBySize).flatMap((batch): readonly ToAgent[] => {
     const [first] = batch;
     if (first === undefined || !takesBatches || batch.length === 1) return batch;
-    const { partition, job, kind, module, framed, limits, kernel, through, reports } = first;
+    const { partition, job, kind, module, framed, limits, kernel, through, reports, codes } = first;
     const shared = {
       partition,
       job,
@@ -19,6 +19,7 @@ export function inRunBatches(waiting: readonly RunCommand[], takesBatches: boole
       ...(kernel && { kernel }),
       ...(through && { through }),
       ...(reports && { reports }),
+      ...(codes && { codes }),
     };
     const shards = batch.map(
       ({
@@ -32,6 +33,7 @@ export function inRunBatches(waiting: readonly RunCommand[], takesBatches: boole
         kernel: _k2,
         through: _t2,
         reports: _r,
+        codes: _c,
         ...own
       }) => own,
     );

@@ -2,6 +2,7 @@ import { inputLabel } from '#contract/api/shard-reports.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
+import type { ShardFailure } from './job.protocol.ts';
 import type { ShardTable } from './job.state.ts';
 import type { ShardCommands } from './shard-commands.ts';
 
@@ -13,8 +14,8 @@ async function inputNote(inputs: Inputs, index: number): Promise<string> {
 }
 
 /** The reason of a job that ends because of one shard. Removes a damaged input first, because the submitter may try again at once. */
-export async function shardFailure(inputs: Inputs, index: number, reason: string): Promise<string> {
-  const wasDamaged = await inputs.removeDamagedInput(index, reason);
+export async function shardFailure(inputs: Inputs, { index, reason, damagedObject }: ShardFailure): Promise<string> {
+  const wasDamaged = await inputs.removeDamagedInput(index, damagedObject);
   const advice = wasDamaged ? '; its copy in the store was damaged and has been removed: submit the job again to upload it' : '';
   return `shard ${index}: ${reason}${advice}${await inputNote(inputs, index)}`;
 }

@@ -21,7 +21,7 @@ import { JobRecord } from './job-record.ts';
 import { createJobSealing } from './job-sealing.ts';
 import { createJobStart, needsPreparation } from './job-start.ts';
 import { openJobTrust } from './job-trust.ts';
-import { JobProtocol } from './job.protocol.ts';
+import { JobProtocol, type ShardFailure } from './job.protocol.ts';
 import { CONTROLS, afterVote, isClosed, isFinal, type Control } from './job.state.ts';
 import type { JobServices } from './job.store.ts';
 import { MergeInput } from './merge-input.ts';
@@ -241,9 +241,9 @@ export const jobActor = defineActor({
       });
     }
 
-    async function abort({ index, reason }: { index: number; reason: string }): Promise<void> {
-      close(index, 'failed');
-      const [why] = await Promise.all([shardFailure(commands, index, reason), args.reports.flush()]);
+    async function abort(failure: ShardFailure): Promise<void> {
+      close(failure.index, 'failed');
+      const [why] = await Promise.all([shardFailure(commands, failure), args.reports.flush()]);
       if (await job.move(['running', 'paused'], 'failed', why)) finish();
     }
 
@@ -322,10 +322,11 @@ export const jobActor = defineActor({
         if (job.state === 'queued' && (needsOf(job.row.spec).includes(other) || job.row.spec.environmentBuild?.job === other))
           startIfReady();
       },
-      async shardFailed({ index, reason }) {
-        if (!continuesOnFailure(job.row.spec)) return abort({ index, reason });
+      async shardFailed(failure) {
+        if (!continuesOnFailure(job.row.spec)) return abort(failure);
+        const { index, damagedObject } = failure;
         // Before the job ends: its submitter may upload the object again at once.
-        await commands.removeDamagedInput(index, reason);
+        await commands.removeDamagedInput(index, damagedObject);
         close(index, 'failed');
         quorum.failed(index);
         placement.wake(id);

@@ -12,6 +12,13 @@ import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
+export interface ShardFailure {
+  readonly index: number;
+  readonly reason: string;
+  /** An object that the last attempt found damaged. */
+  readonly damagedObject?: string | undefined;
+}
+
 /** One job: its state, progress, sealing and manifest. The job's QuorumActor and ShardActor are its children. */
 export const JobProtocol = protocol('job', {
   leased: tell<PlacedLease[]>(),
@@ -27,9 +34,9 @@ export const JobProtocol = protocol('job', {
     readonly provisional: readonly { readonly index: number; readonly output: ObjectRef }[];
   }>(),
   /** From the ShardActor: too many attempts failed. In a job that continues on failure, the store already has the shard as failed. */
-  shardFailed: tell<{ index: number; reason: string }>(),
+  shardFailed: tell<ShardFailure>(),
   /** The job cannot succeed because of this shard, whether or not it continues on failure. */
-  abort: tell<{ index: number; reason: string }>(),
+  abort: tell<ShardFailure>(),
   warn: tell<string>(),
   /** The share of a running shard's work that its program reports as done. */
   progress: tell<{ index: number; fraction: number }>(),

@@ -69,6 +69,8 @@ export interface AttemptEvent {
   readonly fence: Fence;
   readonly event: 'suspect' | 'expired' | 'failed' | 'released';
   readonly reason: string;
+  /** The object whose download did not have its hash, if the attempt failed for that. */
+  readonly damagedObject?: string | undefined;
 }
 
 /** A new session's report on whether its device still holds an attempt. If not, the attempt is lost. */

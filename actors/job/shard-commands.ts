@@ -1,5 +1,4 @@
 import type { RunCommand } from '#contract/agent/agent-link.ts';
-import { objectOfOtherBytes } from '#contract/agent/grid-fault.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
 import { hasAccess } from '#contract/jobs/job-access.ts';
 import { shardInputOf } from '#contract/jobs/shard-command.ts';
@@ -33,7 +32,7 @@ export interface ShardCommands {
   /** Never rejects: an input that cannot be read is empty. */
   inputOf(index: number): Promise<ShardInput>;
   /** If an attempt failed on an object that is damaged in the store, deletes that object and returns true. Never rejects. */
-  removeDamagedInput(index: number, reason: string): Promise<boolean>;
+  removeDamagedInput(index: number, sha256: string | undefined): Promise<boolean>;
 }
 
 export function createShardCommands({ services, clock, job, mergeInput, isTrusted }: ShardCommandsArgs): ShardCommands {
@@ -69,8 +68,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
       return withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command);
     },
     inputOf: async (index) => shardInputOf(job().spec, index, await rowOf(index).catch(() => null)),
-    async removeDamagedInput(index, reason) {
-      const sha256 = objectOfOtherBytes(reason);
+    async removeDamagedInput(index, sha256) {
       if (sha256 === undefined) return false;
       return removeDamaged(index, sha256).catch((error: unknown) => {
         log.warn({ job: job().id, sha256, error }, 'an object that may be damaged could not be checked');

@@ -54,7 +54,12 @@ export const shardActor = defineActor({
       checkpointBooks: Array.from(registries.values(), (ofShard) => ofShard.size).reduce((sum, size) => sum + size, 0),
     }));
 
-    function end({ index, fence }: { readonly index: number; readonly fence: Fence }, state: EndState, reason: string): void {
+    function end(
+      { index, fence }: { readonly index: number; readonly fence: Fence },
+      state: EndState,
+      reason: string,
+      damagedObject?: string,
+    ): void {
       const attempt = attempts.get(fence);
       if (attempt !== undefined && !moves(attempt, state)) return;
       if (state === 'expired') attempts.forget(fence);
@@ -89,6 +94,7 @@ export const shardActor = defineActor({
           owner.shardFailed({
             index,
             reason: failures === 1 ? `its attempt failed: ${reason}` : `${failures} attempts failed, the last one: ${reason}`,
+            damagedObject,
           });
         } else {
           owner.reopened({ index, lost });
@@ -155,12 +161,12 @@ export const shardActor = defineActor({
       adopted({ index, fence, device }) {
         keep(device, [{ index, fence }]);
       },
-      attempt({ index, fence, event, reason }) {
+      attempt({ index, fence, event, reason, damagedObject }) {
         // The attempt is probably still running, so no second one starts before its session has ended.
         if (event === 'suspect' && hasEffects(job.spec)) return;
         // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
         const kept = event === 'released' ? registryOf(fence)?.idle() : undefined;
-        if (kept === undefined) end({ index, fence }, event, reason);
+        if (kept === undefined) end({ index, fence }, event, reason, damagedObject);
         else context.pipe(kept, () => end({ index, fence }, event, reason));
       },
       checkpoint(event) {

@@ -1,8 +1,7 @@
 import { NoRoomError } from '#agent/bundle/disk-room.ts';
-import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
+import { AddressError, OutageError, TransferError } from '#agent/bundle/transfer.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
-import type { Fault } from '#contract/agent/attempt-report.ts';
-import { isGridFault } from '#contract/agent/grid-fault.ts';
+import type { FailureCause, Fault } from '#contract/agent/attempt-report.ts';
 import { EnvironmentError } from '#runtime/environments/manifest.ts';
 
 const MAX_REASON = 2_000;
@@ -13,6 +12,7 @@ export interface AttemptFailure {
   readonly reason: string;
   /** Undefined if the cause could be either. */
   readonly fault?: Fault | undefined;
+  readonly cause?: FailureCause | undefined;
 }
 
 /** The driver ran and reported a failure. */
@@ -26,10 +26,9 @@ export class DriverFailure extends Error {
 }
 
 function isMachineFault(error: Error): boolean {
-  if (error instanceof NoRoomError || error instanceof AddressError) return true;
-  if ([error, error.cause].some((each) => each instanceof Error && 'code' in each && MACHINE_ERRORS.has(each.code))) return true;
-  // A transfer that the store refused would be refused on any machine.
-  return !(error instanceof TransferError) && isGridFault(error.message);
+  // Any other transfer that the store refused would be refused on every machine.
+  if (error instanceof NoRoomError || error instanceof AddressError || error instanceof OutageError) return true;
+  return [error, error.cause].some((each) => each instanceof Error && 'code' in each && MACHINE_ERRORS.has(each.code));
 }
 
 function faultOf(error: Error): Fault | undefined {
@@ -42,5 +41,6 @@ function faultOf(error: Error): Fault | undefined {
 export function failureOf(error: unknown): AttemptFailure {
   if (!(error instanceof Error)) return { reason: String(error).slice(0, MAX_REASON) };
   const fault = faultOf(error);
-  return { reason: error.message.slice(0, MAX_REASON), ...(fault && { fault }) };
+  const cause = error instanceof TransferError ? error.failure : error instanceof OutageError ? ({ code: 'transfer' } as const) : undefined;
+  return { reason: error.message.slice(0, MAX_REASON), ...(fault && { fault }), ...(cause && { cause }) };
 }

@@ -3,6 +3,7 @@ import { createReadStream } from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
+import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
@@ -34,7 +35,9 @@ export async function appendObject(body: Body, file: FileHandle, transfer: Trans
   else if (body.get === undefined) throw new TransferError(`object ${body.sha256} has neither inline data nor a download URL`);
   else await download(body.get, `object ${body.sha256}`, { transfer, received: () => size, take });
   if (size !== body.size || hash.digest('hex') !== body.sha256) {
-    throw new TransferError(`object ${body.sha256} has other bytes than promised (${size} of ${body.size})`);
+    throw new TransferError(`${hasOtherBytes(body.sha256)} (${size} of ${body.size})`, {
+      failure: { code: 'damaged-object', object: body.sha256 },
+    });
   }
 }
 

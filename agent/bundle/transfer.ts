@@ -1,4 +1,5 @@
-import { storeAnswered } from '#contract/agent/grid-fault.ts';
+import type { FailureCause } from '#contract/agent/attempt-report.ts';
+import { stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 
@@ -14,7 +15,17 @@ export interface Transfer {
 /** The object is corrupt or unavailable, and a retry would not help. */
 export class TransferError extends Error {
   override readonly name = 'TransferError';
+  /** What the coordinator is told if this ends an attempt. */
+  readonly failure: FailureCause | undefined;
+
+  constructor(message: string, options?: ErrorOptions & { readonly failure?: FailureCause }) {
+    super(message, options);
+    this.failure = options?.failure;
+  }
 }
+
+/** Every try failed in the network or with a server error. The message is that of the last try. */
+export class OutageError extends Error {}
 
 /** The store refused the signed URL, which may have expired. The grid issues a new one on request. */
 export class AddressError extends TransferError {}
@@ -39,13 +50,13 @@ export interface Try {
  * Runs a request, and retries it after network and server errors, so that a brief outage does not waste finished work. `attempt` must
  * either resume where the last try ended or start over.
  *
- * @throws what `attempt` threw: at once for a TransferError or an aborted signal, otherwise after too many tries
+ * @throws what `attempt` threw, for a TransferError or an aborted signal; OutageError after too many tries
  */
 export async function persist(transfer: Transfer, attempt: (one: Try) => Promise<void>): Promise<void> {
   let failures = 0;
   for (;;) {
     const stalled = new AbortController();
-    const stall = (ms: number): Cancellable => transfer.after(ms, () => stalled.abort(new Error(`no data was transferred for ${ms} ms`)));
+    const stall = (ms: number): Cancellable => transfer.after(ms, () => stalled.abort(new Error(stalledFor(ms))));
     let timer = stall(STALL_MS);
     let over = false;
     const sent = (restMs = STALL_MS): void => {
@@ -65,7 +76,8 @@ export async function persist(transfer: Transfer, attempt: (one: Try) => Promise
       });
     } catch (error) {
       failures += 1;
-      if (error instanceof TransferError || transfer.signal.aborted || failures === TRIES) throw error;
+      if (error instanceof TransferError || transfer.signal.aborted) throw error;
+      if (failures === TRIES) throw new OutageError(error instanceof Error ? error.message : String(error), { cause: error });
     } finally {
       over = true;
       timer.cancel();
@@ -95,5 +107,5 @@ export async function expectOk(response: Response, what: string): Promise<void> 
   if (!response.bodyUsed) await response.body?.cancel();
   const message = storeAnswered(what, response.status);
   if (response.status >= 500) throw new Error(message);
-  throw isAddress ? new AddressError(message) : new TransferError(message);
+  throw new (isAddress ? AddressError : TransferError)(message, { failure: { code: 'transfer' } });
 }

@@ -10,7 +10,7 @@ import { inBatches } from './vote-batches.ts';
 /** A vote that is not settled within this time is sent again, because the reply may have been lost. */
 const RESEND_MS = 60_000;
 
-/** Votes of one batch that reach the journal within this time are sent in one message. */
+/** How long a vote waits for the others of its batch, which travel in one message. They are late only if they have a large output. */
 const GATHER_MS = 10;
 
 export interface OutboxOptions {
@@ -25,7 +25,7 @@ export interface OutboxOptions {
   readonly isConnected: () => boolean;
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;
   /** Called when the store has finally refused the vote's output. */
-  readonly refused: (vote: VoteMessage, reason: string) => void;
+  readonly refused: (vote: VoteMessage, error: TransferError) => void;
 }
 
 /** Sends the journal's results to the grid. */
@@ -64,6 +64,8 @@ export function createOutbox({ journal, log, now, after, pipe, send, isConnected
   const stored = new Set<string>();
   /** Outputs whose last upload URL was refused. */
   const unaddressed = new Set<string>();
+  /** How many votes of each incomplete batch are in the journal, by signature. */
+  const arrived = new Map<string, number>();
   let batches = false;
   let gathering: Timer | null = null;
   let recalling: Promise<unknown> | null = null;
@@ -100,9 +102,17 @@ export function createOutbox({ journal, log, now, after, pipe, send, isConnected
   return {
     send: sendDue,
     added(vote) {
-      if (!batches || vote.batch === undefined) return sendDue();
+      const { batch, signature } = vote;
+      if (!batches || batch === undefined) return sendDue();
+      const count = (arrived.get(signature) ?? 0) + 1;
+      arrived.set(signature, count);
+      if (count === batch.size) {
+        arrived.delete(signature);
+        return sendDue();
+      }
       gathering ??= after(GATHER_MS, () => {
         gathering = null;
+        arrived.clear();
         if (isConnected()) sendDue();
       });
     },
@@ -126,7 +136,7 @@ export function createOutbox({ journal, log, now, after, pipe, send, isConnected
         const { error } = result;
         // The URL may have expired while the machine slept, so try one new URL. If that is refused too, the refusal is final.
         const mayHaveExpired = error instanceof AddressError && !unaddressed.has(key);
-        if (error instanceof TransferError && !mayHaveExpired && vote !== undefined) return refused(vote, error.message);
+        if (error instanceof TransferError && !mayHaveExpired && vote !== undefined) return refused(vote, error);
         if (mayHaveExpired) unaddressed.add(key);
         else unaddressed.delete(key);
         // The output is offered again a minute after the last offer.

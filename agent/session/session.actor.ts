@@ -1,13 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
 
+import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
 import type { AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner } from '#agent/attempt/vote-signer.ts';
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { commandsOf, type AgentHello, type FromAgent, resultTimeoutMs, type RunCommand, type ToAgent } from '#contract/agent/agent-link.ts';
-import type { Fault } from '#contract/agent/attempt-report.ts';
-import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
+import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
 import { isDiskFull, isTooHot, isWantedBack, type Disturbance, type Vitals } from '#contract/agent/vitals.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { defineActor, type Settled } from '#runtime/actor/actor.ts';
@@ -34,7 +34,7 @@ const STOPS_REMEMBERED = 10_000;
 
 /** The maximum length of a failure reason, which is sent to the grid and shown to users. */
 const REASON_LIMIT = 2_000;
-const CANNOT_WRITE = 'its machine cannot write to its disk';
+const CANNOT_WRITE: AttemptFailure = { reason: 'its machine cannot write to its disk', fault: 'machine' };
 const PAUSED = 'its machine was paused by its owner';
 
 interface HeldAttempt extends Pick<RunCommand, 'fence' | 'job' | 'shard' | 'gpus'> {
@@ -57,8 +57,8 @@ export const sessionActor = defineActor({
     /** Stops for attempts that are not running here: they have ended, or their command has not arrived yet. */
     const stoppedEarly = new Set<string>();
     let connected = false;
-    /** The coordinator of this session understands `fault`. */
-    let takesFaults = false;
+    /** Which fields of a failure the coordinator of this session understands. */
+    let takes = { fault: false, cause: false };
     let vitals = args.vitals;
     let tooHot = isTooHot(vitals, false);
     /** The vitals that were last sent on this connection. */
@@ -74,9 +74,9 @@ export const sessionActor = defineActor({
       send: (message) => send(message),
       isConnected: () => connected,
       upload: args.upload,
-      refused({ fence, job, shard }, reason) {
+      refused({ fence, job, shard }, { message: reason, failure: cause }) {
         log.warn({ job, shard, fence: fenceText(fence), reason }, 'the object store refused an output');
-        tellFailed({ fence, job, shard }, reason.slice(0, REASON_LIMIT));
+        tellFailed({ fence, job, shard }, { reason: reason.slice(0, REASON_LIMIT), cause });
         settle(fence);
       },
     });
@@ -86,7 +86,7 @@ export const sessionActor = defineActor({
       pipe: (work, then) => context.pipe(work, then),
       dropped(vote) {
         outbox.forget(vote.fence);
-        tellFailed(vote, 'its machine had no space left for pending results', 'machine');
+        tellFailed(vote, { reason: 'its machine had no space left for pending results', fault: 'machine' });
       },
     });
     context.onStop(() => writer.idle());
@@ -210,22 +210,23 @@ export const sessionActor = defineActor({
       });
     }
 
-    function tellFailed({ fence, job, shard }: Pick<HeldAttempt, 'fence' | 'job' | 'shard'>, reason: string, fault?: Fault): void {
-      send({ type: 'attemptFailed', fence, job, shard, reason, ...(takesFaults && fault && { fault }) });
+    function tellFailed({ fence, job, shard }: Pick<HeldAttempt, 'fence' | 'job' | 'shard'>, failure: AttemptFailure): void {
+      const { reason, fault, cause = { code: 'other' } } = failure;
+      send({ type: 'attemptFailed', fence, job, shard, reason, ...(takes.fault && fault && { fault }), ...(takes.cause && { cause }) });
     }
 
     async function run(command: RunCommand): Promise<void> {
       const key = fenceText(command.fence);
-      takesFaults = command.reports === true;
+      takes = { fault: command.reports === true, cause: command.codes === true };
       if (attempts.has(key) || stoppedEarly.delete(key)) return;
       if (drain.on) return release(command, 'the machine is draining and accepts no new work');
       if (vitals.paused !== undefined && command.through !== undefined) return release(command, PAUSED);
       if (isDiskFull(vitals) && command.through !== undefined) return release(command, 'disk full: its machine takes no jobs');
       const admitted = await admits(command.partition, command.fence.epoch);
-      if (admitted === null) return tellFailed(command, CANNOT_WRITE, 'machine');
+      if (admitted === null) return tellFailed(command, CANNOT_WRITE);
       if (!admitted) {
         log.warn({ fence: key, partition: command.partition }, 'refused a command with a stale epoch');
-        return tellFailed(command, LOWER_EPOCH);
+        return tellFailed(command, { reason: LOWER_EPOCH, cause: { code: 'stale-epoch' } });
       }
       const ref = context.spawn({
         id: `attempt-${key}`,
@@ -423,13 +424,13 @@ export const sessionActor = defineActor({
           // The attempt's actor kept its folder until the output was moved.
           if (output !== undefined) context.pipe(context.stopChild(`attempt-${key}`), rethrow);
           if (written === 'kept') return outbox.added(vote);
-          if (written === 'failed') tellFailed(vote, CANNOT_WRITE, 'machine');
+          if (written === 'failed') tellFailed(vote, CANNOT_WRITE);
           drain.check();
         });
       },
-      failed({ fence, job, shard, reason, fault }) {
-        if (!attempts.delete(fenceText(fence))) return;
-        tellFailed({ fence, job, shard }, reason, fault);
+      failed(failure) {
+        if (!attempts.delete(fenceText(failure.fence))) return;
+        tellFailed(failure, failure);
         drain.check();
       },
       send(message) {

@@ -5,7 +5,7 @@ import { STAGES } from '#contract/agent/stage-link.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
+import { ATTEMPT_REPORTS, FAILURE_CODES } from '#contract/agent/attempt-report.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
@@ -110,6 +110,7 @@ export function readCapabilities(options: {
       ...(options.runsStages === true ? [STAGES] : []),
       INPUT_LISTS,
       ATTEMPT_REPORTS,
+      FAILURE_CODES,
       PROCESS_TREE,
       GPU_GRANTS,
       ...(options.driverFeatures ?? []),

@@ -37,7 +37,7 @@ import {
 import { MAX_VOTE_BATCH, VoteBatch } from '../receipts/vote-batch.ts';
 import { AccessOffer, AccessOrder } from './access-order.ts';
 import { Installation, RestartMessage, UpdateMessage, UpdateStateMessage } from './agent-update.ts';
-import { AttemptReportMessage, Fault } from './attempt-report.ts';
+import { AttemptReportMessage, FailureCause, Fault } from './attempt-report.ts';
 import { STAGE_COMMANDS, STAGE_REPORTS, StageInventory } from './stage-link.ts';
 import { Disturbance, UNKNOWN_VITALS, Vitals } from './vitals.ts';
 
@@ -208,6 +208,8 @@ export const RunCommand = z.strictObject({
   checkpoint: CheckpointOrder.optional(),
   /** The coordinator accepts `attemptReport` messages, and `fault` in `attemptFailed`. For agents with the feature `attempt-reports`. */
   reports: z.literal(true).optional(),
+  /** The coordinator accepts `cause` in `attemptFailed`. For agents with the feature `failure-codes`. */
+  codes: z.literal(true).optional(),
   /**
    * The agent may hand the attempt back when the machine is needed, except for these disturbances. Absent: it may not hand it back. For
    * agents with the feature `gives-way`.
@@ -237,6 +239,7 @@ export const RunsCommand = z.strictObject({
     kernel: true,
     through: true,
     reports: true,
+    codes: true,
   }).shape,
   shards: z
     .array(
@@ -414,6 +417,7 @@ export const FromAgent = z.discriminatedUnion('type', [
     reason: z.string().max(2000),
     /** Left out: the cause is unknown, and the failure counts against both the shard and the machine. */
     fault: Fault.optional(),
+    cause: FailureCause.optional(),
   }),
   AttemptReportMessage,
   UpdateStateMessage,

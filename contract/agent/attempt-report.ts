@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { Bytes, Fence } from '../primitives.ts';
+import { Bytes, Fence, Sha256 } from '../primitives.ts';
 
 /** What an agent reports about an attempt besides its result: logs, progress and resource usage. None of it is signed. */
 
@@ -44,3 +44,20 @@ export type AttemptReportMessage = z.infer<typeof AttemptReportMessage>;
 /** Who caused a failure. A fault of the machine does not count toward the shard's attempts. */
 export const Fault = z.enum(['program', 'machine']);
 export type Fault = z.infer<typeof Fault>;
+
+/** The feature of an agent that says by a code why an attempt failed, when a command asks for that. */
+export const FAILURE_CODES = 'failure-codes';
+
+/**
+ * What the coordinator acts on when an attempt has failed. The failure's `reason` is only for people.
+ *
+ * - `transfer`: the grid or its object store did not serve a download or an upload.
+ * - `stale-epoch`: the agent has seen a higher epoch than that of the lease.
+ * - `damaged-object`: the downloaded `object` does not have its hash.
+ * - `other`: anything else, including a code of a later release.
+ */
+export const FailureCause = z.object({
+  code: z.enum(['transfer', 'stale-epoch', 'damaged-object', 'other']).catch('other'),
+  object: Sha256.optional(),
+});
+export type FailureCause = z.infer<typeof FailureCause>;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
+import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { anybody, session } from './scene.ts';

@@ -2,7 +2,6 @@ import { describe, expect, it } from 'vitest';
 
 import type { OpenJob } from '#actors/placement/job-order.ts';
 import { PlacementState } from '#actors/placement/placement.state.ts';
-import { isGridFault, storeAnswered } from '#contract/agent/grid-fault.ts';
 
 import { job, node } from './scene.ts';
 
@@ -113,16 +112,4 @@ describe('a machine that keeps failing', () => {
     state.reputations.backoff.pardon('a', app);
     expect(state.blocks(one, 0)).toEqual([null]);
   });
-});
-
-it('a grid fault is recognised by its message, and a module’s output never counts as one', () => {
-  const object = `object ${'ab'.repeat(32)}`;
-  expect([storeAnswered(object, 404), storeAnswered('upload of the output', 503), 'fetch failed'].map(isGridFault)).toEqual([
-    true,
-    true,
-    true,
-  ]);
-  expect(['exit code 1', `exit code 1: ${storeAnswered(object, 404)}`, `${object} has other bytes than promised`].map(isGridFault)).toEqual(
-    [false, false, false],
-  );
 });

@@ -6,6 +6,8 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
+import { attemptEndOf } from '#actors/device/attempt-ends.ts';
+import { failureOf } from '#agent/attempt/attempt-failure.ts';
 import { appendObject, uploadFile } from '#agent/bundle/fetch-object.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
@@ -121,8 +123,20 @@ it('a download that is refused or has the wrong bytes is not retried', async () 
 
 it('a dead connection ends the download after a bounded number of attempts', async () => {
   const { transfer, ranges } = await storeThat(silence);
-  await expect(fetchFrom(transfer)).rejects.toThrow(/no data was transferred/);
+  await expect(fetchFrom(transfer)).rejects.toThrow(/nothing moved/);
   expect(ranges.length).toBe(8);
+});
+
+it.each([
+  ['a dead connection', silence, { event: 'released', outcome: 'unserved' }],
+  ['a server error', status(503), { event: 'released', outcome: 'unserved' }],
+  ['a refused connection', (request) => request.socket.destroy(), { event: 'released', outcome: 'unserved' }],
+  ['a missing object', status(404), { event: 'failed', outcome: 'unserved' }],
+  ['other bytes', (_, response) => response.end(BYTES.toReversed()), { event: 'failed', outcome: 'failed', damagedObject: BODY.sha256 }],
+] satisfies [string, Answer, object][])('%s means the same to the coordinator by its code and by its text', async (_, answer, end) => {
+  const { cause, ...released } = failureOf(await fetchFrom((await storeThat(answer)).transfer).catch((error: unknown) => error));
+  expect(attemptEndOf({ type: 'attemptFailed', ...released, cause, reason: 'in other words' }, false)).toEqual(end);
+  expect(attemptEndOf({ type: 'attemptFailed', ...released }, false)).toEqual(end);
 });
 
 it('stopping it ends the wait at once', async () => {

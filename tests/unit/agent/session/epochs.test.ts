@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
-import { LOWER_EPOCH } from '#contract/agent/grid-fault.ts';
+import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
 
 import { fence, openScene, run, type Scene } from './scene.ts';
 
@@ -32,5 +32,7 @@ describe('after a partition has changed its owner', () => {
     await events.onMessage(runAt(2, 2));
     await events.onMessage(runAt(1, 1));
     expect(reported).toEqual([{ type: 'attemptFailed', fence: fence(1), job: run(1).job, shard: 0, reason: LOWER_EPOCH }]);
+    await events.onMessage({ ...runAt(1, 3), codes: true });
+    expect(reported.at(-1)).toMatchObject({ fence: fence(3), cause: { code: 'stale-epoch' } });
   });
 });

@@ -51,7 +51,7 @@ async function holdingOutput(...uploads: (Error | null)[]) {
       const error = uploads.shift() ?? null;
       if (error !== null) throw error;
     },
-    refused: (_, reason) => void refused.push(reason),
+    refused: (_, { message }) => void refused.push(message),
   });
   return {
     reported,
