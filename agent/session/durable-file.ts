@@ -4,13 +4,19 @@ import path from 'node:path';
 import { rename } from '#runtime/os/rename.ts';
 
 /** The suffix of a temporary file, which a crash may leave behind. */
-export const UNFINISHED = '.new';
+const UNFINISHED = '.new';
 
 /**
  * Writes or replaces a file so that a crash leaves either the old or the new content, and the new one survives power loss. If the disk is
  * full, no new file remains.
  */
 export async function writeDurably(file: string, content: string | Uint8Array): Promise<void> {
+  await replaceFile(file, content);
+  await syncFolder(path.dirname(file));
+}
+
+/** Like `writeDurably`, but the old content may return after a power loss until the folder is flushed. If it rejects, the old content stays. */
+export async function replaceFile(file: string, content: string | Uint8Array): Promise<void> {
   const temporary = `${file}${UNFINISHED}`;
   try {
     const handle = await open(temporary, 'w', 0o600);
@@ -26,7 +32,6 @@ export async function writeDurably(file: string, content: string | Uint8Array): 
     await rm(temporary, { force: true }).catch(() => undefined);
     throw error;
   }
-  await syncFolder(path.dirname(file));
 }
 
 /** Flushes a file that another process wrote to disk. */

@@ -18,10 +18,7 @@ export interface ResultWriterOptions {
 /** `stopped`: the attempt was stopped meanwhile, and its result was discarded. */
 type Written = 'kept' | 'failed' | 'stopped';
 
-/**
- * Writes results to the journal in the background, because a large one on a slow disk could delay the heartbeat too long. The writes are
- * serialized, so that the journal's limits hold.
- */
+/** Writes results to the journal in the background, because a large one on a slow disk could delay the heartbeat too long. */
 export interface ResultWriter {
   /** The fences of the results that are not written yet. */
   fences(): readonly Fence[];
@@ -36,7 +33,7 @@ export interface ResultWriter {
 
 export function createResultWriter({ journal, log, pipe, dropped }: ResultWriterOptions): ResultWriter {
   const fences = new Map<string, Fence>();
-  let last: Promise<unknown> = Promise.resolve();
+  const writes = new Set<Promise<unknown>>();
 
   async function keep({ vote, output }: FinishedAttempt): Promise<Written> {
     const { fence } = vote;
@@ -58,15 +55,16 @@ export function createResultWriter({ journal, log, pipe, dropped }: ResultWriter
     write(result, then) {
       const { fence } = result.vote;
       fences.set(fenceText(fence), fence);
-      const written = last.then(() => keep(result));
-      last = written.catch(() => undefined);
+      const written = keep(result);
+      writes.add(written);
       pipe(written, (settled) => {
+        writes.delete(written);
         fences.delete(fenceText(fence));
         if (!settled.ok) throw settled.error;
         then(settled.value);
       });
     },
     stop: (fence) => fences.delete(fenceText(fence)),
-    idle: async () => void (await last),
+    idle: async () => void (await Promise.allSettled(writes)),
   };
 }

@@ -3,8 +3,10 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
+import { VoteLog } from '#agent/session/vote-log.ts';
 import { INLINE_LIMIT } from '#contract/primitives.ts';
 import { submitPicture, untilOver } from '#tests/support/fault-job.ts';
+import { logRecord } from '#tests/support/log-record.ts';
 import { startProxy } from '#tests/support/proxy.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -22,7 +24,7 @@ it('a large result of a machine that is offline outlives its agent, and is uploa
     (await readdir(path.join(state, 'work'), { recursive: true })).some((n) => n.endsWith('output'));
   await waitUntil('its shard runs', started);
   line.cut();
-  const kept = async (): Promise<string[]> => (await readdir(path.join(state, 'votes'))).filter((name) => name.endsWith('.vote'));
+  const kept = async () => (await VoteLog.open(path.join(state, 'votes.journal'), logRecord())).found.filter((one) => !one.isAcknowledged);
   await waitUntil('its result is on the disk', async () => (await kept()).length > 0);
   await agent.kill();
   line.repair();

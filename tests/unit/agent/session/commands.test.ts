@@ -155,10 +155,11 @@ describe('a full disk', () => {
     const { folder, session, events, reported } = await openScene();
     for (const seq of [1, 2]) await events.onMessage(run(seq));
     // Writing to a name that is taken fails, as it would on a full disk.
-    await mkdir(path.join(folder, 'votes', '1.1.vote'));
+    await mkdir(path.join(folder, 'votes.journal'));
     session.finished({ vote: vote(1) });
     expect(await running(session)).toBe(1);
     await expect.poll(() => failures(reported)).toEqual([1]);
+    await rmdir(path.join(folder, 'votes.journal'));
     session.finished({ vote: vote(2) });
     expect(await session.report(undefined, { timeoutMs: 5_000 })).toMatchObject({ running: 0, unsettledVotes: 1 });
   });

@@ -2,11 +2,13 @@ import { mkdir, mkdtemp, readdir, readFile, rm, rmdir, writeFile } from 'node:fs
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
+import { pack } from 'msgpackr';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import { openEpochs } from '#agent/session/epochs.ts';
 import { KEEP_MS, openJournal } from '#agent/session/journal.ts';
 import { openStateFolder } from '#agent/session/state-folder.ts';
+import { VoteLog } from '#agent/session/vote-log.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -36,6 +38,9 @@ function vote(seq: number): VoteMessage {
   };
 }
 
+const reopened = async () => (await openJournal(folder, log, { clock })).pending().map(({ fence }) => fence.seq);
+const logged = async () => (await VoteLog.open(path.join(folder, 'votes.journal'), log)).found.map(({ vote }) => vote.fence.seq);
+
 describe('the journal of votes', () => {
   it('returns unacknowledged votes after a restart, oldest lease first', async () => {
     const first = await openJournal(folder, log, { clock });
@@ -47,15 +52,21 @@ describe('the journal of votes', () => {
     expect(pending).toEqual([vote(1), vote(3)]);
   });
 
-  it('removes what a crash left unfinished, and drops and reports a damaged file', async () => {
+  it('takes over the vote files of a released agent, except unfinished and damaged ones', async () => {
+    const files = {
+      'votes/1.1.vote': pack({ ...vote(1), at: now }),
+      'votes/1.2.vote': pack(vote(2)),
+      'votes/1.8.vote.new': 'half a vo',
+      'votes/1.9.vote': 'half a vo',
+      [`acknowledged/${now}-1.3`]: pack({ ...vote(3), at: now }),
+    };
+    for (const name of ['votes', 'acknowledged']) await mkdir(path.join(folder, name));
+    for (const [name, content] of Object.entries(files)) await writeFile(path.join(folder, name), content);
+    expect(await reopened()).toEqual([1, 2]);
+    expect([warnings, (await readdir(folder)).sort()]).toEqual([['unreadable vote dropped'], ['outputs', 'votes.journal']]);
     const journal = await openJournal(folder, log, { clock });
-    await journal.add(vote(1));
-    await writeFile(path.join(folder, 'votes', '1.8.vote.new'), 'half a vo');
-    await writeFile(path.join(folder, 'votes', '1.9.vote'), 'half a vo');
-    const again = await openJournal(folder, log, { clock });
-    expect(again.pending()).toHaveLength(1);
-    expect(warnings).toEqual(['unreadable vote dropped']);
-    expect(await readdir(path.join(folder, 'votes'))).toEqual(['1.1.vote']);
+    await journal.recall({ epoch: 1, seq: 3 });
+    expect(await reopened()).toEqual([1, 2, 3]);
   });
 
   it('keeps votes for a day without the grid, also over a restart, and no longer', async () => {
@@ -70,7 +81,7 @@ describe('the journal of votes', () => {
     expect(second.pending().map((v) => v.fence.seq)).toEqual([2]);
     await second.add(vote(3));
     expect(warnings).toEqual(['dropped a vote that no coordinator acknowledged for a day']);
-    expect((await readdir(path.join(folder, 'votes'))).sort()).toEqual(['1.2.vote', '1.3.vote']);
+    expect(await logged()).toEqual([2, 3]);
     now += KEEP_MS;
     expect((await openJournal(folder, log, { clock })).pending().map((v) => v.fence.seq)).toEqual([3]);
   });
@@ -84,7 +95,7 @@ describe('the journal of votes', () => {
     await small.add(vote(3));
     await small.add(vote(4));
     expect(small.pending().map((v) => v.fence.seq)).toEqual([3, 4]);
-    expect((await readdir(path.join(folder, 'votes'))).sort()).toEqual(['1.3.vote', '1.4.vote']);
+    expect(await logged()).toEqual([3, 4]);
   });
 
   it('keeps large outputs beside their votes, also over a restart, and removes them with them', async () => {
@@ -106,7 +117,7 @@ describe('the journal of votes', () => {
     const made = path.join(folder, 'made');
     await writeFile(made, 'output');
     const journal = await openJournal(folder, log, { clock });
-    await rm(path.join(folder, 'votes'), { recursive: true });
+    await mkdir(path.join(folder, 'votes.journal'));
     await expect(journal.add(large, made)).rejects.toThrow();
     expect([await readdir(path.join(folder, 'outputs')), journal.pending()]).toEqual([[], []]);
   });

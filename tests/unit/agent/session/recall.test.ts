@@ -1,9 +1,9 @@
-import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
 import { KEEP_MS, openJournal, type Journal } from '#agent/session/journal.ts';
+import { VoteLog } from '#agent/session/vote-log.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -14,6 +14,10 @@ const log: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () =>
 async function recalled(journal: Journal, ...seqs: readonly number[]): Promise<number[]> {
   for (const seq of seqs) await journal.recall(fence(seq));
   return journal.pending().map((one) => one.fence.seq);
+}
+
+async function acknowledgedIn(folder: string) {
+  return (await VoteLog.open(path.join(folder, 'votes.journal'), log)).found.filter(({ isAcknowledged }) => isAcknowledged);
 }
 
 describe('an acknowledged vote', () => {
@@ -74,7 +78,7 @@ describe('an acknowledged vote', () => {
     expect([await recalled(second), await recalled(second, 1)]).toEqual([[], [1]]);
     now += 1;
     await second.tidy();
-    expect(await readdir(path.join(folder, 'acknowledged'))).toEqual([]);
+    expect(await acknowledgedIn(folder)).toEqual([]);
   });
 
   it('is evicted for newer ones, and never displaces an unacknowledged vote', async () => {
@@ -85,7 +89,7 @@ describe('an acknowledged vote', () => {
       await journal.add(vote(seq));
       await journal.acknowledge(fence(seq));
     }
-    expect(await readdir(path.join(folder, 'acknowledged'))).toHaveLength(2);
+    expect(await acknowledgedIn(folder)).toHaveLength(2);
     expect(await recalled(journal, 2, 3, 4)).toEqual([1, 3, 4]);
   });
 });

@@ -72,6 +72,11 @@ function steppedHost(): Host & { pass(ms: number): void } {
   };
 }
 
+/** An object that can be spread. */
+function withOwnMethods(journal: Journal): Journal {
+  return Object.fromEntries(Object.getOwnPropertyNames(Object.getPrototypeOf(journal)).map((name) => [name, journal[name].bind(journal)]));
+}
+
 /** @param maxVotes the capacity of its journal; `disk`: wraps the journal; `removed`: resolves when an attempt's folder is removed */
 export async function openScene({
   maxVotes,
@@ -115,7 +120,9 @@ export async function openScene({
       key: generateKeyPair(),
       gridUrl: () => 'http://127.0.0.1:1',
       epochs: await openEpochs(folder),
-      journal: disk(await openJournal(folder, log, { clock: realHost().clock, ...(maxVotes !== undefined && { maxVotes }) })),
+      journal: disk(
+        withOwnMethods(await openJournal(folder, log, { clock: realHost().clock, ...(maxVotes !== undefined && { maxVotes }) })),
+      ),
       runner: {} as JobRunner,
       cacheFolder: folder,
       workFolder: folder,

@@ -1,0 +1,219 @@
+import { constants } from 'node:fs';
+import { open, readFile } from 'node:fs/promises';
+import path from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { crc32 } from 'node:zlib';
+
+import { pack, unpack } from 'msgpackr';
+import { z } from 'zod';
+
+import { VoteMessage } from '#contract/agent/agent-link.ts';
+import { fenceText, MIB } from '#contract/primitives.ts';
+import type { Log } from '#runtime/observe/log.ts';
+
+import { replaceFile, syncFolder } from './durable-file.ts';
+
+/**
+ * The append-only file of an agent's votes. Each record is
+ *
+ *   length (u32, little-endian) │ CRC-32 of the body (u32) │ body (MessagePack)
+ *
+ * A body is a vote with its time, or a mark that changes the state of an earlier vote. The records that arrive in one turn of the event loop,
+ * or during a write, share the next write and its flush. Marks alone are not flushed: a lost one only makes the agent send a vote again.
+ * When most of the file is obsolete, it is replaced by one with the remaining votes.
+ */
+
+export interface LoggedVote {
+  readonly vote: VoteMessage;
+  /** Wall clock, ms: when it was first written. */
+  readonly at: number;
+}
+
+export interface FoundVote extends LoggedVote {
+  readonly isAcknowledged: boolean;
+}
+
+const Mark = z.object({ key: z.string(), state: z.enum(['pending', 'acknowledged', 'removed']) });
+type Mark = z.infer<typeof Mark>;
+const Entry = z.object({ vote: VoteMessage, at: z.number() });
+const Body = z.union([Mark, Entry]);
+
+interface Place {
+  readonly start: number;
+  readonly end: number;
+  isAcknowledged: boolean;
+}
+
+const HEAD_BYTES = 8;
+/** A file is not replaced to free less than this. */
+const SLACK_BYTES = MIB;
+
+export class VoteLog {
+  readonly #file: string;
+  readonly #log: Log;
+  /** The record of each vote that is not removed, by fence, in the order of the file. */
+  #places = new Map<string, Place>();
+  #liveBytes = 0;
+  /** The end of the last complete record. */
+  #end = 0;
+  /** False until a write has succeeded: the file may be missing, or have an incomplete record at its end. */
+  #isClean = false;
+  #group: { readonly bodies: (LoggedVote | Mark)[]; readonly written: Promise<void> } | null = null;
+  #last: Promise<unknown> = Promise.resolve();
+
+  private constructor(file: string, log: Log) {
+    this.#file = file;
+    this.#log = log;
+  }
+
+  /** Reads all complete records. It writes nothing, so it works on a full disk. */
+  static async open(file: string, log: Log): Promise<{ votes: VoteLog; found: FoundVote[] }> {
+    const votes = new VoteLog(file, log);
+    const bytes = await readFile(file).catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'ENOENT') return Buffer.alloc(0);
+      throw error;
+    });
+    const entries = new Map<string, LoggedVote>();
+    while (votes.#end + HEAD_BYTES < bytes.length) {
+      const size = HEAD_BYTES + bytes.readUInt32LE(votes.#end);
+      // After a power failure, the end of a file may be zeros.
+      if (size === HEAD_BYTES || votes.#end + size > bytes.length) break;
+      // A copy, because the vote's output would keep the whole file in memory.
+      const body = decode(Buffer.from(bytes.subarray(votes.#end, votes.#end + size)));
+      // The attempt of a damaged vote expires, and runs again elsewhere.
+      if (body === null) log.warn({ file, at: votes.#end }, 'unreadable vote dropped');
+      else if ('vote' in body) entries.set(fenceText(body.vote.fence), body);
+      votes.#apply(body, size);
+    }
+    const found = [...votes.#places].flatMap(([key, { isAcknowledged }]) => {
+      const entry = entries.get(key);
+      return entry === undefined ? [] : [{ ...entry, isAcknowledged }];
+    });
+    return { votes, found };
+  }
+
+  /** Adds a pending vote, in place of any with its fence. It is on disk when this resolves, and is not in the log if this rejects. */
+  add({ vote, at }: LoggedVote): Promise<void> {
+    return this.#append({ vote, at });
+  }
+
+  /** Never rejects. */
+  mark(key: string, state: Mark['state']): Promise<void> {
+    return this.#append({ key, state }).catch((error: unknown) =>
+      this.#log.warn({ fence: key, error }, 'the state of a vote was not written'),
+    );
+  }
+
+  /** Null if the vote is removed or damaged. */
+  read(key: string): Promise<LoggedVote | null> {
+    return this.#inTurn(async () => {
+      const place = this.#places.get(key);
+      if (place === undefined) return null;
+      const record = Buffer.alloc(place.end - place.start);
+      const handle = await open(this.#file, 'r');
+      await handle.read(record, 0, record.length, place.start).finally(() => handle.close());
+      const body = decode(record);
+      return body !== null && 'vote' in body ? body : null;
+    });
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#last.then(work);
+    this.#last = result.catch(() => undefined);
+    return result;
+  }
+
+  #append(body: LoggedVote | Mark): Promise<void> {
+    if (this.#group === null) {
+      const bodies: (LoggedVote | Mark)[] = [];
+      const written = this.#inTurn(async () => {
+        await nextTurn();
+        this.#group = null;
+        await this.#write(bodies);
+        if (this.#end > 2 * this.#liveBytes + SLACK_BYTES)
+          await this.#compact().catch((error: unknown) => this.#log.warn({ error }, 'the journal of votes was not compacted'));
+      });
+      this.#group = { bodies, written };
+    }
+    this.#group.bodies.push(body);
+    return this.#group.written;
+  }
+
+  async #write(bodies: readonly (LoggedVote | Mark)[]): Promise<void> {
+    const records = bodies.map(encode);
+    const wasClean = this.#isClean;
+    this.#isClean = false;
+    try {
+      const handle = await open(this.#file, constants.O_WRONLY | constants.O_CREAT, 0o600);
+      try {
+        if (!wasClean) await handle.truncate(this.#end);
+        const bytes = Buffer.concat(records);
+        // A write to a disk that is nearly full is partial, and only the next one fails.
+        for (let done = 0; done < bytes.length;)
+          done += (await handle.write(bytes, done, bytes.length - done, this.#end + done)).bytesWritten;
+        if (bodies.some((body) => 'vote' in body)) await handle.datasync();
+        if (!wasClean) await syncFolder(path.dirname(this.#file));
+      } catch (error) {
+        // Report the original error, not that of the cleanup.
+        await handle.truncate(this.#end).catch(() => undefined);
+        throw error;
+      } finally {
+        await handle.close();
+      }
+    } catch (error) {
+      // The next compaction stores these states.
+      for (const body of bodies) if ('state' in body) this.#apply(body, 0);
+      throw error;
+    }
+    this.#isClean = true;
+    for (const [index, body] of bodies.entries()) this.#apply(body, records[index]?.length ?? 0);
+  }
+
+  /** Accounts for the next record of the file. */
+  #apply(body: LoggedVote | Mark | null, size: number): void {
+    const start = this.#end;
+    this.#end += size;
+    if (body === null) return;
+    const key = 'vote' in body ? fenceText(body.vote.fence) : body.key;
+    const known = this.#places.get(key);
+    if ('state' in body && body.state !== 'removed') {
+      if (known !== undefined) known.isAcknowledged = body.state === 'acknowledged';
+      return;
+    }
+    this.#liveBytes -= known === undefined ? 0 : known.end - known.start;
+    this.#places.delete(key);
+    if ('state' in body) return;
+    this.#places.set(key, { start, end: this.#end, isAcknowledged: false });
+    this.#liveBytes += size;
+  }
+
+  async #compact(): Promise<void> {
+    const bytes = await readFile(this.#file);
+    const records: Uint8Array[] = [];
+    const places = new Map<string, Place>();
+    let size = 0;
+    for (const [key, { start, end, isAcknowledged }] of this.#places) {
+      const mark = isAcknowledged ? encode({ key, state: 'acknowledged' }) : new Uint8Array();
+      records.push(bytes.subarray(start, end), mark);
+      places.set(key, { start: size, end: size + end - start, isAcknowledged });
+      size += end - start + mark.length;
+    }
+    await replaceFile(this.#file, Buffer.concat(records));
+    this.#places = places;
+    this.#end = size;
+    // The next write flushes the folder before it reports a vote as stored in the new file.
+    this.#isClean = false;
+  }
+}
+
+function encode(body: LoggedVote | Mark): Buffer {
+  const record = Buffer.concat([Buffer.alloc(HEAD_BYTES), pack(body)]);
+  record.writeUInt32LE(record.length - HEAD_BYTES, 0);
+  record.writeUInt32LE(crc32(record.subarray(HEAD_BYTES)), 4);
+  return record;
+}
+
+function decode(record: Buffer): LoggedVote | Mark | null {
+  const body = record.subarray(HEAD_BYTES);
+  return crc32(body) === record.readUInt32LE(4) ? (Body.safeParse(unpack(body)).data ?? null) : null;
+}
