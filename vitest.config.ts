@@ -11,7 +11,7 @@ const common = {
 };
 // Vitest's default leaves one core unused, which is half of a two-core machine.
 const parallel = { ...common, maxWorkers: availableParallelism() };
-const seeded = { setupFiles: ['tests/support/property-seed.ts'] };
+const setUp = { setupFiles: ['tests/support/property-seed.ts', 'tests/support/signal-guard.ts'] };
 
 export default defineConfig({
   test: {
@@ -20,7 +20,7 @@ export default defineConfig({
       {
         test: {
           ...parallel,
-          ...seeded,
+          ...setUp,
           name: 'unit',
           // A project with its own `exclude` would ignore the --exclude flags of scripts/test.ts.
           include: ['tests/unit/**/*.test.ts', 'tests/simulation/**/*.test.ts', '!tests/unit/ui/**'],
@@ -29,11 +29,11 @@ export default defineConfig({
           hookTimeout: 60_000,
         },
       },
-      { test: { ...parallel, ...seeded, name: 'ui', include: ['tests/unit/ui/**/*.test.ts'], testTimeout: 60_000 } },
+      { test: { ...parallel, ...setUp, name: 'ui', include: ['tests/unit/ui/**/*.test.ts'], testTimeout: 60_000 } },
       {
         test: {
           ...parallel,
-          ...seeded,
+          ...setUp,
           name: 'contract',
           include: ['tests/contract/**/*.test.ts'],
           testTimeout: 180_000,
@@ -43,7 +43,7 @@ export default defineConfig({
       {
         test: {
           ...common,
-          ...seeded,
+          ...setUp,
           name: 'integration',
           include: [
             'tests/integration/**/*.test.ts',
