@@ -100,7 +100,11 @@ export async function inspectSafetensors(session: HttpSession, wanted: Safetenso
     size,
     async convert(progress) {
       await fetchAll(weights, descriptions.length, progress);
-      const result = await converter.convert(conversion, events);
+      const result = await converter.convert(conversion, events).catch(async (error: unknown) => {
+        // An incomplete result may have filled the disk. The downloads stay for a retry.
+        await removeTree(workFolder);
+        throw error;
+      });
       return diskFile(result, (await stat(result)).size);
     },
   };
