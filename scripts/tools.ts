@@ -171,7 +171,7 @@ const TOOLS: readonly Tool[] = [
     command: process.env['CORPGRID_REFERENCE_PYTHON'] ?? 'python3',
     args: ['-c', 'from importlib.metadata import version; version("torch"); version("sentence-transformers")'],
     without: 'trained models against transformers and sentence-transformers',
-    files: filesThatMatch(/support\/(?:reference-python|transformers-completions)\.ts/),
+    files: filesThatMatch(/support\/(?:reference-python|transformers-completions|sentence-transformers)\.ts/),
   },
   {
     name: 'ollama',
