@@ -9,7 +9,7 @@ import { engineDraw } from './engine-draw.ts';
 import type { LoadedModel } from './loaded-model.ts';
 import type { GrammarState } from './sequence.ts';
 import type { PromptTokens } from './prompt.ts';
-import { type Candidate, candidatesOf, deviationOf, FAR } from './token-deviation.ts';
+import { besideDraw, type Candidate, candidatesOf, deviationOf, FAR } from './token-deviation.ts';
 
 export type AuditTask = Extract<ModelTask, { kind: 'audit' }>;
 
@@ -21,7 +21,7 @@ export interface ReplayOptions {
 
 /** A share of the probability mass that is too small to affect a draw. */
 const NEGLIGIBLE = 1e-7;
-/** The number of top tokens that are checked for a draw which the grammar rejected on the author's machine but not on this one. */
+/** If the grammar rejected the author's draw but not this machine's, that draw is among so many top tokens, or beside this machine's. */
 const REFUSED = 64;
 
 /** The number of end tokens that are considered, the likeliest first. */
@@ -89,8 +89,11 @@ export function createReplay(
     const masked = deviationOf(allowedOf(sorted, token), token, sampling, sampling.logprobs === undefined ? second : first);
     if (sampling.logprobs !== undefined || sampling.temperature === 0) return masked;
     // The engine first draws without the grammar, and draws again with it if the grammar rejects the token.
-    const refused = sorted.slice(0, REFUSED).filter((other) => !held.allows(other.token));
-    const fromRefused = (): number => Math.min(FAR, ...refused.map((other) => deviationOf(sorted, other.token, sampling, first)));
+    const isRefused = (other: Candidate): boolean => !held.allows(other.token);
+    const fromRefused = (): number => {
+      const refused = [...sorted.slice(0, REFUSED).filter(isRefused), ...besideDraw(sorted, drawn, sampling, isRefused)];
+      return Math.min(FAR, ...refused.map((other) => deviationOf(sorted, other.token, sampling, first)));
+    };
     const again = drawn !== null && !held.allows(drawn) ? 0 : fromRefused();
     return Math.min(deviationOf(sorted, token, sampling, first), Math.max(again, masked));
   }

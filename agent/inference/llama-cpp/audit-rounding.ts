@@ -38,8 +38,8 @@ const CACHE_ROUNDING: Readonly<Record<KvCacheType, Rounding>> = {
   q4_0: { place: 1, likelihoods: 1 },
 };
 
-/** The tolerances as multiples of the measured noise. Honest deviations reached half of them. */
-const PER_NOISE: Rounding = { place: 5, likelihoods: 3 };
+/** The tolerance as a multiple of the measured noise. The likelihoods need as much: the likeliest token's error shifts all of them. */
+const PER_NOISE = 5;
 /** Noise never explains a larger deviation, in logits. */
 const MAX_EXPLAINED = 1;
 /** The coordinator accepts a smaller gap anyway, so its noise is not measured. */
@@ -74,7 +74,7 @@ export async function unexplained(
     if ((gaps[index] ?? 0) <= ACCEPTED) continue;
     if (deviation > MAX_EXPLAINED || cancelled.aborted) break;
     const noise = await noiseAfter(sequence.length - deviations.length + index + 1, sequence, rounds);
-    if (deviation > PER_NOISE[kind] * noise) break;
+    if (deviation > PER_NOISE * noise) break;
     gaps[index] = 0;
   }
   return gaps;

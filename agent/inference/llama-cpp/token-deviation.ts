@@ -54,6 +54,21 @@ export function deviationOf(sorted: readonly Candidate[], token: number, filters
   return least;
 }
 
+/**
+ * The nearest matching candidate on each side of the drawn token, in the order of the draw. In a large vocabulary, a draw often falls among
+ * unlikely tokens, where the smallest difference moves it to a neighbour.
+ */
+export function besideDraw(
+  sorted: readonly Candidate[],
+  drawn: number | null,
+  filters: Filters,
+  matches: (candidate: Candidate) => boolean,
+): Candidate[] {
+  const order = isDrawnById(filters) ? sorted.toSorted((a, b) => a.token - b.token) : sorted;
+  const at = order.findIndex(({ token }) => token === drawn);
+  return at < 0 ? [] : [order.slice(0, at).findLast(matches) ?? [], order.slice(at + 1).find(matches) ?? []].flat();
+}
+
 /** The possible cutoffs of top-k, top-p and min-p, each with the change of logits that it would need. */
 function endsOf(sorted: readonly Candidate[], { topK = 0, topP, minP = 0 }: Filters): { end: number; cost: number }[] {
   const max = topK > 0 ? Math.min(topK, sorted.length) : sorted.length;
