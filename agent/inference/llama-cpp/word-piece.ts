@@ -20,6 +20,8 @@ const WORD_START = '\u2581';
 const MAX_WORD = 100;
 const REMOVED = /(?![\t\n\r])[\p{Cc}\p{Cf}\p{Co}\ufffd]/gu;
 const ACCENTS = /\p{Mn}/gu;
+/** Normalization sorts adjacent marks, in quadratic time. */
+const SHORT_RUNS = /\P{ASCII}{1,128}/gu;
 const IDEOGRAPHS = String.raw`\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\u{20000}-\u{2a6df}\u{2a700}-\u{2b81f}\u{2b920}-\u{2ceaf}\u{2f800}-\u{2fa1f}`;
 /** Each of these characters is a word: punctuation, ASCII symbols and ideographs. */
 const ALONE = `\\p{P}$+<=>^\`|~${IDEOGRAPHS}`;
@@ -30,6 +32,7 @@ export class WordPiece {
   readonly #starts = new Map<string, number>();
   readonly #continuations = new Map<string, number>();
   readonly #controls: ControlSplitter;
+  readonly #longest: number;
 
   constructor(vocabulary: WordPieceVocabulary) {
     this.#vocabulary = vocabulary;
@@ -37,6 +40,7 @@ export class WordPiece {
       if (piece.startsWith(WORD_START) && piece !== WORD_START) this.#starts.set(piece.slice(1), token);
       else this.#continuations.set(piece, token);
     }
+    this.#longest = vocabulary.pieces.reduce((max, piece) => Math.max(max, piece.length), 1);
     this.#controls = controlSplitter(vocabulary.controls);
   }
 
@@ -53,7 +57,7 @@ export class WordPiece {
   #normalized(text: string): string {
     const { lowercase, stripAccents } = this.#vocabulary;
     const clean = text.toWellFormed().replace(REMOVED, '');
-    const plain = stripAccents ? clean.normalize('NFD').replace(ACCENTS, '') : clean;
+    const plain = stripAccents ? clean.replace(SHORT_RUNS, (run) => run.normalize('NFD')).replace(ACCENTS, '') : clean;
     // The reference lowercases each character alone, so a sigma at the end of a word does not get its final form.
     return lowercase ? plain.replaceAll('Σ', 'σ').toLowerCase() : plain;
   }
@@ -62,11 +66,11 @@ export class WordPiece {
   #split(word: string): number[] | null {
     if (word.length > 2 * MAX_WORD || (word.length > MAX_WORD && Array.from(word).length > MAX_WORD)) return null;
     const tokens: number[] = [];
-    for (let start = 0, end = word.length; start < word.length;) {
+    for (let start = 0, end = Math.min(word.length, this.#longest); start < word.length;) {
       const token = (start === 0 ? this.#starts : this.#continuations).get(word.slice(start, end));
       if (token !== undefined) {
         tokens.push(token);
-        [start, end] = [end, word.length];
+        [start, end] = [end, Math.min(word.length, end + this.#longest)];
       } else if (--end === start) return null;
     }
     return tokens;

@@ -24,6 +24,7 @@ describe('WordPiece', () => {
     ['makes the whole word unknown for an unknown part', 'a😀 a', '[UNK] ▁a'],
     ['makes a word of more than 100 characters unknown', 'a'.repeat(101), '[UNK]'],
     ['splits a word of 100 characters', 'a'.repeat(100), `▁a${' a'.repeat(99)}`],
+    ['removes any number of accents', `a${'\u0301\u0316'.repeat(200_000)}`, '▁a'],
     ['finds nothing in white space', ' \n\t', ''],
   ])('%s', (_, text, pieces) => {
     expect(piecesOf(text)).toBe(pieces);
