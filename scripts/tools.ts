@@ -174,6 +174,13 @@ const TOOLS: readonly Tool[] = [
     files: filesThatMatch(/support\/(?:reference-python|transformers-completions|sentence-transformers)\.ts/),
   },
   {
+    name: 'lm-eval',
+    command: process.env['CORPGRID_LM_EVAL_PYTHON'] ?? 'python3',
+    args: ['-c', 'from importlib.metadata import version; version("lm-eval"); version("torch"); version("accelerate")'],
+    without: 'a score of lm-evaluation-harness through a grid',
+    files: ['tests/integration/inference/lm-eval.slow.test.ts'],
+  },
+  {
     name: 'ollama',
     command: process.env['CORPGRID_OLLAMA'] ?? 'ollama',
     args: ['--help'],
