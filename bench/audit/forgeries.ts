@@ -1,70 +1,54 @@
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { Quantization } from '#contract/inference/quantization.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
-import type { BenchmarkOptions } from '../benchmark.ts';
-import { type Answered, type AuditedModel, together, withModel } from './audited-model.ts';
+import { type BenchmarkOptions, rounded } from '../benchmark.ts';
+import { type Answered, type AuditedModel, together } from './audited-model.ts';
 import { altered, forged, halved, isAccepted, replayed, reworded, steered } from './frauds.ts';
-import type { Variant } from './model-variants.ts';
 import { requests } from './requests.ts';
-import { shareOf, verdictsOn } from './verdicts.ts';
+import { VOCABULARY, withTrained } from './trained-model.ts';
+import { flagsOn, shareOf } from './verdicts.ts';
 
-const SWAPPED: readonly Variant[] = ['pruned', 'retrained', 'fourBits', 'eightBits'];
-const VOCABULARY = 512;
+const STREAMS = 4;
+const TOKENS = 24;
 
-export interface ForgeryOptions extends Pick<BenchmarkOptions, 'note' | 'share'> {
+export interface ForgeryOptions {
+  /** The number of completions with each fraud. */
   readonly count: number;
-  /** The weight type of the requested model. Types with fewer bits get a larger tolerance. */
-  readonly weights: Variant | null;
-  readonly model: string;
-  readonly fileOf: (weights: Variant | null) => string;
+  readonly share?: BenchmarkOptions['share'];
 }
 
-/**
- * Tries every fraud on the same greedy and seeded requests of 100 tokens. A swapped model must be caught even if it generates the same
- * tokens; the figures that end in `Same` count those cases.
- */
-export async function measureForgeries({
-  count,
-  weights: wanted,
-  model: hash,
-  fileOf,
-  note,
-  share,
-}: ForgeryOptions): Promise<Record<string, number>> {
-  const random = randomFrom(11);
-  const asked = share(requests(count, { random, kinds: 'seeded', lengths: [100, 100] }));
-  const serving = (weights: Variant | null, device: string) => {
-    return { modelPath: fileOf(weights), model: hash, device, contextSize: 512, threads: 1, sequences: 4 };
-  };
-  const figures: Record<string, number> = { fraudsOfEachKind: asked.length };
-  await withModel(serving(wanted, 'dev-auditor'), async (auditor) => {
-    const catching = async (name: string, model: AuditedModel, answer: (n: number) => Promise<Answered> | Answered): Promise<void> => {
-      const { right } = await verdictsOn(asked, { model, auditor, answer: (_request, n) => answer(n) });
-      figures[`${name}Caught`] = shareOf(right, false);
-      note(`${name}: ${figures[`${name}Caught`]} caught`);
-    };
-    let answers: readonly Answered[] = [];
-    const at = (n: number): Answered => answers[n] as Answered; // there is one for each request
-    await withModel(serving(wanted, 'dev-own'), async (own) => {
-      answers = await together(own.sequences, asked, (request) => own.answer(request));
-      Object.assign(figures, receipts(answers, own, auditor));
-      await catching('altered', own, (n) => altered(own, at(n), VOCABULARY, random));
-      await catching('steered', own, (n) => steered(own, at(n), random));
-      await catching('reworded', own, (n) => reworded(at(n)));
-      await catching('halved', own, (n) => halved(own, at(n)));
-    });
-    for (const variant of SWAPPED.filter((each) => each !== wanted)) {
-      let same = 0;
-      await withModel(serving(variant, `dev-${variant}`), (other) =>
-        catching(variant, other, async (n) => {
-          const answer = await other.answer(at(n).seen.request);
-          if (answer.seen.tokens.join() === at(n).seen.tokens.join()) same += 1;
-          return answer;
-        }),
-      );
-      figures[`${variant}Same`] = same;
-    }
-  });
-  return figures;
+function requestsOf({ count, share = (all) => all }: ForgeryOptions): readonly GenerationRequest[] {
+  return share(requests(count, { random: randomFrom(11), methods: 'usual', maxTokens: TOKENS }));
+}
+
+async function caughtOf(answers: readonly Answered[], auditor: AuditedModel): Promise<number> {
+  return rounded((await flagsOn(answers, auditor)).length / answers.length);
+}
+
+/** The share of completions that the audit flags, if a device computes them with other weights than it claims. */
+export async function swapsCaught(used: Quantization, claimed: Quantization, options: ForgeryOptions): Promise<number> {
+  const answers = await withTrained(used, STREAMS, (author) => together(STREAMS, requestsOf(options), (request) => author.answer(request)));
+  return withTrained(claimed, 2, (auditor) => caughtOf(answers, auditor));
+}
+
+/** The detected share of each fraud by a device that has the right weights. */
+export function measureForgeries(weights: Quantization, options: ForgeryOptions): Promise<Record<string, number>> {
+  const random = randomFrom(5);
+  return withTrained(weights, STREAMS, (author) =>
+    withTrained(weights, 2, async (auditor) => {
+      const answers = await together(STREAMS, requestsOf(options), (request) => author.answer(request));
+      const caught = async (fraud: (answer: Answered) => Promise<Answered>): Promise<number> =>
+        caughtOf(await together(STREAMS, answers, fraud), auditor);
+      return {
+        ...receipts(answers, author, auditor),
+        alteredCaught: await caught((answer) => altered(author, answer, VOCABULARY, random)),
+        steeredCaught: await caught((answer) => steered(author, answer, random)),
+        rewordedCaught: await caught(async (answer) => reworded(answer)),
+        halvedCaught: await caught((answer) => halved(author, answer)),
+      };
+    }),
+  );
 }
 
 /** The checks of receipts that the grid makes before it stores them, without recomputing anything. */

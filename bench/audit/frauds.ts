@@ -1,15 +1,7 @@
 import { mismatchOf, isSignedBy } from '#actors/audit/answer-check.ts';
-import { ALIKE } from '#actors/audit/judgement.ts';
-import { compareAnswer, type Recomputed } from '#actors/audit/recomputed.ts';
 import { answerBytes } from '#contract/receipts/answer-receipt.ts';
 
 import type { Answered, AuditedModel } from './audited-model.ts';
-
-/** The grid's verdict on a completion that another device has recomputed. */
-export function isFoundRight({ seen, receipt }: Answered, recomputed: Recomputed): boolean {
-  const { right, doubt } = compareAnswer(seen, receipt.statement, recomputed, ALIKE);
-  return right && doubt === undefined;
-}
 
 /** The grid's check of a receipt before it stores it. */
 export function isAccepted({ seen, receipt }: Answered, publicKey: string): boolean {
