@@ -5,7 +5,7 @@ import path from 'node:path';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded, type Target } from './benchmark.ts';
-import type { Completion } from './inference/completions-client.ts';
+import { type Completion, withValidText } from './inference/completions-client.ts';
 import { type Contender, llamaServer, ourGrid, SEQUENCES } from './inference/contenders.ts';
 import { type TrainedModel, trainedModel } from './inference/trained-model.ts';
 
@@ -52,16 +52,14 @@ async function completions(program: string | undefined, { quick, note }: Benchma
   const started = (contender: Contender): Contender => stack.adopt(contender, () => contender.end());
   const contenders: [string, Contender][] = [['grid', started(await ourGrid(model.path))]];
   if (program !== undefined) contenders.push(['server', started(await llamaServer(model.path, program))]);
-  for (const [, contender] of contenders) await speedOf(contender, requestsOf(WARM_UP, model));
+  for (const [, contender] of contenders) await withValidText(() => speedOf(contender, requestsOf(WARM_UP, model)));
 
   const samples: { readonly workload: string; readonly speeds: Record<string, number> }[] = [];
   for (let round = 0; round < (quick ? 1 : ROUNDS); round++) {
     for (const workload of WORKLOADS) {
       for (let repeat = 0; repeat < (quick ? 1 : workload.repeats); repeat++) {
-        const requests = requestsOf(workload, model);
-        const speeds: Record<string, number> = {};
-        for (const [name, contender] of (round + repeat) % 2 === 0 ? contenders : contenders.toReversed())
-          speeds[name] = rounded(await speedOf(contender, requests));
+        const order = (round + repeat) % 2 === 0 ? contenders : contenders.toReversed();
+        const speeds = await withValidText(() => speedsOf(order, requestsOf(workload, model)));
         samples.push({ workload: workload.name, speeds });
         note(`round ${round + 1}, ${workload.name}: ${JSON.stringify(speeds)}`);
       }
@@ -83,15 +81,22 @@ function requestsOf({ streams, promptTokens, maxTokens }: Omit<Workload, 'name' 
   return Array.from({ length: streams }, () => ({ prompt: model.prompt(promptTokens), maxTokens, banned: model.endTokens }));
 }
 
+async function speedsOf(contenders: readonly [string, Contender][], requests: readonly Completion[]): Promise<Record<string, number>> {
+  const speeds: Record<string, number> = {};
+  for (const [name, contender] of contenders) speeds[name] = rounded(await speedOf(contender, requests));
+  return speeds;
+}
+
 /** Tokens per second. @throws Error if a completion is shorter than requested */
 async function speedOf(contender: Contender, requests: readonly Completion[]): Promise<number> {
   const from = performance.now();
-  const counts = await Promise.all(
-    requests.map(async (request) => {
-      const generated = await contender.generate(request);
-      if (generated !== request.maxTokens) throw new Error(`a completion had ${generated} tokens instead of ${request.maxTokens}`);
-      return generated === 1 ? request.prompt.length : generated;
-    }),
-  );
+  const running = requests.map(async (request) => {
+    const generated = await contender.generate(request);
+    if (generated !== request.maxTokens) throw new Error(`a completion had ${generated} tokens instead of ${request.maxTokens}`);
+    return generated === 1 ? request.prompt.length : generated;
+  });
+  // After a failure, the other streams would slow the next measurement down.
+  await Promise.allSettled(running);
+  const counts = await Promise.all(running);
   return counts.reduce((sum, count) => sum + count) / ((performance.now() - from) / 1_000);
 }

@@ -15,6 +15,19 @@ export interface Completion {
   readonly banned: readonly number[];
 }
 
+/** llama-server fails a completion in which the model drew bytes that are not UTF-8. That is rare, and says nothing about its speed. */
+class InvalidText extends Error {}
+
+/** Runs a measurement again if it failed with `InvalidText`. */
+export async function withValidText<T>(measure: () => Promise<T>, retries = 3): Promise<T> {
+  try {
+    return await measure();
+  } catch (error) {
+    if (error instanceof InvalidText && retries > 0) return withValidText(measure, retries - 1);
+    throw error;
+  }
+}
+
 const Event = z.object({
   usage: z
     .object({
@@ -41,6 +54,7 @@ export async function complete(url: string, key: string, { prompt, maxTokens, ba
   const text = await response.text();
   const [last = '{}', done] = Array.from(text.matchAll(/^data: (.*)$/gm), ([, event]) => event).slice(-2);
   const usage = done === '[DONE]' ? Event.parse(JSON.parse(last)).usage : null;
+  if (usage == null && text.includes('does not match the expected')) throw new InvalidText(last);
   if (usage == null) throw new Error(`${url} answered ${response.status}: ${text.slice(-300)}`);
   const computed = usage.prompt_tokens - usage.prompt_tokens_details.cached_tokens;
   if (computed !== prompt.length) throw new Error(`${url} computed ${computed} tokens for a prompt of ${prompt.length}`);

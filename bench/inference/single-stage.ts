@@ -4,7 +4,7 @@ import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { median } from '#bench/benchmark.ts';
 import { realHost } from '#runtime/host.ts';
 
-import { MODEL } from './completions-client.ts';
+import { MODEL, withValidText } from './completions-client.ts';
 import { type Contender, CONTEXT, hostContender, llamaServer, SEQUENCES } from './contenders.ts';
 import type { TrainedModel } from './trained-model.ts';
 
@@ -34,7 +34,8 @@ export async function compareSingleStage(
         return (1000 * (await contender.generate(completion))) / (performance.now() - from);
       };
       const pairs: { ours: number; theirs: number }[] = [];
-      for (let round = 0; round <= rounds; round++) pairs.push({ ours: await speedOf(stage), theirs: await speedOf(server) });
+      for (let round = 0; round <= rounds; round++)
+        pairs.push({ ours: await speedOf(stage), theirs: await withValidText(() => speedOf(server)) });
       // The first round warms both up.
       const timed = pairs.slice(1);
       return {
