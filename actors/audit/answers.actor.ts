@@ -14,6 +14,7 @@ import type { DeviceRow } from '#store/rows.ts';
 
 import { mismatchOf, isSignedBy, type SeenAnswer } from './answer-check.ts';
 import { AnswersProtocol, type FinishedAnswer } from './answers.protocol.ts';
+import { awaitedStatements } from './awaited-statements.ts';
 import { disputed, engineOf, judge, toleranceBetween, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
 import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
 import { attribute, devicesOf } from './split-audit.ts';
@@ -335,15 +336,19 @@ export const answersActor = defineActor({
 
     context.every(FLUSH_MS, writeSoon);
     context.onStop(writeSoon);
+    const awaited = awaitedStatements(context);
 
     return {
+      ...awaited.handlers,
       finished: (answer) => void fresh.push(answer),
       // Pending rows stay in memory while the database is unavailable, and a crash of this actor would lose them.
-      flush: () =>
-        refuseWhileUnavailable(async () => {
+      flush(id) {
+        awaited.holdFor(id);
+        return refuseWhileUnavailable(async () => {
           await writing?.catch(() => {});
           await write();
-        }),
+        });
+      },
     };
   },
 });

@@ -22,7 +22,11 @@ export interface FinishedAnswer {
 /** Checks and stores the signed statements of completions, and has other devices audit a share of them. */
 export const AnswersProtocol = protocol('answers', {
   finished: tell<FinishedAnswer>(),
-  /** Resolves when all earlier statements are stored. */
-  flush: ask(),
+  /** The client has the whole completion, and `generation` waits for the device's statement. It stops after `finished`, or gives up. */
+  signing: tell<{ id: string; generation: GenerationRef }>(),
+  /** Sent to itself when that generation has stopped. */
+  signingOver: tell<string>(),
+  /** Resolves when all earlier statements are stored, and that of the given completion if it is being signed. */
+  flush: ask<string | undefined>(),
 });
 export type AnswersRef = Ref<typeof AnswersProtocol>;

@@ -277,6 +277,7 @@ export const deviceActor = defineActor({
           return changed();
         case 'tokens':
         case 'values':
+        case 'generationEnding':
           return generations.report(message);
         case 'generationEnded':
           return generations.report(endForTenant(message, features));

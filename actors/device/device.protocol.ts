@@ -110,6 +110,8 @@ export const DeviceProtocol = protocol('device', {
     home?: ModelPoolRef;
     note?: string;
     receipt: boolean;
+    /** The owner accepts `ending`. Coordinators of older releases omit it. */
+    announceEnd?: boolean;
   }>(),
   compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string; owner: GenerationRef }>(),
   cancelGeneration: tell<string>(),

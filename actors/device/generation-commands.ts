@@ -1,4 +1,4 @@
-import { PROMPT_REPORTS } from '#contract/inference/generation.ts';
+import { EARLY_ENDS, PROMPT_REPORTS } from '#contract/inference/generation.ts';
 import type { Handlers } from '#runtime/actor/actor.ts';
 
 import {
@@ -21,7 +21,7 @@ type GenerationHandlers = Pick<Handlers<typeof DeviceProtocol>, 'generate' | 'co
 export function generationHandlers(generations: OpenGenerations, downlink: Downlink, features: ReadonlySet<string>): GenerationHandlers {
   const { send } = downlink;
   return {
-    generate({ generation, model, request, tenant, owner, home, note, receipt }) {
+    generate({ generation, model, request, tenant, owner, home, note, receipt, announceEnd }) {
       const adapted = requestFor(request, features);
       if (adapted === null) return refuseAsTooOld(generation, owner);
       const options = {
@@ -29,6 +29,7 @@ export function generationHandlers(generations: OpenGenerations, downlink: Downl
         ...(note !== undefined && features.has(GENERATION_2) && { note }),
         ...(request.messages !== undefined && features.has(PROMPT_REPORTS) && { reportsPrompt: true as const }),
         ...(receipt && receiptOrderFor(request, features)),
+        ...(announceEnd === true && features.has(EARLY_ENDS) && { announceEnd }),
       };
       generations.begin(owner, { type: 'generate', generation, model, ...adapted, ...options }, send, home);
     },

@@ -5,7 +5,7 @@ import type { GenerationFailure } from '#contract/inference/generation.ts';
 
 import type { RouteStage } from './stage-claim.ts';
 
-type Report = Extract<FromAgent, { type: 'tokens' | 'values' | 'generationEnded' }>;
+type Report = Extract<FromAgent, { type: 'tokens' | 'values' | 'generationEnding' | 'generationEnded' }>;
 type Command = Extract<ToAgent, { type: 'generate' | 'compute' }>;
 
 /**
@@ -36,6 +36,8 @@ interface Open {
   readonly model: string;
   /** The agent keeps the token log, so that another coordinator can resume the generation. */
   readonly isLogged: boolean;
+  /** The owner has asked for `generationEnding`. One that resumed the generation has not, and may be too old to know it. */
+  readonly announcesEnd: boolean;
   readonly unwatch: () => void;
   readonly began: number;
   /** The time from the start to the first tokens, in ms. Null while the device is processing the prompt. */
@@ -83,7 +85,8 @@ export class OpenGenerations {
   /** @param command sends the message, and returns false if the device is unreachable */
   begin(owner: GenerationRef, message: Command, command: (message: Command) => boolean, home?: ModelPoolRef): void {
     const { generation, model } = message;
-    this.#enter(generation, { owner, home, model, isLogged: message.type === 'generate' && message.note !== undefined, isRevived: false });
+    const { note, announceEnd = false } = message.type === 'generate' ? message : {};
+    this.#enter(generation, { owner, home, model, isLogged: note !== undefined, announcesEnd: announceEnd, isRevived: false });
     if (command(message)) return this.#notifyNew(generation);
     this.close(generation);
     refuse(generation, owner, 'DEVICE_LOST', 'the device is not reachable');
@@ -91,7 +94,7 @@ export class OpenGenerations {
 
   /** Registers a generation that is already running on the device. */
   add(generation: string, owner: GenerationRef, model: string): void {
-    this.#enter(generation, { owner, home: undefined, model, isLogged: true, isRevived: true });
+    this.#enter(generation, { owner, home: undefined, model, isLogged: true, announcesEnd: false, isRevived: true });
     this.#notifyNew(generation);
   }
 
@@ -117,13 +120,14 @@ export class OpenGenerations {
   report(message: Report): void {
     const { generation } = message;
     const open = this.#open.get(generation);
-    if (open === undefined) return;
+    if (open === undefined || (message.type === 'generationEnding' && !open.announcesEnd)) return;
     const sequence = open.reports++;
     if (message.type === 'tokens' && message.tokens.length > 0) open.brokenRoutes = 0;
     if (message.type === 'tokens') {
       open.readMs ??= this.#events.now() - open.began;
       open.owner.tokens({ ...message, sequence });
     } else if (message.type === 'values') open.owner.values({ ...message, sequence });
+    else if (message.type === 'generationEnding') open.owner.ending({ ...message, sequence, ...(open.routes && { routes: open.routes }) });
     else {
       // A revived completion may have finished on a head that has been unloaded since.
       const routes = open.routes ?? (open.isRevived && message.receipt?.statement.stages !== undefined ? [[]] : undefined);

@@ -24,7 +24,7 @@ import {
   withoutReasoning,
 } from './generation-work.ts';
 import { GenerationProtocol } from './generation.protocol.ts';
-import { AttemptHistory, isEngineLoss, type Phase, stepAfterFailure } from './generation.state.ts';
+import { AttemptHistory, isDelivered, isEngineLoss, type Phase, type Signing, stepAfterFailure } from './generation.state.ts';
 import { ReplicaRequest } from './replica-request.ts';
 import { TokenLog } from './token-log.ts';
 
@@ -36,6 +36,8 @@ interface Replica {
   readonly ref: DeviceRef;
   readonly pool: ModelPoolRef;
 }
+
+type ReportedEnd = Pick<SeenAnswer, 'outcome' | 'routes'> & Pick<GenerationResult, 'promptTokens' | 'completionTokens' | 'cachedTokens'>;
 
 /** `cancel`: the attempt may still be running on its device. */
 type AttemptState = 'cancel' | 'stopped';
@@ -105,7 +107,7 @@ export const generationActor = defineActor({
     }
 
     function requestReplica(): void {
-      if (phase.name === 'ended') return;
+      if (isDelivered(phase)) return;
       const attempt = current();
       const admission = replicaRequest.send([...history.excluded, ...(attempt ? [attempt.device] : [])], attempt?.leaving === 'for idle');
       if (admission === 'accepted' || attempt !== undefined) return;
@@ -144,6 +146,7 @@ export const generationActor = defineActor({
               request: requestAt(work.request, log.tokens, log.textLength),
               home: pool,
               receipt: args.answers !== null,
+              announceEnd: args.answers !== null && quorum === 1,
               ...noteFor(id),
             });
       if (admission !== 'accepted') onDeviceLost();
@@ -193,7 +196,7 @@ export const generationActor = defineActor({
 
     /** The attempt has failed, and another one may succeed. */
     function lose(failure: Failure, state: AttemptState): void {
-      if (phase.name === 'ended') return;
+      if (isDelivered(phase)) return;
       const { reason } = failure;
       const device = current()?.device;
       releaseAttempt(state);
@@ -270,22 +273,29 @@ export const generationActor = defineActor({
     function submitReceipt(attempt: Attempt, receipt: SignedAnswer, end: Pick<SeenAnswer, 'outcome' | 'promptTokens' | 'routes'>): void {
       if (args.answers === null || !('request' in work)) return;
       const { id, began, device, tokensFrom, textFrom, output } = attempt;
+      // In `signing`, the log has this attempt's text too.
+      const textBefore = log.earlierText.slice(0, textFrom);
       const seen = {
-        attempt: id, began, device, model: modelFile, request: work.request, tokens: log.tokens, text: output.text, textBefore: log.earlierText,
+        attempt: id, began, device, model: modelFile, request: work.request, tokens: log.tokens, text: output.text, textBefore,
         tokensFrom, textFrom, contextSize: args.contextSize, ...end,
       }; // prettier-ignore
       const confirmation = quorum === 1 ? {} : { quorum: { devices: quorum, apiKey: args.usage.apiKey, asker: context.self } };
       args.answers.finished({ id: generation, tenant: args.usage.tenant, modelName: model, pool, seen, receipt, ...confirmation });
     }
 
-    /** Goes to `ended`: records the usage, then calls `deliver` for the sink's last call. */
-    function end(deliver: () => void, outcome: string, completionTokens: number, promptTokens = confirmedPromptTokens()): void {
-      if (phase.name === 'ended') return;
+    /** Goes to `ended` or `signing`: records the usage, then calls `deliver` for the sink's last call. */
+    function end(
+      deliver: () => void,
+      outcome: string,
+      completionTokens: number,
+      promptTokens = confirmedPromptTokens(),
+      signing?: Signing,
+    ): void {
+      if (isDelivered(phase)) return;
       const device = current()?.device ?? null;
-      deadline.cancel();
       replicaRequest.withdraw();
       releaseAttempt('stopped');
-      phase = { name: 'ended' };
+      phase = signing ?? { name: 'ended' };
       forgetCleanup();
       const tokens = { promptTokens: args.sharesPrompt === true ? 0 : promptTokens, completionTokens };
       const used = {
@@ -300,6 +310,16 @@ export const generationActor = defineActor({
       };
       if (args.usageLog.record(used) !== 'accepted') args.services.log.error({ used }, 'usage not recorded');
       deliver();
+      if (signing === undefined) return stop();
+      deadline.within(limits.silenceMs, () => {
+        signing.attempt.ref.cancelGeneration(signing.attempt.id);
+        stop();
+      });
+    }
+
+    function stop(): void {
+      phase = { name: 'ended' };
+      deadline.cancel();
       context.stop();
     }
 
@@ -308,8 +328,13 @@ export const generationActor = defineActor({
       return phase.name === 'confirming' ? phase.result.promptTokens : 0;
     }
 
-    function succeed(result: GenerationResult): void {
-      end(() => sink.ended(result), result.finish, result.completionTokens, result.promptTokens);
+    function succeed(result: GenerationResult, signing?: Signing): void {
+      end(() => sink.ended(result), result.finish, result.completionTokens, result.promptTokens, signing);
+    }
+
+    function resultOf(attempt: Attempt, { outcome, routes, ...counts }: ReportedEnd): GenerationResult {
+      const used = chargeable(counts, work, { tokens: log.tokens.length, output: attempt.output });
+      return { finish: outcome, device: attempt.device, ...used, ...(routes && { stages: stagesOf(routes) }) };
     }
 
     function fail(
@@ -411,7 +436,18 @@ export const generationActor = defineActor({
         sink.values?.({ from: log.values, ...fresh, prompt, texts, tokens, text });
         log.values = from + count;
       },
+      ending({ generation: id, sequence, ...report }) {
+        const attempt = attemptOf(id, sequence);
+        if (attempt === undefined || quorum > 1) return;
+        args.answers?.signing({ id: generation, generation: context.self });
+        succeed(resultOf(attempt, report), { name: 'signing', attempt, outcome: report.outcome, promptTokens: report.promptTokens });
+      },
       ended({ generation: id, sequence, outcome, cachedTokens = 0, code = 'ENGINE', retryAfterMs, retryable, receipt, ...report }) {
+        if (phase.name === 'signing' && phase.attempt.id === id) {
+          const announced = { outcome: phase.outcome, promptTokens: phase.promptTokens, ...(report.routes && { routes: report.routes }) };
+          if (receipt !== undefined) submitReceipt(phase.attempt, receipt, announced);
+          return stop();
+        }
         const attempt = attemptOf(id, sequence);
         if (attempt === undefined) return;
         const { reason = 'the generation failed', promptTokens, routes } = report;
@@ -419,12 +455,15 @@ export const generationActor = defineActor({
         if (outcome === 'failed') return onFailure(attempt, failure, retryable, report.tooOld === true);
         // This actor did not cancel the attempt, so the agent is releasing its work.
         if (outcome === 'cancelled') return lose({ ...failure, code: 'UNLOADED', reason: 'the device released it' }, 'stopped');
-        const used = chargeable({ ...report, cachedTokens }, work, { tokens: log.tokens.length, output: attempt.output });
         if (receipt !== undefined) submitReceipt(attempt, receipt, { outcome, promptTokens, ...(routes && { routes }) });
-        const result = { finish: outcome, device: attempt.device, ...used, ...(routes && { stages: stagesOf(routes) }) };
+        const result = resultOf(attempt, { ...report, outcome, cachedTokens });
         if (quorum === 1) return succeed(result);
         if (receipt === undefined)
-          return fail('its engine does not report what it computed, so no quorum can confirm the completion', undefined, used.promptTokens);
+          return fail(
+            'its engine does not report what it computed, so no quorum can confirm the completion',
+            undefined,
+            result.promptTokens,
+          );
         // The other devices of the quorum may be waiting for this slot.
         replicaRequest.withdraw();
         releaseAttempt('stopped');

@@ -15,6 +15,8 @@ type Message<T extends FromAgent['type']> = Omit<Extract<FromAgent, { type: T }>
   sequence?: number;
 };
 
+type Routes = readonly (readonly RouteStage[])[];
+
 /** One open completion. It runs on the client's coordinator and owns the token log. */
 export const GenerationProtocol = protocol('generation', {
   /** From the ModelPoolActor: the granted replica and its model file, or the reason why there is none. */
@@ -26,11 +28,13 @@ export const GenerationProtocol = protocol('generation', {
   gone: tell<AnyRef>(),
   tokens: tell<Message<'tokens'>>(),
   values: tell<Message<'values'>>(),
+  /** The completion is whole, and `ended` follows with its statement. */
+  ending: tell<Message<'generationEnding'> & { routes?: Routes }>(),
   /**
    * `tooOld`: the DeviceActor refused the request without sending it, because its agent is too old. `routes`: on a split model, the stages of
    * each route of the attempt; the first is empty if it is unknown.
    */
-  ended: tell<Message<'generationEnded'> & { tooOld?: true; routes?: readonly (readonly RouteStage[])[] }>(),
+  ended: tell<Message<'generationEnded'> & { tooOld?: true; routes?: Routes }>(),
   /** This attempt should move: its device is unreachable, drained or too hot. It continues until another replica is found. */
   leave: tell<string>(),
   /** As `leave`, but only to a machine that is not in use: this device's user has returned, or it is on battery. */

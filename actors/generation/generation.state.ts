@@ -8,18 +8,34 @@ import type { Failure } from './generation-work.ts';
  * One open completion or model task.
  *
  *   waiting ──replica──▶ generating ──last token──▶ ended
- *      ▲                   │    └──last token, with a quorum──▶ confirming ──verdict──▶ ended
+ *      ▲                   │    ├──last token, before its statement──▶ signing ──statement, or none in time──▶ ended
+ *      │                   │    └──last token, with a quorum──▶ confirming ──verdict──▶ ended
  *      └─lost, preempted───┘
  *   generating ──drained, suspect or reclaimed, and another replica is found──▶ generating
- *   any ──cancelled, refused, timed out──▶ ended
+ *   any but signing ──cancelled, refused, timed out──▶ ended
  *
  * Every attempt resumes at the end of the token log. In `confirming`, the AnswersActor has other devices compute the completion again.
+ * In `signing`, the client has the whole completion, its usage is recorded and its slot is free.
  */
 export type Phase =
   | { readonly name: 'waiting' }
   | { readonly name: 'generating'; readonly attempt: Attempt }
   | { readonly name: 'confirming'; readonly result: GenerationResult }
+  | Signing
   | { readonly name: 'ended' };
+
+/** The end as the device announced it, which its statement must match. */
+export interface Signing {
+  readonly name: 'signing';
+  readonly attempt: Attempt;
+  readonly outcome: 'stop' | 'length';
+  readonly promptTokens: number;
+}
+
+/** Whether the sink has had its last call. */
+export function isDelivered({ name }: Phase): boolean {
+  return name === 'signing' || name === 'ended';
+}
 
 /** A request ends when this many engines have failed while running it: it may be the cause. */
 const MAX_ENGINES_LOST = 2;

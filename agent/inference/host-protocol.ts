@@ -2,7 +2,14 @@ import { z } from 'zod';
 
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import type { Offload } from './offload.ts';
-import { GenerationFailure, type GenerationRequest, type ModelTask, TokenLogprob, ValuesMessage } from '#contract/inference/generation.ts';
+import {
+  GenerationEndingMessage,
+  GenerationFailure,
+  type GenerationRequest,
+  type ModelTask,
+  TokenLogprob,
+  ValuesMessage,
+} from '#contract/inference/generation.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { AnswerStatement } from '#contract/receipts/answer-receipt.ts';
 
@@ -70,6 +77,10 @@ const Counts = { promptTokens: Count, completionTokens: Count, cachedTokens: Cou
 const AnswerProof = AnswerStatement.pick({ prompt: true, template: true, engine: true, likelihoods: true });
 export type AnswerProof = z.infer<typeof AnswerProof>;
 
+/** A completion that is whole, while the engine still computes its likelihoods. */
+const Ending = GenerationEndingMessage.omit({ type: true, generation: true });
+export type Ending = z.infer<typeof Ending>;
+
 /** How a generation ended. */
 export const GenerationEnd = z.discriminatedUnion('outcome', [
   z.strictObject({
@@ -111,6 +122,7 @@ export const FromHost = z.discriminatedUnion('type', [
     promptTokens: Count.optional(),
   }),
   z.strictObject({ type: z.literal('values'), id: z.uuid(), values: TaskValues }),
+  z.strictObject({ type: z.literal('ending'), id: z.uuid(), ending: Ending }),
   z.strictObject({ type: z.literal('ended'), id: z.uuid(), end: GenerationEnd }),
   /**
    * Sent at most every 250 ms while batches are computed, and after the last one. `computes` is true if the engine has produced output or

@@ -173,6 +173,8 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
         // The command is confirmed, so heartbeats are expected only while the engine computes.
         if (!computes) pulse.disarm();
         return undefined;
+      case 'ending':
+        return running.ending(message.id, message.ending);
       case 'ended':
         own.unconfirmed.delete(message.id);
         running.end(message.id, message.end, own.phase === 'draining');

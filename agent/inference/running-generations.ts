@@ -1,6 +1,6 @@
 import { type GenerationFailure, isRetryable, type TokenLogprob } from '#contract/inference/generation.ts';
 
-import { type AnswerProof, type GenerationEnd, shortReason, type TaskValues } from './host-protocol.ts';
+import { type AnswerProof, type Ending, type GenerationEnd, shortReason, type TaskValues } from './host-protocol.ts';
 
 /** How a generation ended, as the agent reports it. */
 export type GenerationOutcome =
@@ -33,6 +33,8 @@ export interface GenerationSink {
   values?(values: TaskValues): void;
   /** A heartbeat: the engine is computing, even if it has no output yet. */
   alive?(): void;
+  /** The completion is whole, and `ended` waits only for the likelihoods of its proof. */
+  ending?(ending: Ending): void;
   ended(outcome: GenerationOutcome): void;
 }
 
@@ -92,6 +94,10 @@ export class RunningGenerations {
     running.received += countOf(values);
     running.sink.values?.(values);
     return true;
+  }
+
+  ending(id: string, ending: Ending): void {
+    this.#running.get(id)?.sink.ending?.(ending);
   }
 
   alive(): void {

@@ -105,6 +105,8 @@ export const modelsActor = defineActor({
     const pendingLoads = new Map<string, PendingLoad>();
     const files = openFiles(() => new Set([...[...pendingLoads.values()].flatMap(({ hashes }) => hashes), ...hashesInUse()]));
     const generations = new Map<string, { readonly inference: InferenceHost; readonly handle: GenerationHandle }>();
+    /** The generations whose end this session's coordinator wants announced. The next one may be too old for that. */
+    const toAnnounce = new Set<string>();
     const stages: ModelStages | undefined =
       staging &&
       new ModelStages({
@@ -300,6 +302,7 @@ export const modelsActor = defineActor({
 
     function tellEnd(generation: string, end: GenerationOutcome, signer?: AnswerSigner): void {
       generations.delete(generation);
+      toAnnounce.delete(generation);
       shareThreads();
       const { outcome, promptTokens, completionTokens, retryable } = end;
       const more =
@@ -341,7 +344,7 @@ export const modelsActor = defineActor({
         // The models unload once their generations have ended.
         for (const { handle } of generations.values()) handle.cancel();
       },
-      generate({ generation, model, request, tenant, note, receipt, reportsPrompt = false }) {
+      generate({ generation, model, request, tenant, note, receipt, announceEnd, reportsPrompt = false }) {
         const served = engineOf(model);
         if (served === undefined) return failed(generation, 'the model is not loaded here');
         // The model's engine would silently ignore the images.
@@ -354,6 +357,7 @@ export const modelsActor = defineActor({
           send: (message, taken) => logs.tokens(message, taken),
           credit: (tokens) => handle.credit(tokens),
         });
+        if (announceEnd === true) toAnnounce.add(generation);
         const signer = receipt && createAnswerSigner(signatory, { generation, ...served.signed, request });
         const handle = served.inference.generate(
           { generation, request, tenant, likelihoods: receipt === 2 },
@@ -364,6 +368,10 @@ export const modelsActor = defineActor({
             },
             ...(reportsPrompt && { prompt: (tokens: number) => outlet.prompt(tokens) }),
             alive: () => outlet.alive(),
+            ending(ending) {
+              outlet.flush();
+              if (toAnnounce.delete(generation)) send({ type: 'generationEnding', generation, ...ending });
+            },
             ended(end) {
               outlet.flush();
               tellEnd(generation, end, signer);
@@ -390,6 +398,7 @@ export const modelsActor = defineActor({
       inUse: shareThreads,
       abandon() {
         planned.clear();
+        toAnnounce.clear();
         stages?.abandon();
         for (const [generation, { handle }] of generations) if (!logs.has(generation)) handle.cancel();
         for (const [model, { inference }] of hosts) if (inference.ready) tellState(model, 'ready', inference.memoryBytes);

@@ -30,6 +30,7 @@ export const ModelsProtocol = protocol('agent-models', {
     note: string | undefined;
     receipt: z.infer<typeof GenerateMessage>['receipt'];
     reportsPrompt?: true | undefined;
+    announceEnd?: true | undefined;
   }>(),
   compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string | undefined }>(),
   cancel: tell<string>(),

@@ -17,8 +17,8 @@ export function tellModels(message: ModelCommand, models: ModelsRef, logs: Gener
       models.unload(message.model);
       return;
     case 'generate': {
-      const { type: _type, generation, model, tenant, note, receipt, reportsPrompt, ...request } = message;
-      models.generate({ generation, model, request, tenant, note, receipt, reportsPrompt });
+      const { type: _type, generation, model, tenant, note, receipt, announceEnd, reportsPrompt, ...request } = message;
+      models.generate({ generation, model, request, tenant, note, receipt, announceEnd, reportsPrompt });
       return;
     }
     case 'compute': {

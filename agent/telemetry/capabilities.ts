@@ -9,6 +9,7 @@ import { ATTEMPT_REPORTS, FAILURE_CODES } from '#contract/agent/attempt-report.t
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
+  EARLY_ENDS,
   FREE_ARGUMENTS,
   MANY_TOOLS,
   NATIVE_TEMPLATES,
@@ -105,6 +106,7 @@ export function readCapabilities(options: {
       PROMPT_REPORTS,
       CONTINUED_PROMPTS,
       SEARCH_TASKS,
+      EARLY_ENDS,
       IMAGES,
       ...(options.loadsProjectors === true ? [PROJECTORS] : []),
       ...(options.runsStages === true ? [STAGES] : []),

@@ -49,6 +49,7 @@ const REPORTS: { readonly [T in FromAgent['type']]: Lane } = {
   tokens: 'control',
   values: 'control',
   reattached: 'control',
+  generationEnding: 'control',
   generationEnded: 'control',
   stageState: 'control',
   routeFailed: 'control',

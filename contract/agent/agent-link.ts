@@ -7,6 +7,7 @@ import {
   ComputeMessage,
   GenerateMessage,
   GenerationEndedMessage,
+  GenerationEndingMessage,
   GenerationId,
   ReattachedMessage,
   ReattachMessage,
@@ -455,6 +456,7 @@ export const FromAgent = z.discriminatedUnion('type', [
   ValuesMessage,
   ReattachedMessage,
   GenerationEndedMessage,
+  GenerationEndingMessage,
   ...STAGE_REPORTS,
 ]);
 export type FromAgent = z.infer<typeof FromAgent>;

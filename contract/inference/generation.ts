@@ -242,6 +242,9 @@ const PromptTenant = z.string().max(200).optional();
 /** The feature of agents that understand `reportsPrompt`. */
 export const PROMPT_REPORTS = 'prompt-reports';
 
+/** The feature of agents that understand `announceEnd`. */
+export const EARLY_ENDS = 'early-ends';
+
 export const GenerateMessage = z.strictObject({
   type: z.literal('generate'),
   generation: GenerationId,
@@ -254,6 +257,8 @@ export const GenerateMessage = z.strictObject({
   receipt: z.union([z.literal(true), z.literal(2)]).optional(),
   /** Asks for `TokensMessage.promptTokens`. Only for agents with the feature `prompt-reports`. */
   reportsPrompt: z.literal(true).optional(),
+  /** Asks for `generationEnding` if the statement takes further computation. Only for agents with the feature `early-ends`. */
+  announceEnd: z.literal(true).optional(),
 });
 
 /**
@@ -441,6 +446,16 @@ export function isRetryable(code: GenerationFailure): boolean {
 
 /** The bound is a task of 2,048 texts that each fill the largest context. */
 const UsedTokens = Count.max(0x8000_0000);
+
+/** The completion is whole. The engine now computes its likelihoods, and `generationEnded` follows with the statement. */
+export const GenerationEndingMessage = z.strictObject({
+  type: z.literal('generationEnding'),
+  generation: GenerationId,
+  outcome: z.enum(['stop', 'length']),
+  promptTokens: UsedTokens,
+  completionTokens: UsedTokens,
+  cachedTokens: UsedTokens,
+});
 
 /** The last message of a generation or task, sent exactly once. Its counts cover the whole completion. */
 export const GenerationEndedMessage = z.strictObject({

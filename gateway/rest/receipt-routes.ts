@@ -19,7 +19,7 @@ export function receiptRoutes(app: FastifyInstance, { tenants, services, answers
   app.get('/api/receipts/:id', async (request): Promise<AnswerReceipt> => {
     const by = await authenticate(tenants, bearerOf(request));
     const id = parse(ById, request.params).id.slice(-UUID_LENGTH);
-    await answers.flush(undefined, ASK);
+    await answers.flush(id, ASK);
     const row = await services.store.findAnswer(id);
     const scope = tenantScope(by);
     // Another tenant's receipt is reported as missing, so that its existence is not revealed.

@@ -3,6 +3,7 @@ import type { Token } from 'node-llama-cpp';
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 
 import type { Credit } from '../credit.ts';
+import type { Ending } from '../host-protocol.ts';
 import { PenaltyHistory } from '../penalty-history.ts';
 import type { Place } from '../reasoning.ts';
 import type { TokenBatcher } from '../token-batcher.ts';
@@ -27,6 +28,8 @@ export interface RunOptions {
   readonly request: GenerationRequest;
   /** Whether to compute the likelihoods after the last token. */
   readonly likelihoods: boolean;
+  /** Called before that computation, so that the client does not wait for it. */
+  readonly onEnding: (ending: Ending) => void;
   readonly credit: Credit;
   readonly batcher: TokenBatcher;
   readonly cancelled: AbortSignal;
@@ -71,10 +74,14 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
       ? { outcome: 'cancelled' as const, completionTokens: before.length, last: undefined }
       : await generate(sequence, { last, before }, options);
     const { outcome, completionTokens } = result;
+    const counts = { completionTokens, cachedTokens: Math.min(cached, options.prompt.length) };
     const end = lastOf(result, options);
-    const likelihoods = end && (await lastLikelihoods(sequence, end, rounds));
-    pool.release(sequence);
-    return { outcome, completionTokens, cachedTokens: Math.min(cached, options.prompt.length), likelihoods };
+    if (end === undefined || outcome === 'cancelled') {
+      pool.release(sequence);
+      return { outcome, ...counts };
+    }
+    options.onEnding({ outcome, promptTokens: options.prompt.length, ...counts });
+    return { outcome, ...counts, likelihoods: await pool.releaseAfter(sequence, lastLikelihoods(sequence, end, rounds)) };
   } catch (error) {
     await pool.discard(sequence);
     throw error;
@@ -82,11 +89,9 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
 }
 
 /** The token after which the likelihoods are computed. Undefined if none are requested, or the context is full. */
-function lastOf({ outcome, completionTokens, last }: RunOutput, { likelihoods, prompt, loaded }: RunOptions): LastToken | undefined {
+function lastOf({ completionTokens, last }: RunOutput, { likelihoods, prompt, loaded }: RunOptions): LastToken | undefined {
   const at = prompt.length + completionTokens - 1;
-  return likelihoods && outcome !== 'cancelled' && last !== undefined && at + 1 < loaded.options.contextSize
-    ? { token: last, at }
-    : undefined;
+  return likelihoods && last !== undefined && at + 1 < loaded.options.contextSize ? { token: last, at } : undefined;
 }
 
 /** The input from which a generation continues. */

@@ -43,6 +43,8 @@ export class SequencePool {
   /** The sequence ids, which the engine does not expose. It reuses freed ids in order, and otherwise counts up from 0. */
   readonly #ids = new Map<Sequence, number>();
   readonly #freedIds: number[] = [];
+  /** Sequences whose completions are whole, each with a promise that resolves when it is released or has failed. */
+  readonly #finishing = new Map<Sequence, Promise<unknown>>();
   readonly #sequences: number;
   #clock = 0;
 
@@ -53,6 +55,9 @@ export class SequencePool {
 
   /** @param fresh reuses no cached tokens, because their rounding depends on how they were batched */
   async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean): Promise<Acquired> {
+    // The next turn of a chat may arrive before the sequence that it continues is released.
+    for (const [sequence, released] of this.#finishing)
+      if (this.#tenants.get(sequence) === tenant && continues(sequence.tokens, commonLength(sequence.tokens, prompt))) await released;
     const { sequence } = this.#choose(fresh ? undefined : this.#bestMatch(prompt, tenant));
     const isForeign = sequence.length > 0 && this.#tenants.get(sequence) !== tenant;
     this.#tenants.set(sequence, tenant);
@@ -69,6 +74,14 @@ export class SequencePool {
   /** Returns a sequence to the pool with its cached tokens. */
   release(sequence: Sequence): void {
     this.#idle.push({ sequence, used: ++this.#clock });
+  }
+
+  /** Releases a sequence when its last work has succeeded. A prompt that continues it waits for that. */
+  async releaseAfter<T>(sequence: Sequence, work: Promise<T>): Promise<T> {
+    const released = work.then(() => this.release(sequence));
+    this.#finishing.set(sequence, Promise.allSettled([released]));
+    await released.finally(() => this.#finishing.delete(sequence));
+    return work;
   }
 
   /** Disposes of a sequence after a failure, because its cache may be corrupt. */
@@ -100,7 +113,7 @@ export class SequencePool {
       const steps = Math.floor(common / WORTH_TOKENS);
       if (steps === 0) continue;
       const better = best === undefined || steps > best.steps || (steps === best.steps && used < best.used);
-      if (better) best = { index, steps, used, continues: common * 8 >= held.length * 7 };
+      if (better) best = { index, steps, used, continues: continues(held, common) };
     }
     return best;
   }
@@ -115,6 +128,11 @@ export class SequencePool {
     });
     return Math.max(0, neighbour);
   }
+}
+
+/** Whether a prompt with this many tokens in common contains nearly all cached tokens. */
+function continues(held: readonly Token[], common: number): boolean {
+  return common * 8 >= held.length * 7;
 }
 
 export function commonLength(a: readonly number[], b: readonly number[]): number {

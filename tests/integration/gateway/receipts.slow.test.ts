@@ -93,6 +93,7 @@ describe('completion receipts, with every completion audited', () => {
     const answer = await ask();
     const receipt = await audited(answer.receipt);
     expect(receipt.statement).toMatchObject({ device: answer.device, model: app, completionTokens: 12, outcome: 'length' });
+    expect(receipt.statement.likelihoods).toHaveLength(20);
     expect(receipt.manifest.audit).toMatchObject({ verdict: 'right' });
     expect(receipt.manifest.audit?.auditors).not.toContain(answer.device);
     const file = path.join(grid.folder, 'receipt.json');

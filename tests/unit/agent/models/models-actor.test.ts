@@ -92,6 +92,7 @@ async function scene(
           ...(message.cpuBytes ? ['offloaded'] : []),
         ].join(' '),
       );
+    if (message.type === 'generationEnding') reported.push(`answer ${message.outcome}, unsigned`);
     if (message.type === 'generationEnded') reported.push(['answer', message.outcome, message.code, message.retryAfterMs].join(' ').trim());
     taken?.();
   };
@@ -153,6 +154,27 @@ it('a reclaimed machine unloads its models, ends its completions, and downloads 
   models.unloadAll();
   await waitUntil('it is unloaded, and the other model is not loaded', () => logged.includes('model not fetched') && reported.length === 5);
   expect(reported).toEqual(['loading', 'ready', 'unloaded', 'answer cancelled', 'unloaded']);
+});
+
+it.each([
+  { to: 'a coordinator that asked for it', announceEnd: true, isNewSession: false, expected: ['answer stop, unsigned', 'answer stop'] },
+  { to: 'no coordinator that did not ask', announceEnd: undefined, isNewSession: false, expected: ['answer stop'] },
+  { to: 'no later coordinator', announceEnd: true, isNewSession: true, expected: ['answer stop'] },
+] as const)('the end of a completion is announced before its statement to $to', async ({ announceEnd, isNewSession, expected }) => {
+  const { models, reported, engines, given } = await scene([]);
+  models.load(given);
+  await waitUntil('the model is ready', () => reported.includes('ready'));
+  const [id, request] = [randomUUID(), { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } }];
+  models.generate({ generation: id, model: 'tiny', request, note: 'a note', receipt: 2, announceEnd });
+  if (isNewSession) models.abandon();
+  // Its failure shows that the earlier messages were handled.
+  models.generate({ generation: randomUUID(), model: 'absent', request, note: undefined, receipt: undefined });
+  await waitUntil('the completion runs', () => reported.includes('answer failed NOT_READY'));
+  reported.length = 0;
+  const end = { outcome: 'stop', promptTokens: 1, completionTokens: 0, cachedTokens: 0 } as const;
+  engines[0]?.onMessage({ type: 'ending', id, ending: end });
+  engines[0]?.onMessage({ type: 'ended', id, end });
+  expect(reported).toEqual(expected);
 });
 
 it('a busy upstream is not asked again before the time that it named', async () => {
