@@ -7,7 +7,7 @@ import type { EngineProcess, StartEngine } from './engine.ts';
 import { hostEnvironment } from './host-environment.ts';
 import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } from './host-options.ts';
 import { type FromHost, shortReason, type ToHost } from './host-protocol.ts';
-import { forkHost } from './llama-cpp/forked-host.ts';
+import { forkHost, SERIAL_POOL } from './llama-cpp/forked-host.ts';
 import { type CheckedFile, fileIdentity, inspectModelFile, inspectUnchanged } from './model-file.ts';
 import type { Offload } from './offload.ts';
 import { type GenerationSink, RunningGenerations } from './running-generations.ts';
@@ -228,7 +228,10 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
 
   const startEngine: StartEngine =
     options.engine ??
-    ((events, visible) => forkHost(hostEnvironment(options.environment ?? process.env, visible), events, options.isDedicated));
+    ((events, visible) => {
+      const environment = hostEnvironment(options.environment ?? process.env, visible);
+      return forkHost(loadedOn.engine === false ? { ...environment, ...SERIAL_POOL } : environment, events, options.isDedicated);
+    });
 
   function start({ visible }: ComputeDevice): Session {
     const own: Session = {

@@ -3,7 +3,6 @@ import {
   GgmlType,
   GgufInsights,
   type Llama,
-  type LlamaContext,
   LlamaLogLevel,
   LlamaLogLevelGreaterThan,
   readGgufFileInfo,
@@ -18,13 +17,14 @@ import type { Host } from '#runtime/actor/host.ts';
 
 import { readModelFrame, readModelPurpose } from '../gguf-header.ts';
 import type { LoadOptions } from '../host-protocol.ts';
-import { createBatchOrder, queuedSequenceIds, type RowOrder } from './batch-order.ts';
+import { addonSequences } from './addon-sequence.ts';
+import { addonContextOf } from './addon.ts';
+import { Batches } from './batches.ts';
 import type { Evaluating } from './evaluating.ts';
 import { findGpuPackages } from './gpu-packages.ts';
 import { createGrammars } from './grammar.ts';
-import { librarySequence } from './library-sequence.ts';
 import { type LoadedModel, modelTextOf } from './loaded-model.ts';
-import { createNumberContexts, type Taken, takenBy } from './number-contexts.ts';
+import { createNumberContexts, type NumberContext, type Taken, takenBy } from './number-contexts.ts';
 import { BATCH_SIZE, Rounds } from './rounds.ts';
 import { warmUp } from './warm-up.ts';
 
@@ -95,14 +95,6 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
     const options =
       purpose === 'text' ? given : { ...given, contextSize: Math.min(given.contextSize, model.trainContextSize ?? given.contextSize) };
     const shape = purpose === 'text' ? { contextSize: options.contextSize, sequences: options.sequences } : UNUSED;
-    // The strategy is called only after the context has been created.
-    const holder: { context?: LlamaContext } = {};
-    const rows: RowOrder = { apart: false };
-    const order = createBatchOrder(
-      rows,
-      (count) => queuedSequenceIds(holder.context, count),
-      () => evaluating.batch(),
-    );
     const context = await model.createContext({
       ...shape,
       batchSize: Math.min(BATCH_SIZE, shape.contextSize),
@@ -112,11 +104,9 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       flashAttention: 'auto',
       experimentalKvCacheKeyType: CACHE_TYPES[kvCache],
       experimentalKvCacheValueType: CACHE_TYPES[kvCache],
-      batching: { itemPrioritizationStrategy: order },
       failedCreationRemedy: false,
       ...(adapter && { lora: { adapters: [{ filePath: adapter.path, scale: adapter.scale }] } }),
     });
-    holder.context = context;
     const memoryBytes = (): number => bytesOf([model.memoryUsage, context.memoryUsage, ...numbers.taken], options);
     const numbers = createNumberContexts(model, options, encoderSettingsOf(frame), {
       onMade: () => grown(memoryBytes()),
@@ -130,17 +120,27 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       await context.dispose();
       await model.dispose();
     };
-    const rounds = new Rounds({ host, evaluating, size: context.batchSize, sequences: options.sequences, order: rows });
+    const addon = addonContextOf(context);
+    const batching = { size: context.batchSize, order: { apart: false } };
+    const threads = (): number => Math.min(options.threads, llama.maxThreads || Infinity);
+    const isSerial = process.env['UV_THREADPOOL_SIZE'] === '1';
+    const batches = new Batches({ ...batching, context: addon, threads, isSerial, onBatch: () => evaluating.batch() });
+    const rounds = new Rounds({ ...batching, host, evaluating, sequences: options.sequences });
+    // Two contexts take turns, because they would exceed the CPU threads, and because Vulkan's back end is not thread-safe.
+    const inTurn = (other: NumberContext): NumberContext => ({
+      ...other,
+      compute: (tokens) => batches.between(() => other.compute(tokens)),
+    });
     // The library knows only a window that the file states, and the layout only those of the architectures that it has a rule for.
     const window = Math.max(model.fileInsights.swaSize ?? 0, ...(layoutOf(frame)?.layers.map((layer) => layer.window) ?? []));
     return {
       ...text,
       purpose,
       options,
-      openSequence: () => librarySequence(context.getSequence(), window),
+      openSequence: addonSequences({ model, context: addon, batches, window, piecesOf: (tokens) => rounds.piecesOf(tokens) }),
       turnsOf: ({ canWait }) => (canWait ? rounds.later : rounds),
-      embedder: () => numbers.embedder(),
-      ranker: () => numbers.ranker(),
+      embedder: () => numbers.embedder().then(inTurn),
+      ranker: () => numbers.ranker().then(inTurn),
       grammar: createGrammars(llama, model),
       get memoryBytes() {
         return memoryBytes();

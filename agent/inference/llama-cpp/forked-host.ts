@@ -10,6 +10,12 @@ import { ENGINE_ENVIRONMENT, whenInstalled } from './installed-engine.ts';
 
 const PROGRAM = fileURLToPath(new URL('./inference-host.main.ts', import.meta.url));
 
+/**
+ * The environment of a host that computes on the CPU. With one thread in libuv's pool, sampling follows its batch without a pause, on the
+ * core that has the logits in its cache. A GPU's batches are so short that it needs several threads to sample for its streams.
+ */
+export const SERIAL_POOL = { UV_THREADPOOL_SIZE: '1' } as const;
+
 /** Reads a child process's output line by line. The stream is missing if the spawn failed for lack of file descriptors. */
 export function readLines(stream: Readable | null | undefined, onLine: (line: string) => void): void {
   if (stream === null || stream === undefined) return;
@@ -58,11 +64,13 @@ function forkNow(env: Record<string, string>, events: EngineEvents, isDedicated:
   });
   readLines(child.stdout, onLine);
   readLines(child.stderr, onLine);
-  child.on('message', (raw) => {
-    if (over) return;
-    const message = FromHost.safeParse(raw);
-    if (message.success) events.onMessage(message.data);
-    else events.onNonsense(`the inference host sent an invalid message: ${message.error.issues[0]?.message ?? 'unknown'}`);
+  child.on('message', (oneOrMany) => {
+    for (const raw of [oneOrMany].flat()) {
+      if (over) return;
+      const message = FromHost.safeParse(raw);
+      if (message.success) events.onMessage(message.data);
+      else events.onNonsense(`the inference host sent an invalid message: ${message.error.issues[0]?.message ?? 'unknown'}`);
+    }
   });
 
   return {

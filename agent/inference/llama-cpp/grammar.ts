@@ -1,5 +1,6 @@
-import { type Llama, LlamaGrammar, LlamaGrammarEvaluationState, type LlamaModel, type Token } from 'node-llama-cpp';
+import { type Llama, LlamaGrammar, LlamaGrammarEvaluationState, type LlamaModel } from 'node-llama-cpp';
 
+import { addonGrammarOf, bindingsOf } from './addon.ts';
 import type { GrammarState } from './sequence.ts';
 
 interface LibraryGrammar extends GrammarState {
@@ -29,33 +30,20 @@ export function createGrammars(llama: Llama, model: LlamaModel): (text: string) 
     const state = new LlamaGrammarEvaluationState({ model, grammar });
     return {
       state,
-      accept: (token) => acceptToken(llama, state, token as Token),
-      allows: (token) => allowsToken(llama, state, token as Token),
+      accept: (token) => acceptToken(llama, state, token),
+      allows: (token) => allowsToken(llama, state, token),
     };
   };
 }
 
 const KEPT = 32;
 
-/** Private bindings of node-llama-cpp that advance a grammar. They are needed to resume a constrained completion on another device. */
-interface Inside {
-  readonly _bindings?: {
-    readonly AddonSampler?: {
-      canBeNextTokenForGrammarEvaluationState?(state: unknown, token: number): boolean;
-      acceptGrammarEvaluationStateToken?(state: unknown, token: number): void;
-    };
-  };
+function allowsToken(llama: Llama, state: LlamaGrammarEvaluationState, token: number): boolean {
+  return bindingsOf(llama).AddonSampler.canBeNextTokenForGrammarEvaluationState(addonGrammarOf(state), token);
 }
 
-function allowsToken(llama: Llama, state: LlamaGrammarEvaluationState, token: Token): boolean {
-  const inside = (state as unknown as { _state: unknown })._state;
-  return (llama as unknown as Inside)._bindings?.AddonSampler?.canBeNextTokenForGrammarEvaluationState?.(inside, token) === true;
-}
-
-function acceptToken(llama: Llama, state: LlamaGrammarEvaluationState, token: Token): void {
-  const sampler = (llama as unknown as Inside)._bindings?.AddonSampler;
-  const inside = (state as unknown as { _state: unknown })._state;
+function acceptToken(llama: Llama, state: LlamaGrammarEvaluationState, token: number): void {
   // The engine aborts the process if it is made to accept a token that the grammar forbids.
-  if (sampler === undefined || !allowsToken(llama, state, token)) throw new Error('the completion so far does not match this grammar');
-  sampler.acceptGrammarEvaluationStateToken?.(inside, token);
+  if (!allowsToken(llama, state, token)) throw new Error('the completion so far does not match this grammar');
+  bindingsOf(llama).AddonSampler.acceptGrammarEvaluationStateToken(addonGrammarOf(state), token);
 }

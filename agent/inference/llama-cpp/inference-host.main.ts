@@ -23,9 +23,9 @@ import { engineFlags } from './installed-engine.ts';
  * whole process ends by SIGKILL.
  */
 
-const tellAgent = (message: FromHost, then: () => void = () => {}): void => {
+const tellAgent = (messages: FromHost | readonly FromHost[], then: () => void = () => {}): void => {
   // Without a channel the agent is gone, and the `disconnect` event follows.
-  if (process.connected) process.send?.(message, () => then());
+  if (process.connected) process.send?.(messages, () => then());
 };
 
 const endAtOnce = (): void => {
@@ -63,11 +63,13 @@ const control: Remote<WorkerControl> = wrap<WorkerControl>(controlChannel.port1)
 // Heartbeats come from this thread, which stops only if the whole process is frozen.
 const signs = new Heartbeats(realHost(), () => tellAgent({ type: 'alive' }));
 
-stream.on('message', (message: FromHost) => {
-  if (message.type === 'tick' && message.evaluating > 0) signs.computes();
-  else if (message.type === 'tick') signs.rests();
-  if (message.type === 'grown') expect(message.memoryBytes);
-  tellAgent(message, message.type === 'defect' ? endAtOnce : undefined);
+stream.on('message', (messages: readonly FromHost[]) => {
+  for (const message of messages) {
+    if (message.type === 'tick' && message.evaluating > 0) signs.computes();
+    else if (message.type === 'tick') signs.rests();
+    if (message.type === 'grown') expect(message.memoryBytes);
+  }
+  tellAgent(messages, messages.some(({ type }) => type === 'defect') ? endAtOnce : undefined);
 });
 
 let overheadBytes = 0;

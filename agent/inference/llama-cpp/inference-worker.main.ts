@@ -4,10 +4,11 @@ import { expose } from 'comlink';
 
 import { realHost } from '#runtime/host.ts';
 
-import { type FromHost, type LoadOptions, shortReason, type ToHost } from '../host-protocol.ts';
+import { type LoadOptions, shortReason, type ToHost } from '../host-protocol.ts';
 import { type Engine, startEngine, type WholeModel } from './engine.ts';
 import { Evaluating } from './evaluating.ts';
 import { Generations } from './generations.ts';
+import { createOutbox } from './outbox.ts';
 
 /**
  * The worker thread that runs the engine. Piscina calls `serve` once, and that call lasts until `control` closes. `control` carries comlink
@@ -40,7 +41,7 @@ export type StreamCommand = Extract<ToHost, { type: 'generate' | 'compute' | 'ca
 
 export async function serve({ control, stream }: WorkerPorts): Promise<void> {
   const host = realHost();
-  const send = (message: FromHost): void => stream.postMessage(message);
+  const send = createOutbox(host, (messages) => stream.postMessage(messages));
   const evaluating = new Evaluating(host, (count, computes) => send({ type: 'tick', evaluating: count, computes }));
   const log = (level: 'info' | 'warn', text: string): void => send({ type: 'log', level, text: text.slice(0, 2000) });
   const grown = (memoryBytes: number): void => send({ type: 'grown', memoryBytes });

@@ -1,6 +1,6 @@
 import type { Host } from '#runtime/actor/host.ts';
 
-import type { RowOrder } from './batch-order.ts';
+import type { RowOrder } from './batches.ts';
 import type { Evaluating } from './evaluating.ts';
 import { RowCosts } from './row-costs.ts';
 
@@ -57,10 +57,8 @@ export type Turns = Pick<Rounds, 'piecesOf' | 'piecesBeforeAnswer' | 'take' | 't
  *
  * Single tokens come first, so that a long prompt never delays the streams. Pieces of prompts fill the remaining rows in order of arrival.
  *
- * Work that reads a result other than that of its first row, such as an audit, gets every other round to itself, and so does a
- * deterministic generation. llama.cpp restores the order of reordered rows when the first result is read (`llama_context::output_reorder`),
- * and the library reads different sequences from several threads without a lock, so they saw each other's results. The rows of one
- * sequence, and the first rows of several, are never reordered.
+ * Work that reads a result other than that of its first row, such as an audit or the end of a prompt, gets every other round to itself, and
+ * so does a deterministic generation. llama.cpp cuts the parts of a shared batch to equal lengths, which changes their rounding.
  *
  * The first token of a completion gets its own round ahead of the other streams, at most every other round, if the two rounds take barely
  * longer than a shared one. That is the case on a CPU, where one stream takes a quarter of the time of four. On GPUs a round takes about as

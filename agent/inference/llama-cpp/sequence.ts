@@ -3,7 +3,7 @@ import type { Token } from 'node-llama-cpp';
 import type { Distribution } from '../token-sampler.ts';
 
 /**
- * What generations, audits and scoring need from a model's context. library-sequence.ts implements it on node-llama-cpp, and
+ * What generations, audits and scoring need from a model's context. addon-sequence.ts implements it on node-llama-cpp, and
  * ../stages/child/stage-sequence.ts on the stages of a split model. Both give the same results.
  */
 
@@ -33,6 +33,9 @@ export interface SamplerSettings {
   readonly temperature: number;
   readonly seed?: number;
 }
+
+/** node-llama-cpp's minimal length of the penalty window. */
+export const PENALTY_WINDOW = 64;
 
 /** Settings that leave the distribution unchanged. */
 export const UNFILTERED: SamplerSettings = { temperature: 1, topK: 0, topP: 1, minP: 0 };

@@ -205,6 +205,7 @@ describe('a host process', () => {
         'CUDA_VISIBLE_DEVICES',
         'GGML_VK_VISIBLE_DEVICES',
         'HIP_VISIBLE_DEVICES',
+        'UV_THREADPOOL_SIZE',
         'NODE_CHANNEL_FD',
         'NODE_CHANNEL_SERIALIZATION_MODE',
       ]).toContain(name);

@@ -1,14 +1,12 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { GrammarState, SamplerSettings } from '../../llama-cpp/sequence.ts';
+import { type GrammarState, PENALTY_WINDOW, type SamplerSettings } from '../../llama-cpp/sequence.ts';
 import type { Distribution } from '../../token-sampler.ts';
 import { type Candidates, koffi, type Libllama, type NativeArray, nativeArray, type Pointer } from './libllama.ts';
 
 /** A `llama_token_data` is an id, a logit and a probability, of 4 bytes each. */
 const FIELDS = 3;
 const ENTRY_BYTES = 12;
-/** node-llama-cpp's minimal length of the penalty window. */
-const PENALTY_WINDOW = 64;
 
 interface NativeGrammar extends GrammarState {
   readonly sampler: Pointer;

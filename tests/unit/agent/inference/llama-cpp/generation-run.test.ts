@@ -1,10 +1,10 @@
-import type { LlamaContextSequence, SequenceEvaluateOptions, Token } from 'node-llama-cpp';
+import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
 import { Credit } from '#agent/inference/credit.ts';
 import { createAnswerText, type AnswerTextOptions } from '#agent/inference/llama-cpp/answer-text.ts';
 import { runGeneration, type RunOptions } from '#agent/inference/llama-cpp/generation-run.ts';
-import { librarySequence } from '#agent/inference/llama-cpp/library-sequence.ts';
+import type { Sequence } from '#agent/inference/llama-cpp/sequence.ts';
 
 const TEXT = '<think>a</think><think>b</think>c';
 const PROMPT = [1 as Token];
@@ -18,12 +18,17 @@ it('a grammar applies only to the text, however often the model reasons before i
   const firsts: number[] = [];
   let text = '';
   const textOf = (tokens: readonly number[]): string => String.fromCodePoint(...tokens);
-  const sequence = {
-    async *evaluate(tokens: Token[], { grammarEvaluationState }: SequenceEvaluateOptions) {
-      const run = { behind: textOf(tokens), held: grammarEvaluationState !== undefined };
-      runs.push(run);
-      while (at < TEXT.length) yield TEXT.codePointAt(at++) as Token;
-      yield END;
+  const sequence: Pick<Sequence, 'startRun'> = {
+    startRun(_sampler, grammar) {
+      let isRunning = false;
+      return {
+        async next(tokens) {
+          if (!isRunning) runs.push({ behind: textOf(tokens), held: grammar !== undefined });
+          isRunning = true;
+          return (TEXT.codePointAt(at++) ?? END) as Token;
+        },
+        end: async () => void (isRunning = false),
+      };
     },
   };
   // The minimal engine that a completion needs.
@@ -34,7 +39,7 @@ it('a grammar applies only to the text, however often the model reasons before i
       options: { contextSize: 512 },
     },
     pool: {
-      acquire: async () => ({ sequence: librarySequence(sequence as unknown as LlamaContextSequence), cached: 0 }),
+      acquire: async () => ({ sequence: sequence, cached: 0 }),
       release() {},
       discard: async () => {},
     },
@@ -76,15 +81,12 @@ it('the text has no partial character when the machine is reclaimed in the middl
   const run = async (until: number): Promise<unknown> => {
     const unload = new AbortController();
     const resume = { tokens: [...ids], textLength: text.length };
-    const sequence = {
-      async *evaluate() {
-        for (let at = ids.length; at < output.length; at++) {
-          if (at === until) unload.abort();
-          yield output[at] as Token;
-        }
-        yield END;
-      },
-    };
+    let at = ids.length;
+    async function next(): Promise<Token> {
+      if (at === until) unload.abort();
+      return (output[at++] ?? END) as Token;
+    }
+    const sequence: Pick<Sequence, 'startRun'> = { startRun: () => ({ next, async end() {} }) };
     const options = {
       loaded: {
         model: {
@@ -95,7 +97,7 @@ it('the text has no partial character when the machine is reclaimed in the middl
         options: { contextSize: 512 },
       },
       pool: {
-        acquire: async () => ({ sequence: librarySequence(sequence as unknown as LlamaContextSequence), cached: 0 }),
+        acquire: async () => ({ sequence: sequence, cached: 0 }),
         release() {},
         discard: async () => {},
       },
