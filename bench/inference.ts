@@ -7,6 +7,7 @@ import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
 import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded, type Target } from './benchmark.ts';
 import { type Completion, withValidText } from './inference/completions-client.ts';
 import { type Contender, llamaServer, ourGrid, SEQUENCES } from './inference/contenders.ts';
+import { embeddings } from './inference/embeddings.ts';
 import { type TrainedModel, trainedModel } from './inference/trained-model.ts';
 
 /** The minimum ratio of the grid's speed to llama-server's. */
@@ -32,10 +33,16 @@ const WORKLOADS: readonly Workload[] = [
 const WARM_UP = { streams: SEQUENCES, promptTokens: 8, maxTokens: 8 };
 
 export const inference: Benchmark = {
-  about: 'tokens per second of a grid at 1, 4 and 8 streams and on prompts, beside llama-server',
+  about: 'tokens per second of a grid at 1, 4 and 8 streams, on prompts and for embeddings, beside llama-server',
   async run(options) {
-    const findings = await completions(LLAMA_SERVER, options);
-    return { ...findings, absent: LLAMA_SERVER === undefined ? { 'llama-server': 'set CORPGRID_LLAMA_SERVER' } : {} };
+    const text = await completions(LLAMA_SERVER, options);
+    const vectors = options.quick ? undefined : await embeddings(LLAMA_SERVER, options);
+    return {
+      figures: { ...text.figures, ...vectors?.figures },
+      ratios: { ...text.ratios, ...vectors?.ratios },
+      targets: { ...text.targets, ...vectors?.targets },
+      absent: LLAMA_SERVER === undefined ? { 'llama-server': 'set CORPGRID_LLAMA_SERVER' } : {},
+    };
   },
 };
 

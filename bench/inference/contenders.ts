@@ -75,6 +75,7 @@ export async function llamaServer(
   modelPath: string,
   program: string,
   { contextSize, sequences, cachesPrompts } = { ...SHAPE, cachesPrompts: false },
+  more: readonly string[] = [],
 ): Promise<Served> {
   if (!existsSync(program)) throw new Error(`there is no ${program}`);
   const port = await freePort();
@@ -96,6 +97,7 @@ export async function llamaServer(
     '--jinja',
     '--offline',
     '--no-ui',
+    ...more,
   ];
   const child = spawn(program, args, { stdio: 'ignore' });
   // The same priority as our inference host. Otherwise other load would slow only ours.
