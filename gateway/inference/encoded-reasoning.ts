@@ -1,6 +1,7 @@
 /**
- * Encodes reasoning, or the summary of a compaction, as `encrypted_content`. Clients that store a conversation themselves request it, and many send back only that field. It
- * is not secret, because the client may read both; the marker distinguishes it from content that another server encrypted.
+ * Encodes reasoning, or the summary of a compaction, as `encrypted_content`. Clients that store a conversation themselves request it, and
+ * many send back only that field. It is not secret, because the client may read both; the marker distinguishes it from content that another
+ * server encrypted.
  */
 
 const MARK = 'corpgrid-1.';

@@ -7,11 +7,12 @@ import { openReply, type Reply, type ReplyEnd, type ReplyOptions, type ReplySink
 import { waitingAs } from './tier.ts';
 
 /**
- * A reply whose choices begin with their prompt and its log-probabilities. A task scores each prompt. The generations start when all tasks
- * have ended, and usually find the prompt in the replica's cache. The first token has no log-probability, which is reported as NaN.
+ * A reply with one choice for each prompt, which begins with the prompt and its log-probabilities. A task scores each prompt. The
+ * generations start when all tasks have ended, and usually find the prompt in the replica's cache. The first token has no log-probability,
+ * which is reported as NaN.
  */
 export function startScoredReply(args: Pick<GatewayArgs, 'generate' | 'randomId'>, options: ReplyOptions, scoring: PromptScoring): Reply {
-  const { by, found, requests, n, sink } = options;
+  const { by, found, requests, sink } = options;
   const scored = requests.map((): TokenLogprob[] => []);
   const tasks = openReply({
     choices: requests.length,
@@ -41,14 +42,12 @@ export function startScoredReply(args: Pick<GatewayArgs, 'generate' | 'randomId'
     const endTokens = scored.map((tokens) => (scoring.generates ? tokens.pop() : undefined));
     for (const [prompt, tokens] of scored.entries()) {
       const { text, logprobs } = echoOf(requests[prompt]?.prompt, tokens);
-      for (let index = prompt * n; index < (prompt + 1) * n; index++) {
-        sink.text(index, text, logprobs);
-        if (!scoring.generates) sink.finished(index, 'length');
-      }
+      sink.text(prompt, text, logprobs);
+      if (!scoring.generates) sink.finished(prompt, 'length');
     }
     if (!scoring.generates) return end;
     // Another coordinator could not repeat the prompt's events, so the stream gets no state to resume it.
-    running = startReply(args, { ...options, sink: withEndTokens(sink, endTokens, n), isPromptCharged: true, resumeState: undefined });
+    running = startReply(args, { ...options, sink: withEndTokens(sink, endTokens), isPromptCharged: true, resumeState: undefined });
     return running.over.then((last) => ({ ...last, usage: { ...last.usage, promptTokens: end.usage.promptTokens, cachedTokens: 0 } }));
   });
   return {
@@ -81,7 +80,7 @@ function echoOf(prompt: GenerationRequest['prompt'], tokens: readonly TokenLogpr
  * Reports the end token of a completion that has no other token. Evaluation harnesses request one token and drop the last entry, which
  * would otherwise be the last token of their prompt.
  */
-function withEndTokens(sink: ReplySink, endTokens: readonly (TokenLogprob | undefined)[], n: number): ReplySink {
+function withEndTokens(sink: ReplySink, endTokens: readonly (TokenLogprob | undefined)[]): ReplySink {
   const withTokens = new Set<number>();
   return {
     started: (device) => sink.started(device),
@@ -90,7 +89,7 @@ function withEndTokens(sink: ReplySink, endTokens: readonly (TokenLogprob | unde
       sink.text(index, text, logprobs);
     },
     finished(index, reason) {
-      const end = endTokens[Math.floor(index / n)];
+      const end = endTokens[index];
       if (end !== undefined && !withTokens.has(index)) sink.text(index, '', [end]);
       sink.finished(index, reason);
     },

@@ -145,6 +145,8 @@ function errorOf(response: Response, text: string): ServedError {
 
 function codeOf(status: number, reason: string): GenerationFailure {
   if (status === 429) return 'BUSY';
+  // llama-server reports an input that exceeds an encoder's context as its own error.
+  if (status === 500 && reason.includes('is too large to process')) return 'CONTEXT_LENGTH';
   if (status !== 400 && status !== 413 && status !== 422) return 'UPSTREAM';
   if (/context|too (long|many tokens)|maximum.*tokens/i.test(reason)) return 'CONTEXT_LENGTH';
   if (/grammar|schema/i.test(reason)) return 'GRAMMAR';

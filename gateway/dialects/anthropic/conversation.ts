@@ -17,7 +17,7 @@ const CALL_FIELDS: CallFields = { name: `${BLOCK}.name`, callId: `${BLOCK}.id`, 
 /** Consecutive messages of one role are one turn. */
 type Turn =
   | { readonly role: 'system'; readonly texts: string[] }
-  | { readonly role: 'user'; readonly results: DraftMessage[]; readonly parts: Part[] }
+  | { readonly role: 'user'; readonly results: DraftMessage[]; parts: Part[] }
   | { readonly role: 'assistant'; readonly texts: string[]; readonly thoughts: string[]; readonly calls: ToolCall[] };
 
 /**
@@ -33,6 +33,8 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
     const last = turns.at(-1);
     const turn = last?.role === role ? last : emptyTurn(role);
     if (turn !== last) turns.push(turn);
+    if (turn.role === 'user' && index === messages.length - 1)
+      turn.parts = turn.parts.map((part) => (typeof part === 'string' ? part : { ...part, isEarlier: true }));
     // The schema has matched the blocks to the role.
     for (const [at, block] of blocksOf<UserBlock | AssistantBlock>(content).entries()) {
       if (turn.role === 'system') turn.texts.push((block as TextBlock).text);

@@ -34,13 +34,15 @@ const REFUSED = new Map([
 
 /**
  * @param alsoRefused the endpoint's own additions to `REFUSED`
+ * @param lax see `lenientParser`
  * @returns a parser that throws BadChatRequest, naming the first field that is invalid or refused
  */
 export function bodyParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$strict>>(
   schema: S,
   alsoRefused: Readonly<Record<string, string>> = {},
+  lax: readonly string[] = [],
 ): (body: unknown) => ParsedBody<z.output<S>> {
-  return lenientParser(schema, new Map([...REFUSED, ...Object.entries(alsoRefused)]));
+  return lenientParser(schema, new Map([...REFUSED, ...Object.entries(alsoRefused)]), lax);
 }
 
 /** The fields of an upload besides its file and purpose. @throws BadChatRequest */

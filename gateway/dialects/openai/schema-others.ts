@@ -81,6 +81,9 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
   if (!generates && !echo) refuse('max_tokens', "expected at least 1, or -1 for no limit; 0 needs 'echo'");
   const isScored = echo && (data.logprobs != null || hasTokens || !generates);
   if (isScored && (data.quorum ?? 1) > 1) refuse('quorum', "no other device checks the prompt that 'echo' returns");
+  // Every choice would repeat the prompt's log-probabilities, which are charged only once.
+  if (isScored && (data.n ?? 1) > 1)
+    refuse('n', "must be 1 when 'echo' is combined with 'logprobs', a prompt of tokens or a 'max_tokens' of 0");
   const suffix = data.suffix ?? '';
   if (suffix !== '' && hasTokens) refuse('suffix', 'is supported only for text prompts');
   if (suffix !== '' && isScored) refuse('suffix', "is not supported when 'echo' is combined with 'logprobs' or with a 'max_tokens' of 0");

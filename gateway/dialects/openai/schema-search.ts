@@ -53,7 +53,7 @@ export const EmbeddingBody = z.strictObject({
   ...TruncationFields,
   service_tier: ServiceTier,
 });
-const parseEmbedding = bodyParser(EmbeddingBody);
+const parseEmbedding = bodyParser(EmbeddingBody, {}, Object.keys(TruncationFields));
 
 export interface EmbeddingRequest {
   readonly model: string;
@@ -81,22 +81,25 @@ const Documents = z
   .max(MAX_INPUTS);
 /** vLLM's clients send 0 for no limit. */
 const Limit = optional(z.int().min(0));
+const RerankOptions = {
+  top_k: Limit,
+  return_text: optional(z.boolean()),
+  raw_scores: optional(z.boolean()),
+  ...TruncationFields,
+  max_tokens_per_query: Limit,
+  max_tokens_per_doc: Limit,
+};
 export const RerankBody = z.strictObject({
   model: optional(ModelName),
   query: Text.min(1),
   documents: optional(Documents),
   texts: optional(Documents),
   top_n: Limit,
-  top_k: Limit,
   return_documents: optional(z.boolean()),
-  return_text: optional(z.boolean()),
-  raw_scores: optional(z.boolean()),
-  ...TruncationFields,
-  max_tokens_per_query: Limit,
-  max_tokens_per_doc: Limit,
+  ...RerankOptions,
   service_tier: ServiceTier,
 });
-const parseRerank = bodyParser(RerankBody);
+const parseRerank = bodyParser(RerankBody, {}, Object.keys(RerankOptions));
 
 export interface RerankRequest {
   /** Undefined only with `texts`: text-embeddings-inference serves one model, so its clients name none. */

@@ -13,6 +13,8 @@ export interface Attachment {
   readonly what: string;
   /** Its name in `x-corpgrid-ignored`. */
   readonly field: string;
+  /** It is from an earlier message that was merged into its own. */
+  readonly isEarlier?: true;
   /** Only an image has it. @throws BadImage */
   readonly read?: (images: ImageReader) => Image;
 }
@@ -39,8 +41,9 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
   const reader = new ImageReader();
   const leftOut = new Set<string>();
 
-  function read(part: Part, isNew: boolean): string | Image {
+  function read(part: Part, isInLast: boolean): string | Image {
     if (typeof part === 'string') return part;
+    const isNew = isInLast && part.isEarlier !== true;
     // A new image that only another device could read gets the error of the pool or the engine, which names the fix.
     const isRead = images !== 'text only' && (images !== 'no device' || isNew);
     try {
@@ -54,9 +57,9 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
   }
 
   const messages = drafts.toReversed().map(({ role, parts, ...rest }, age): ChatMessage => {
-    const isNew = age === 0 && role === 'user';
-    return { role, ...joinParts(parts.map((part) => read(part, isNew))), ...rest };
+    const isLast = age === 0 && role === 'user';
+    return { role, ...joinParts(parts.map((part) => read(part, isLast))), ...rest };
   });
-  ignored.push(...leftOut);
+  for (const field of leftOut) ignored.push(field);
   return messages.reverse();
 }

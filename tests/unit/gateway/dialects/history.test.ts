@@ -229,3 +229,9 @@ it('a Messages conversation may have blocks and files that only Anthropic can re
   const { request, ignored } = MESSAGES.parse([user(blocks)]);
   expect([request.messages, ignored]).toEqual([[note('user')], ['messages[].content[].type=container_upload', MESSAGES.fields.image]]);
 });
+
+it.each([CHAT, RESPONSES, MESSAGES])('$name: a refused image does not refuse the user’s next message', (api) => {
+  const first = { role: 'user', content: [api.image(REMOTE)] };
+  expect(() => api.parse([first])).toThrow();
+  expect(JSON.stringify(api.parse([first, { role: 'user', content: 'never mind' }]).request.messages)).toMatch(NOTE);
+});

@@ -21,6 +21,7 @@ describe('a completion request', () => {
     ).toEqual([{ generates: true }, { generates: true }]);
     expect(scoring({ echo: true, max_tokens: 0 })).toEqual({ generates: false });
     expect(() => scoring({ max_tokens: 0 })).toThrow("0 needs 'echo'");
+    expect(() => scoring({ echo: true, logprobs: 1, n: 2 })).toThrow("'n'");
     expect(() => scoring({ echo: true, logprobs: 1, quorum: 2 })).toThrow("'quorum'");
     expect(() => scoring({ echo: true, logprobs: 1, suffix: 'b' })).toThrow("'suffix'");
   });

@@ -33,9 +33,17 @@ describe('truncation', () => {
     expect(parseRerankRequest({ ...RERANK, max_tokens_per_doc: 0 }).task).not.toHaveProperty('truncation');
   });
 
-  it.each([{ truncate: 'middle' }, { truncate: 5 }, { truncate_prompt_tokens: 0 }, { truncation_side: 'up' }])('refuses %j', (fields) => {
-    expect(() => parseEmbeddingRequest({ model: 'm', input: 'a', ...fields })).toThrow(`Invalid value for '${Object.keys(fields).join()}'`);
-  });
+  it.each([{ truncate: 'middle' }, { truncate: 5 }, { truncate_prompt_tokens: 0 }, { truncation_side: 'up' }])(
+    'ignores %j, as released coordinators do',
+    (fields) => {
+      for (const { task, ignored } of [
+        parseEmbeddingRequest({ model: 'm', input: 'a', ...fields }),
+        parseRerankRequest({ ...RERANK, ...fields }),
+      ])
+        expect(['truncation' in task, ignored]).toEqual([false, Object.keys(fields)]);
+      expect(() => parseEmbeddingRequest({ model: 'm', input: 5.5, ...fields })).toThrow("'input'");
+    },
+  );
 });
 
 describe('a rerank request', () => {
