@@ -2,24 +2,19 @@ import { statfs } from 'node:fs/promises';
 
 /** Pulls leave this much disk space free, because the grid's database is on the same disk. */
 export const RESERVE_BYTES = 2 * 1024 ** 3;
-/** A file is on the disk twice while it is copied from the download folder to the object store. */
-const COPIES = 2;
-/** A conversion also keeps its result there. */
-const COPIES_WHEN_CONVERTED = 3;
 
 /** The progress of a download. */
 export interface DownloadProgress {
   readonly received: number;
   /** Null until the server has reported it. */
   readonly size: number | null;
-  readonly isConverted?: true | undefined;
+  /** What a conversion writes besides the download. Without one, that is the download's copy in the object store. */
+  readonly workBytes?: number | undefined;
 }
 
 /** The disk space that is lacking for what these downloads will still write, in bytes; 0 when everything fits. */
 export function missingSpace(freeBytes: number, downloads: readonly DownloadProgress[]): number {
-  const restOf = ({ received, size, isConverted }: DownloadProgress): number =>
-    size === null ? 0 : (isConverted ? COPIES_WHEN_CONVERTED : COPIES) * size - received;
-  const needed = downloads.reduce((sum, download) => sum + restOf(download), 0);
+  const needed = downloads.reduce((sum, { received, size, workBytes }) => sum + (size ?? 0) - received + (workBytes ?? size ?? 0), 0);
   return Math.max(0, needed + RESERVE_BYTES - freeBytes);
 }
 

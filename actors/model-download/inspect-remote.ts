@@ -30,8 +30,8 @@ export async function inspectRemoteModel(
   try {
     const found = await resolveSource(timed, source);
     if ('files' in found) {
-      const { header, size } = await inspectSafetensors(timed, found, { ...place, onStep: (next) => void (step = next) });
-      return { name: source.name, file: null, header, projector: undefined, size, isConverted: true };
+      const { header, size, workBytes } = await inspectSafetensors(timed, found, { ...place, onStep: (next) => void (step = next) });
+      return { name: source.name, file: null, header, projector: undefined, size, workBytes };
     }
     const { url, file = null, projector: beside } = found;
     const parts = await probeParts(timed, url);
@@ -44,7 +44,7 @@ export async function inspectRemoteModel(
   }
 }
 
-/** @param step of the converter, whose installation continues */
+/** @param step of the converter. The installation of its Python packages continues. */
 function timedOut(step: string | undefined): GridError {
   const what = `the header of the model could not be read within ${TIMEOUT_SECONDS} s`;
   if (step !== undefined)

@@ -16,13 +16,20 @@ export interface ConversionEvents {
   readonly onStep: (step: string) => void;
 }
 
+export interface ConversionPlan {
+  /** The header that the result would have. */
+  readonly header: GgufHeader;
+  /** The most disk space that the intermediate files, the result and one copy of it take at once. */
+  readonly workBytes: number;
+}
+
 /**
  * Makes GGUF files. It needs the agent's sandbox and engine, so the CLI provides it (`bin/conversion/`). Both methods throw a GridError:
  * BAD_MODEL for a model that cannot work, and BAD_CONFIGURATION or MODEL_FAILED when this machine cannot convert it.
  */
 export interface ModelConverter {
-  /** The header that the result would have. Of the weight files it reads only the headers, so the rest may be zeros. */
-  inspect(conversion: Conversion, events: ConversionEvents): Promise<GgufHeader>;
+  /** Of the weight files it reads only the headers, so the rest may be zeros. */
+  inspect(conversion: Conversion, events: ConversionEvents): Promise<ConversionPlan>;
   /** Returns the path of the result. */
   convert(conversion: Conversion, events: ConversionEvents): Promise<string>;
 }

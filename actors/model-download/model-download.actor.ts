@@ -7,6 +7,7 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { missingSpace } from './disk-space.ts';
@@ -190,14 +191,18 @@ export const modelDownloadActor = defineActor({
     ): Promise<ObjectRef> {
       if (base !== undefined)
         throw new GridError('BAD_REQUEST', `${repository.repository} holds a model, not an adapter`, { path: 'base' });
-      update(id, { isConverted: true });
-      const onStep = (step: string): void => void update(id, { state: 'checking', step });
-      const model = await inspectSafetensors(session, repository, { ...placeOf(name), onStep });
-      checkContext(model.header, contextSize ?? null);
-      update(id, { state: 'downloading', step: undefined });
-      const file = await model.convert(progressOf(id));
-      update(id, { step: undefined });
-      return storeFile(session, { sha256, store: storeObject }, file);
+      const place = { ...placeOf(name), onStep: (step: string) => void update(id, { state: 'checking', step }) };
+      try {
+        const model = await inspectSafetensors(session, repository, place);
+        checkContext(model.header, contextSize ?? null);
+        update(id, { state: 'downloading', step: undefined, workBytes: model.workBytes });
+        const file = await model.convert(progressOf(id));
+        update(id, { step: undefined });
+        return await storeFile(session, { sha256, store: storeObject }, file);
+      } finally {
+        // A retry uses only the downloads.
+        await removeTree(place.workFolder);
+      }
     }
 
     function progressOf(id: string): Pick<ModelDownload, 'missingSpace' | 'onProgress'> {

@@ -11,8 +11,10 @@ export interface Uploader {
 }
 
 /** A model that has not been downloaded. */
-export interface RemoteModel extends Pick<ModelPreview, 'name' | 'file' | 'size' | 'isConverted' | 'missingDiskBytes'> {
+export interface RemoteModel extends Pick<ModelPreview, 'name' | 'file' | 'size' | 'missingDiskBytes'> {
   readonly header: GgufHeader;
+  /** Only for safetensors: the disk space of their conversion. */
+  readonly workBytes?: number;
   readonly projector: { readonly size: number } | undefined;
 }
 

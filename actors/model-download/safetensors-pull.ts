@@ -1,7 +1,6 @@
 import { chmod, link, mkdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { type ByteFile, readRange } from '#contract/gguf/gguf-writer.ts';
 import type { Quantization } from '#contract/inference/quantization.ts';
 import { descriptionFilesOf, isTokenizerFile, WEIGHT_INDEX, weightFilesOf } from '#contract/inference/safetensors-folder.ts';
@@ -14,7 +13,7 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
 import { totalSize } from './download-model.ts';
 import { download, type Remote } from './download.ts';
 import type { HttpSession } from './http-session.ts';
-import type { Conversion, ModelConverter } from './model-converter.ts';
+import type { Conversion, ConversionPlan, ModelConverter } from './model-converter.ts';
 import { remoteFile } from './remote-file.ts';
 
 /**
@@ -38,8 +37,7 @@ export interface ConversionPlace {
   readonly onStep: (step: string) => void;
 }
 
-export interface Inspected {
-  readonly header: GgufHeader;
+export interface Inspected extends ConversionPlan {
   /** The bytes of the weights in the repository. */
   readonly size: number;
   /** Downloads the weights and converts them. @throws GridError as `download` and `ModelConverter` */
@@ -96,15 +94,11 @@ export async function inspectSafetensors(session: HttpSession, wanted: Safetenso
   const conversion: Conversion = { source: folder, quantize: wanted.quantize, workFolder };
   const events = { signal: session.signal, onStep };
   return {
-    header: await converter.inspect(conversion, events),
+    ...(await converter.inspect(conversion, events)),
     size,
     async convert(progress) {
       await fetchAll(weights, descriptions.length, progress);
-      const result = await converter.convert(conversion, events).catch(async (error: unknown) => {
-        // An incomplete result may have filled the disk. The downloads stay for a retry.
-        await removeTree(workFolder);
-        throw error;
-      });
+      const result = await converter.convert(conversion, events);
       return diskFile(result, (await stat(result)).size);
     },
   };

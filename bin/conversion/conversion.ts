@@ -4,9 +4,8 @@ import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 
 import { checkModel, readHeader } from '#actors/model-download/check-model.ts';
-import type { Conversion } from '#actors/model-download/model-converter.ts';
+import type { Conversion, ConversionPlan } from '#actors/model-download/model-converter.ts';
 import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
-import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { layoutOf } from '#contract/gguf/model-layout.ts';
 import { QUANTIZATIONS } from '#contract/inference/quantization.ts';
@@ -26,7 +25,7 @@ export type OnStep = (step: string) => void;
 /** The engine loads these, but they need a decoding loop that the model pool does not have: diffusion, speech and draft models. */
 const UNSERVED = /^(?:dream|llada|llada-moe|rnd1|wavtokenizer-dec|qwen3tts|pockettts|eagle3|dflash|gemma4-assistant)$/;
 
-export async function inspectModel({ source, quantize, workFolder }: Conversion, onStep: OnStep): Promise<GgufHeader> {
+export async function inspectModel({ source, quantize, workFolder }: Conversion, onStep: OnStep): Promise<ConversionPlan> {
   let file = await convertKnownModel(source);
   if (file === null) {
     await checkEncoder(source);
@@ -35,13 +34,14 @@ export async function inspectModel({ source, quantize, workFolder }: Conversion,
   const header = await checkModel(file);
   if (UNSERVED.test(header.architecture))
     throw unsupported('config.json', `the grid cannot serve the architecture ${header.architecture}`, 'choose another model');
-  if (quantize === undefined) return header;
+  if (quantize === undefined) return { header, workBytes: 2 * header.weightBytes };
   const frame = await readHeader(file, readGgufFrame);
   const bytesOf = (dimensions: readonly number[]): number =>
     Math.ceil(dimensions.reduce((a, b) => a * b, QUANTIZATIONS[quantize].bits / 8));
   const tensors = frame.tensors.map((tensor) => (tensor.dimensions.length < 2 ? tensor : { ...tensor, size: bytesOf(tensor.dimensions) }));
   const weightBytes = tensors.reduce((sum, { size }) => sum + size, 0);
-  return { ...header, weightBytes, layout: layoutOf({ ...frame, tensors, weightBytes }) };
+  const layout = layoutOf({ ...frame, tensors, weightBytes });
+  return { header: { ...header, weightBytes, layout }, workBytes: weightBytes + Math.max(weightBytes, header.weightBytes) };
 }
 
 export async function convertModel(conversion: Conversion, onStep: OnStep): Promise<string> {

@@ -2,8 +2,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 
-import type { Conversion, ConversionEvents, ModelConverter } from '#actors/model-download/model-converter.ts';
-import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import type { Conversion, ConversionEvents, ConversionPlan, ModelConverter } from '#actors/model-download/model-converter.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 import { lowerPriority } from '#runtime/os/priority.ts';
 
@@ -14,18 +13,18 @@ export interface ConversionRequest extends Conversion {
 /** What the process reports: its steps, and then a result or an error. */
 export type ConversionReport =
   | { readonly step: string }
-  | { readonly result: GgufHeader | string }
+  | { readonly result: ConversionPlan | string }
   | { readonly code: ErrorCode; readonly message: string; readonly path?: string | undefined; readonly fix?: string | undefined };
 
 const PROGRAM = fileURLToPath(new URL('./convert.main.ts', import.meta.url));
 
 /** Converts in a process of its own: the work blocks a thread for minutes, and the quantizer aborts on some inputs. */
 export const modelConverter: ModelConverter = {
-  inspect: (conversion, events) => run({ ...conversion, method: 'inspect' }, events) as Promise<GgufHeader>,
+  inspect: (conversion, events) => run({ ...conversion, method: 'inspect' }, events) as Promise<ConversionPlan>,
   convert: (conversion, events) => run({ ...conversion, method: 'convert' }, events) as Promise<string>,
 };
 
-async function run(request: ConversionRequest, { signal, onStep }: ConversionEvents): Promise<GgufHeader | string> {
+async function run(request: ConversionRequest, { signal, onStep }: ConversionEvents): Promise<ConversionPlan | string> {
   signal.throwIfAborted();
   const child = fork(PROGRAM, [JSON.stringify(request)], { execArgv: ['--no-warnings'], stdio: ['ignore', 'ignore', 'pipe', 'ipc'] });
   lowerPriority(child.pid);

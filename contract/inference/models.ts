@@ -119,8 +119,8 @@ export interface PullReport {
   readonly fix: string | null;
   /** The file that was chosen from a repository; the first part of a multi-part model. */
   readonly file?: string;
-  /** Set if the download is safetensors. `size` is theirs until the pull is done. */
-  readonly isConverted?: true | undefined;
+  /** Set if the download is safetensors: the disk space that their conversion needs. `size` is theirs until the pull is done. */
+  readonly workBytes?: number | undefined;
   /** What the converter is doing, such as "quantizing to Q8_0". The state is `checking` meanwhile. */
   readonly step?: string | undefined;
   /** Set while the pull waits for the server's rate limit: when it continues (wall clock, ms). */

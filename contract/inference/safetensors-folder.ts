@@ -6,9 +6,10 @@ import { z } from 'zod';
  */
 
 export const WEIGHT_INDEX = 'model.safetensors.index.json';
-const SINGLE_FILE = 'model.safetensors';
+export const SINGLE_FILE = 'model.safetensors';
 
-const TOKENIZER = /^(?:tokenizer\.(?:json|jsonl|model|model\.v3)|vocab\.(?:json|txt)|(?:spiece|sentencepiece\.bpe)\.model|tekken\.json)$/;
+const TOKENIZER =
+  /^(?:tokenizer\.(?:json|jsonl|model|model\.v3)|vocab\.(?:json|txt)|(?:spiece|sentencepiece\.bpe)\.model|rwkv_vocab_\w+\.txt)$/;
 const SETTINGS = [
   /^(?:|generation_|tokenizer_|hf_quant_|adapter_|sentence_\w+_)config\.json$/,
   /^(?:special_tokens_map|added_tokens|modules|config_sentence_transformers|chat_template)\.json$/,

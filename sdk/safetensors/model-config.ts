@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import type { MetadataValue } from '#contract/gguf/gguf-writer.ts';
 
-import { checked, damaged, readJson, sizeOf, UnknownKind, unsupported } from './model-folder.ts';
+import { checked, damaged, readJson, readText, sizeOf, UnknownKind, unsupported } from './model-folder.ts';
 import { RopeSettings, translateRope } from './rope.ts';
 
 /** What distinguishes the supported architectures. */
@@ -95,9 +95,20 @@ export async function readModelConfig(folder: string): Promise<ModelConfig> {
   const family = Object.entries(FAMILIES).find(
     ([known, { modelType }]) => known.toLowerCase() === name.toLowerCase() || modelType === name,
   );
-  const isPlain = (given.quantization_config ?? null) === null && (await sizeOf(folder, 'modules.json')) === null;
-  if (family === undefined || !isPlain) throw new UnknownKind();
-  return translate(family[1], checked(FILE, Config, given));
+  if (family === undefined) throw new UnknownKind();
+  // llama.cpp's converter ignores the options that the engine lacks, so they are refused for the models that it gets, too.
+  const config = checked(FILE, Config, given);
+  const translated = translate(family[1], config);
+  const isQuantized = (given.quantization_config ?? null) !== null;
+  if (isQuantized && windowOf(family[1], config) < config.max_position_embeddings)
+    throw unsupported(FILE, 'the engine does not apply the sliding window of this quantized model', 'pull the original model');
+  if (isQuantized || (await sizeOf(folder, 'modules.json')) !== null || (await isQwenReranker(folder))) throw new UnknownKind();
+  return translated;
+}
+
+/** Its configuration is that of a chat model. llama.cpp's converter recognises it by the same title. */
+async function isQwenReranker(folder: string): Promise<boolean> {
+  return /# qwen3-reranker/i.test((await readText(folder, 'README.md').catch(() => null)) ?? '');
 }
 
 function translate(family: Family, config: Config): ModelConfig {

@@ -4,6 +4,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { type ByteFile, readRange, sliceFile } from '#contract/gguf/gguf-writer.ts';
+import { isWeightFile, SINGLE_FILE, WEIGHT_INDEX as INDEX } from '#contract/inference/safetensors-folder.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import { refuseLfsPointer } from '#runtime/files/lfs-pointer.ts';
 
@@ -24,8 +25,6 @@ export interface StoredTensor {
   readonly data: ByteFile;
 }
 
-const INDEX = 'model.safetensors.index.json';
-const SINGLE_FILE = 'model.safetensors';
 /** An entry takes about 130 bytes, and the largest supported model has 1,200 tensors. */
 const MAX_HEADER_BYTES = 8 * 1024 ** 2;
 
@@ -51,8 +50,7 @@ async function weightFiles(folder: string): Promise<string[]> {
   if ((await sizeOf(folder, SINGLE_FILE)) !== null) return [SINGLE_FILE];
   const index = await readJson(folder, INDEX, Index);
   if (index !== null) return [...new Set(Object.values(index.weight_map))];
-  // Mistral's repositories also hold the same weights under other names, in consolidated.safetensors.
-  const files = (await readdir(folder)).filter((name) => /^(?!\.|consolidated|adapter_).*\.safetensors$/.test(name)).sort();
+  const files = (await readdir(folder)).filter(isWeightFile).sort();
   if (files.length === 0) throw unsupported(SINGLE_FILE, `the folder has neither this file nor ${INDEX}; .bin and .pth files are not read`);
   return files;
 }

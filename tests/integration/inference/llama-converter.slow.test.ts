@@ -1,4 +1,4 @@
-import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -70,9 +70,12 @@ describe('llama.cpp’s converter and quantizer', () => {
     expect(await pull(source, '--quantize', 'Q8_0')).toMatchObject({ sha256: local.sha256 });
   });
 
-  it('read a tokenizer that Transformers 5 has saved', async () => {
+  it('read a tokenizer that Transformers 5 has saved, and weights under another name', async () => {
     const saved = { tokenizer_class: 'TokenizersBackend', backend: 'tokenizers', extra_special_tokens: ['[MASK]'] };
-    expect(await pull(await embedderWith({ 'tokenizer_config.json': saved }))).toMatchObject({ facts: { purpose: 'vectors' } });
+    const folder = await embedderWith({ 'tokenizer_config.json': saved });
+    renameSync(path.join(folder, 'model.safetensors'), path.join(folder, 'weights.safetensors'));
+    writeJson(folder, 'model.safetensors.index.json', { weight_map: { any: 'weights.safetensors' } });
+    expect(await pull(folder)).toMatchObject({ facts: { purpose: 'vectors' } });
   });
 
   it.each<[string, Record<string, object>]>([

@@ -77,7 +77,7 @@ describe('a pull of a repository with only safetensors', () => {
     const { source, hub, store, pull, left } = await setUp({ shards: 3 }, ({ files }) => ({
       files: { ...files, 'model-00001-of-00001.safetensors': Buffer.from('of an earlier upload') },
     }));
-    expect(await pull()).toMatchObject({ state: 'done', name: 'm', isConverted: true });
+    expect(await pull()).toMatchObject({ state: 'done', name: 'm' });
     const converted = await convertKnownModel(source);
     expect(await store.listStoredModels()).toMatchObject([
       { source: 'hf:o/m', sha256: sha256Hex(await readRange(converted, 0, converted.size)) },
@@ -93,7 +93,7 @@ describe('a pull of a repository with only safetensors', () => {
     expect([weightRanges(), left()]).toEqual([['bytes=0-65535'], []]);
     expect(await pull({ quantize: 'Q8_0' })).toMatchObject({ state: 'done', name: 'm:Q8_0' });
     const [{ sha256, header }] = await store.listStoredModels();
-    expect(preview).toMatchObject({ isConverted: true, header: { weightBytes: header.weightBytes, layout: header.layout } });
+    expect(preview).toMatchObject({ header: { weightBytes: header.weightBytes, layout: header.layout } });
     const bytes = Buffer.concat(await (await objects.open(sha256)).stream.toArray());
     const { tensors } = await readHeader(bytesFile(bytes), readGgufFrame);
     expect(new Set(tensors.filter(({ dimensions }) => dimensions.length === 2).map(({ type }) => type))).toEqual(new Set([8]));
@@ -117,10 +117,18 @@ describe('a pull of a repository with only safetensors', () => {
   });
 
   it('needs disk space for the weights, the result and its stored copy', async () => {
-    const { source, pull, weightRanges } = await setUp({}, undefined, RESERVE_BYTES);
+    const { source, pull, weightRanges } = await setUp({ type: 'BF16' }, undefined, RESERVE_BYTES);
     const size = readFileSync(path.join(source, 'model.safetensors')).length;
-    expect(await pull()).toMatchObject({ code: 'TOO_LARGE', reason: expect.stringContaining(`${3 * size} more`) });
+    const { code, reason, workBytes } = await pull({ quantize: 'F32' });
+    expect([code, Math.round(workBytes / size)]).toEqual(['TOO_LARGE', 4]);
+    expect(reason).toContain(`${size + workBytes} more`);
     expect(weightRanges()).not.toContain('bytes=0-');
+  });
+
+  it('keeps only the downloads when the result has another hash than expected', async () => {
+    const { pull, left } = await setUp();
+    expect(await pull({ sha256: '0'.repeat(64) })).toMatchObject({ code: 'HASH_MISMATCH' });
+    expect(new Set(left().map((name) => name.replace(/^m(#\d+)?/, '')))).toEqual(new Set(['.part', '.part.json']));
   });
 
   it('refuses weights that were replaced after the listing', async () => {

@@ -51,6 +51,7 @@ describe('the conversion of a safetensors folder', () => {
     ['another architecture', { config: { architectures: ['Gemma3ForCausalLM'] } }],
     ['quantized weights', { config: { quantization_config: { quant_method: 'fp8' } } }],
     ['a Sentence Transformers model', {}, (_, folder) => writeJson(folder, 'modules.json', [])],
+    ['a Qwen3 reranker', {}, (at) => writeFileSync(at('README.md'), '# Qwen3-Reranker-0.6B')],
     ['a model without tokenizer.json', {}, (at) => rmSync(at('tokenizer.json'))],
     ['a Unigram tokenizer', { tokenizer: { model: { type: 'Unigram', vocab: [] } } }],
     ['another byte-level pipeline', { tokenizer: { ...smallTokenizer(), normalizer: { type: 'Lowercase' } } }],
@@ -96,6 +97,8 @@ describe('the conversion of a safetensors folder', () => {
 
   it.each<[string, FolderOptions, Change?]>([
     ['T5Model has an encoder and a decoder', { config: { architectures: ['T5Model'], is_encoder_decoder: true } }],
+    ['hidden_act: "relu"', { config: { hidden_act: 'relu', quantization_config: {} } }],
+    ['sliding window', { config: { architectures: ['MistralForCausalLM'], sliding_window: 64, quantization_config: {} } }],
     ['quantized with MLX', { config: { quantization: { bits: 4 } } }],
     ['has the type I32', {}, rewrite(WEIGHTS, (text) => text.replace('"F32"', '"I32"'), 'latin1')],
     ['rope scaling longrope', { config: { rope_scaling: { rope_type: 'longrope' } } }],
