@@ -33,7 +33,7 @@ export interface Journal {
   settle(fence: Fence): Promise<void>;
   /** Makes an acknowledged vote pending again; nothing happens when there is none of this fence. */
   recall(fence: Fence): Promise<void>;
-  /** Removes acknowledged votes that are too old. Never rejects. */
+  /** Removes the votes that are too old. Never rejects. */
   tidy(): Promise<void>;
   /** Removes a vote that was never sent and is no longer needed. */
   discard(fence: Fence): Promise<void>;
@@ -51,6 +51,11 @@ export interface JournalOptions {
   readonly maxVotes?: number;
   /** The most acknowledged votes, in addition to the pending ones. */
   readonly maxAcknowledged?: number;
+}
+
+interface Settings extends Required<JournalOptions> {
+  /** Called whenever the grid has settled a vote. Never rejects. */
+  readonly onSettled: () => Promise<void>;
 }
 
 interface Pending extends LoggedVote {
@@ -74,14 +79,22 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
     votes.add(one),
     ...(one.isAcknowledged ? [votes.mark(fenceText(one.vote.fence), 'acknowledged')] : []),
   ]);
-  await Promise.all(copied)
-    .then(() => removeVoteFiles(stateFolder))
-    .catch((error: unknown) => log.warn({ error }, 'the vote files of an older release stay until the next start'));
+  function notTakenOver(error: unknown): false {
+    log.warn({ error }, 'the vote files of an older release stay until the next start');
+    return false;
+  }
+  let hasOlder = older.length > 0 && (await Promise.all(copied).then(() => true, notTakenOver));
   const journal = new DiskJournal(votes, outputs, log, {
     maxBytes: MAX_BYTES,
     maxVotes: MAX_VOTES,
     maxAcknowledged: MAX_ACKNOWLEDGED,
     ...options,
+    // An update that never reaches the grid is rolled back, and the older release then needs its files.
+    async onSettled() {
+      if (!hasOlder) return;
+      hasOlder = false;
+      await removeVoteFiles(stateFolder).catch(notTakenOver);
+    },
   });
   await journal.restore([...found, ...older]);
   return journal;
@@ -91,14 +104,14 @@ class DiskJournal implements Journal {
   readonly #votes: VoteLog;
   readonly #outputs: string;
   readonly #log: Log;
-  readonly #options: Required<JournalOptions>;
+  readonly #options: Settings;
   /** By fence, oldest first. */
   readonly #pending = new Map<string, Pending>();
   #pendingBytes = 0;
   /** The time of each acknowledged vote, by fence, oldest first. */
   readonly #acknowledged = new Map<string, number>();
 
-  constructor(votes: VoteLog, outputs: string, log: Log, options: Required<JournalOptions>) {
+  constructor(votes: VoteLog, outputs: string, log: Log, options: Settings) {
     this.#votes = votes;
     this.#outputs = outputs;
     this.#log = log;
@@ -114,7 +127,7 @@ class DiskJournal implements Journal {
       else this.#keep(one, files.delete(key) ? path.join(this.#outputs, key) : null);
     }
     for (const name of files) await rm(path.join(this.#outputs, name), { force: true });
-    await Promise.all([this.#evict(null), this.tidy()]);
+    await this.tidy();
   }
 
   async add(vote: VoteMessage, output?: string, dropped?: (vote: VoteMessage) => void): Promise<void> {
@@ -141,15 +154,15 @@ class DiskJournal implements Journal {
   }
 
   async acknowledge(fence: Fence): Promise<void> {
-    await Promise.all([this.#remove(fenceText(fence), 'acknowledged'), this.tidy()]);
+    await Promise.all([this.#remove(fenceText(fence), 'acknowledged'), this.tidy(), this.#options.onSettled()]);
   }
 
-  settle(fence: Fence): Promise<void> {
-    return this.#remove(fenceText(fence), 'removed');
+  async settle(fence: Fence): Promise<void> {
+    await Promise.all([this.discard(fence), this.#options.onSettled()]);
   }
 
   discard(fence: Fence): Promise<void> {
-    return this.settle(fence);
+    return this.#remove(fenceText(fence), 'removed');
   }
 
   async recall(fence: Fence): Promise<void> {
@@ -166,7 +179,8 @@ class DiskJournal implements Journal {
   }
 
   async tidy(): Promise<void> {
-    const marks: Promise<void>[] = [];
+    // Without this, expired outputs would keep a full disk full.
+    const marks = [this.#evict(null).catch((error: unknown) => this.#log.warn({ error }, 'an expired output was not removed'))];
     for (const [key, at] of this.#acknowledged) {
       if (this.#acknowledged.size <= this.#options.maxAcknowledged && !this.#isExpired(at)) break;
       this.#acknowledged.delete(key);

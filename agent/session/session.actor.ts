@@ -383,6 +383,8 @@ export const sessionActor = defineActor({
         args.onState(true);
         // A new session has none of the old one's state, so every unsettled vote is sent again.
         if (!resumed) {
+          // This coordinator may be an older one. It recognises the causes by their texts.
+          takes.cause = false;
           backlog.clear();
           logs.detach();
           models.abandon();

@@ -63,10 +63,16 @@ describe('the journal of votes', () => {
     for (const name of ['votes', 'acknowledged']) await mkdir(path.join(folder, name));
     for (const [name, content] of Object.entries(files)) await writeFile(path.join(folder, name), content);
     expect(await reopened()).toEqual([1, 2]);
-    expect([warnings, (await readdir(folder)).sort()]).toEqual([['unreadable vote dropped'], ['outputs', 'votes.journal']]);
+    expect(warnings).toEqual(['unreadable vote dropped']);
+    // The update may still be rolled back.
+    expect(await readdir(path.join(folder, 'votes'))).toContain('1.1.vote');
     const journal = await openJournal(folder, log, { clock });
     await journal.recall({ epoch: 1, seq: 3 });
-    expect(await reopened()).toEqual([1, 2, 3]);
+    await journal.acknowledge({ epoch: 1, seq: 1 });
+    expect([(await readdir(folder)).sort(), await reopened()]).toEqual([
+      ['outputs', 'votes.journal'],
+      [2, 3],
+    ]);
   });
 
   it('keeps votes for a day without the grid, also over a restart, and no longer', async () => {
@@ -110,6 +116,16 @@ describe('the journal of votes', () => {
     // They count for the quota.
     await journal.add(vote(2));
     expect([await readdir(path.join(folder, 'outputs')), journal.pending().length]).toEqual([[], 1]);
+  });
+
+  it('frees an expired output without writing a vote', async () => {
+    const { bytes: _bytes, ...large } = vote(1);
+    await writeFile(path.join(folder, 'made'), 'out');
+    const journal = await openJournal(folder, log, { clock });
+    await journal.add(large, path.join(folder, 'made'));
+    now += KEEP_MS + 1;
+    await journal.tidy();
+    expect(await readdir(path.join(folder, 'outputs'))).toEqual([]);
   });
 
   it('leaves no partial file of a vote that could not be written', async () => {
