@@ -146,8 +146,7 @@ export class BuildWorkspace {
       return { stdout, stderr: printed.stderr };
     }
     // A limit or the machine ended it.
-    if (!result.reason.startsWith('the program ended with'))
-      throw new BuildFailure(`${tool} could not ${goal}: ${result.reason}`, result.machineFailed);
+    if (result.programFailed !== true) throw new BuildFailure(`${tool} could not ${goal}: ${result.reason}`, result.machineFailed);
     const errors = errorsIn?.(Buffer.concat(printed.stdout).toString()) ?? '';
     if (errors !== '') request.log?.('stderr', Buffer.from(readable(`${errors}\n`)));
     throw new BuildFailure(explainFailure({ tool, goal, output: readable(`${printed.stderr}\n${errors}`), refused }));

@@ -178,4 +178,6 @@ type DriverOutcome =
       checkpointRefused?: boolean | undefined;
       /** A fault of the machine, not of the job or its checkpoint: the process could not start, the disk is full, or it was killed from outside. */
       machineFailed?: boolean | undefined;
+      /** A command ended by itself without success, so its own output explains why. */
+      programFailed?: boolean | undefined;
     };

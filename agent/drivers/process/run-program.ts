@@ -51,7 +51,7 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
   const killedAt = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
   const peakMemoryBytes = Math.max(sampledBytes, exit?.maxResidentBytes ?? 0, killedAt) || undefined;
   const measured = { seconds, exitCode: exit?.code ?? undefined, peakMemoryBytes };
-  const failed = (reason: string, machineFailed = false): Outcome => ({
+  const failed = (reason: string, machineFailed = false): Extract<Outcome, { ok: false }> => ({
     ok: false,
     reason: oneLine(maskText(reason, request.process?.secrets ?? [])),
     machineFailed,
@@ -67,7 +67,7 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
     const isOomVictim = (end.signal === 'SIGKILL' || end.code === 128 + 9) && lease.oomKills?.areRecent() === true;
     return isOomVictim
       ? failed('this machine ran out of memory and killed the program', true)
-      : failed(exitReason(end, stderr, limits, layout));
+      : { ...failed(exitReason(end, stderr, limits, layout)), programFailed: true };
   }
   const problem = await collect(lease, request);
   return problem === null ? { ok: true, ...measured } : failed(problem);
