@@ -16,6 +16,8 @@ export interface AddonContext {
   sampleToken(row: number, sampler: AddonSampler): Promise<Token | -1>;
   /** Also gives the tokens that passed the filters, each followed by its probability, in descending order. */
   sampleToken(row: number, sampler: AddonSampler, withProbabilities: true): Promise<[Token | -1, number[] | undefined]>;
+  /** The pooled output of sequence 0, which has this many tokens. */
+  getEmbedding(tokens: number): Float64Array;
   getSequenceKvCacheMinPosition(sequence: number): number;
   /** @param to -1 for the end. Returns false if the cache cannot be cut there. */
   removeTokenCellsFromSequence(sequence: number, from: number, to: number): boolean;

@@ -108,9 +108,11 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       ...(adapter && { lora: { adapters: [{ filePath: adapter.path, scale: adapter.scale }] } }),
     });
     const memoryBytes = (): number => bytesOf([model.memoryUsage, context.memoryUsage, ...numbers.taken], options);
+    const threads = (): number => Math.min(options.threads, llama.maxThreads || Infinity);
     const numbers = createNumberContexts(model, options, encoderSettingsOf(frame), {
       onMade: () => grown(memoryBytes()),
       onBatch: () => evaluating.batch(),
+      threads,
     });
     // Run the model once, so that its context exists and its GPU kernels are compiled before it is reported as ready.
     if (purpose !== 'text') await (await (purpose === 'scores' ? numbers.ranker() : numbers.embedder())).compute([0, 0] as Token[]);
@@ -122,7 +124,6 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
     };
     const addon = addonContextOf(context);
     const batching = { size: context.batchSize, order: { apart: false } };
-    const threads = (): number => Math.min(options.threads, llama.maxThreads || Infinity);
     const isSerial = process.env['UV_THREADPOOL_SIZE'] === '1';
     const batches = new Batches({ ...batching, context: addon, threads, isSerial, onBatch: () => evaluating.batch() });
     const rounds = new Rounds({ ...batching, host, evaluating, sequences: options.sequences });

@@ -1,8 +1,9 @@
-import { type LlamaContext, type LlamaModel, type Token, TokenMeter } from 'node-llama-cpp';
+import type { LlamaContext, LlamaModel, Token } from 'node-llama-cpp';
 
 import type { EncoderSettings } from '#contract/gguf/gguf-encoder.ts';
 
 import type { LoadOptions } from '../host-protocol.ts';
+import { addonContextOf } from './addon.ts';
 
 /** Bytes of main memory and of GPU memory. */
 export interface Taken {
@@ -13,18 +14,9 @@ export interface Taken {
 /** A context that reads each input in one batch and pools its tokens. */
 export interface NumberContext {
   readonly settings: EncoderSettings;
-  /** The vector, or the outputs of a reranker's head, for at least one token and at most the whole context. Calls run one after another. */
+  /** The vector, or the outputs of a reranker's head, for at least one token and at most the whole context. Calls must not overlap. */
   compute(tokens: readonly Token[]): Promise<number[]>;
   dispose(): Promise<void>;
-}
-
-/**
- * The private members that the library's own embedding and ranking contexts are built on. Those contexts leave the last position unused,
- * and add begin, end and separator tokens that are wrong for BERT cross-encoders and for XLM-RoBERTa.
- */
-interface ContextInternals {
-  readonly _ctx: { disposeSequence(id: number): void; getEmbedding(length: number): Float64Array };
-  _decodeTokens(batch: object, readLogits: () => void): Promise<unknown>;
 }
 
 /** A model's embedding and reranking contexts. Each is created on first use. */
@@ -38,17 +30,19 @@ export interface NumberContexts {
   dispose(): Promise<void>;
 }
 
-export interface NumberEvents {
+export interface NumberHooks {
   /** Called after a context was created, which increases the model's memory. */
   readonly onMade: () => void;
   readonly onBatch: () => void;
+  /** The number of CPU threads for the next batch. */
+  readonly threads: () => number;
 }
 
 export function createNumberContexts(
   model: LlamaModel,
   options: LoadOptions,
   settings: EncoderSettings,
-  { onMade, onBatch }: NumberEvents,
+  hooks: NumberHooks,
 ): NumberContexts {
   const { contextSize, threads, adapter } = options;
   // These contexts read each text in one batch.
@@ -63,8 +57,8 @@ export function createNumberContexts(
     const pooled = { ...shape, _embeddings: true, _ranking: ranks };
     const context = await model.createContext(pooled);
     taken.push(takenBy(model, { ...shape, gpuLayers: model.gpuLayers }));
-    onMade();
-    return numberContext(context, settings, onBatch);
+    hooks.onMade();
+    return numberContext(context, settings, hooks);
   }
 
   const embedder = once(() => make(false));
@@ -79,29 +73,30 @@ export function createNumberContexts(
   };
 }
 
-function numberContext(context: LlamaContext, settings: EncoderSettings, onBatch: () => void): NumberContext {
-  const internals = context as unknown as ContextInternals;
-  const tokenMeter = new TokenMeter();
-  let previous: Promise<unknown> = Promise.resolve();
-
-  async function compute(tokens: readonly Token[]): Promise<number[]> {
-    onBatch();
-    // The library returns only the result of sequence 0, so inputs cannot share a batch.
-    internals._ctx.disposeSequence(0);
-    // Pooling needs the output of every token. The engine logs a warning if it has to add them.
-    const logits = tokens.map(() => true);
-    await internals._decodeTokens({ sequenceId: 0, firstTokenSequenceIndex: 0, tokens, logits, tokenMeter }, () => {});
-    return Array.from(internals._ctx.getEmbedding(tokens.length));
-  }
-
+/**
+ * The library's own embedding and ranking contexts leave the last position unused, and add begin, end and separator tokens that are wrong
+ * for BERT cross-encoders and for XLM-RoBERTa.
+ */
+function numberContext(context: LlamaContext, settings: EncoderSettings, { onBatch, threads }: NumberHooks): NumberContext {
+  const addon = addonContextOf(context);
+  let running: Promise<unknown> = Promise.resolve();
   return {
     settings,
-    compute(tokens) {
-      const result = previous.then(() => compute(tokens));
-      previous = result.catch(() => {});
-      return result;
+    async compute(tokens) {
+      onBatch();
+      // The add-on returns only the result of sequence 0, so inputs cannot share a batch.
+      addon.disposeSequence(0);
+      addon.setThreads(threads());
+      addon.initBatch(tokens.length);
+      // Pooling needs the output of every token. The engine logs a warning if it has to add them.
+      addon.addToBatch(0, 0, new Uint32Array(tokens), Uint32Array.from(tokens.keys()));
+      await (running = addon.decodeBatch());
+      return Array.from(addon.getEmbedding(tokens.length));
     },
-    dispose: () => context.dispose(),
+    async dispose() {
+      await running.catch(() => {});
+      await context.dispose();
+    },
   };
 }
 
