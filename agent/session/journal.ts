@@ -169,9 +169,10 @@ class DiskJournal implements Journal {
     const key = fenceText(fence);
     if (!this.#acknowledged.delete(key)) return;
     const [entry] = await Promise.all([
-      this.#votes
-        .read(key)
-        .catch((error: unknown) => void this.#log.warn({ fence: key, error }, 'an acknowledged vote cannot be sent again')),
+      this.#votes.read(key).catch((error: unknown) => {
+        this.#log.warn({ fence: key, error }, 'an acknowledged vote cannot be sent again');
+        return null;
+      }),
       this.#votes.mark(key, 'pending'),
     ]);
     // A large output is not needed: it was uploaded before the vote was sent.

@@ -111,7 +111,11 @@ export class VoteLog {
       if (place === undefined) return null;
       const record = Buffer.alloc(place.end - place.start);
       const handle = await open(this.#file, 'r');
-      await handle.read(record, 0, record.length, place.start).finally(() => handle.close());
+      try {
+        await handle.read(record, 0, record.length, place.start);
+      } finally {
+        await handle.close();
+      }
       const body = decode(record);
       return body !== null && 'vote' in body ? body : null;
     });

@@ -64,7 +64,9 @@ async function convertFolder({ source, workFolder }: Conversion, onStep: OnStep)
   const converted = diskFile(written, (await stat(written)).size);
   const completed = await completeEncoder(converted, source);
   if (completed === converted) return written;
-  return save(completed, workFolder).finally(() => rm(written));
+  const saved = await save(completed, workFolder);
+  await rm(written);
+  return saved;
 }
 
 async function joinParts({ source, workFolder }: Conversion): Promise<string> {

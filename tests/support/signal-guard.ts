@@ -1,12 +1,11 @@
 /** A signal to process 0 reaches the whole process group, including the test runner. A test that lacks a pid must fail instead. */
 
-const kill = process.kill.bind(process);
-
 // Files that share a worker run this again.
-if (!('isGuarded' in process.kill)) {
+if (!Reflect.has(process, 'hasSignalGuard')) {
+  const kill = process.kill.bind(process);
   const guarded: typeof process.kill = (pid, signal) => {
     if (pid === 0 && signal !== 0) throw new Error(`the test tried to send ${signal ?? 'SIGTERM'} to process 0`);
     return kill(pid, signal);
   };
-  process.kill = Object.assign(guarded, { isGuarded: true });
+  Object.assign(process, { kill: guarded, hasSignalGuard: true });
 }

@@ -127,7 +127,8 @@ export class Batches {
     if (isSerial) {
       // The reads queue up behind the batch. If it fails, they find no logits or old ones, and are discarded.
       const reading = readAll();
-      await decoded.finally(() => reading);
+      await Promise.allSettled([decoded, reading]);
+      await decoded;
       return reading;
     }
     await decoded;

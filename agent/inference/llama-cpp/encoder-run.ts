@@ -8,7 +8,7 @@ import { unitVector, vectorBytes } from '../unit-vector.ts';
 import { embeddingInput, pairInputs } from './encoder-input.ts';
 import { Failure } from './failure.ts';
 import type { NumberContext } from './number-contexts.ts';
-import type { TaskOptions } from './task-run.ts';
+import type { TaskOptions } from './task-options.ts';
 
 /** Embedding and reranking tasks. All inputs are tokenized and checked before the engine reads the first. */
 

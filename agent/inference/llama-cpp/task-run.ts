@@ -2,43 +2,20 @@ import type { Token } from 'node-llama-cpp';
 
 import { MAX_TOKENIZED, type ModelTask } from '#contract/inference/generation.ts';
 
-import type { GenerationEnd, TaskValues } from '../host-protocol.ts';
+import type { GenerationEnd } from '../host-protocol.ts';
 import type { Distribution } from '../token-sampler.ts';
-import { audit, type AuditOptions, distributionsAtOnce } from './audit-run.ts';
-import type { LoadedModel } from './loaded-model.ts';
+import { audit, distributionsAtOnce } from './audit-run.ts';
 import { embed, rank } from './encoder-run.ts';
 import { Failure } from './failure.ts';
 import { likeliest, likelihoodOf, logprobOf, MAX_TOKEN_BYTES } from './likelihood.ts';
 import { plainPrompt } from './plain-prompt.ts';
 import { prefill } from './prefill.ts';
-import type { PromptRequest, PromptTokens } from './prompt.ts';
-import type { Turns } from './rounds.ts';
 import { UNFILTERED } from './sequence.ts';
-import type { SequencePool } from './sequence-pool.ts';
+import type { TaskOptions } from './task-options.ts';
 import { runTokenizerTask } from './tokenizer-task.ts';
 
 type ScoreTask = Extract<ModelTask, { kind: 'score' }>;
 type ScorePromptTask = Extract<ModelTask, { kind: 'score-prompt' }>;
-
-export interface TaskOptions {
-  readonly loaded: LoadedModel;
-  readonly pool: SequencePool;
-  readonly tenant: string | undefined;
-  /**
-   * Tokenizes a task's prompt, and checks that it fits the context (or `room` tokens) together with the tokens to score. @throws Failure
-   */
-  readonly promptOf: (task: PromptRequest, room?: number) => Promise<PromptTokens>;
-  readonly grammarOf: AuditOptions['grammarOf'];
-  readonly cancelled: AbortSignal;
-  readonly rounds: Turns;
-  /** Wraps each engine call outside of `rounds`, so that the watchdog knows that the engine is busy. */
-  readonly evaluating: <T>(work: Promise<T>) => Promise<T>;
-  /** Adds to the number of input tokens. */
-  readonly count: (tokens: number) => void;
-  /** Yields to the event loop. */
-  readonly pause: () => Promise<void>;
-  readonly values: (values: TaskValues) => void;
-}
 
 /** Runs a task with numeric results, and reports the values as they are computed. @throws Failure */
 export async function runTask(task: ModelTask, options: TaskOptions): Promise<GenerationEnd> {

@@ -13,7 +13,7 @@ export const lib = openLibllama(libraryFolder());
 /** `GGML_LOG_LEVEL_ERROR`. With one thread, nothing else logs during a call. */
 const ERROR = 4;
 const onLog = (level: number, text: string): void => void (level === ERROR && process.stderr.write(text));
-lib.setLogger(koffi.register(onLog, koffi.pointer(koffi.proto('void test_log(int, const char *, void *)'))) as never, null);
+lib.setLogger(koffi.register(onLog, koffi.pointer(koffi.proto('void test_log(int, const char *, void *)'))), null);
 loadBackEnds(lib, libraryFolder(), false, []);
 
 const segment = (sequence: number, position: number, rows: number, checkpoint = false): Segment => ({
