@@ -66,7 +66,7 @@ describe('a waiting completion whose model file is replaced', () => {
       const kept: FinishedAnswer[] = [];
       const actor = defineActor({
         protocol: AnswersProtocol,
-        start: () => ({ finished: (answer) => void kept.push(answer), flush() {} }),
+        start: () => ({ finished: (answer) => void kept.push(answer), signing() {}, signingOver() {}, flush() {} }),
       });
       const answers = stage.system.spawn({ id: 'answers', actor, restart: 'permanent', args: undefined });
       const [before, after] = [heldDevice(stage, 'before'), heldDevice(stage, 'after')];
