@@ -16,13 +16,14 @@ export interface Shape {
   /** Default: `fake`, which has enough sequences for any load. */
   readonly model?: string;
   readonly prompt?: string;
+  readonly system?: string;
 }
 
-function requestBytes({ port, key }: Target, { stream, tokens, everyMs = 0, model = 'fake', prompt = 'hi' }: Shape): Buffer {
+function requestBytes({ port, key }: Target, { stream, tokens, everyMs = 0, model = 'fake', prompt = 'hi', system }: Shape): Buffer {
   const pace = everyMs === 0 ? {} : { top_k: everyMs };
   const body = JSON.stringify({
     model,
-    messages: [{ role: 'user', content: prompt }],
+    messages: [...(system === undefined ? [] : [{ role: 'system', content: system }]), { role: 'user', content: prompt }],
     max_tokens: tokens,
     temperature: 0,
     stream,

@@ -13,6 +13,8 @@ import { trainedModel } from './inference/trained-model.ts';
 const GREEDY = { stream: true, tokens: 200, model: MODEL, prompt: 'Write a long story about a lighthouse.' };
 /** The modest key sends occasional short prompts with short completions. */
 const WORDS = ['who', 'when', 'what', 'tell', 'look', 'name', 'fox', 'grid', 'river', 'sky', 'day', 'tree'];
+/** It replaces the template's long default, which would be cached only while the key is alone. */
+const SYSTEM = 'Answer.';
 const TOKENS = 8;
 const PAUSE_MS = 200;
 
@@ -73,7 +75,7 @@ export const fairModels: Benchmark = {
 async function firstWords(target: Target, questions: readonly string[]): Promise<number[]> {
   const times: number[] = [];
   for (const [n, prompt] of questions.entries()) {
-    const client = await Client.open(target, { stream: true, tokens: TOKENS, model: MODEL, prompt });
+    const client = await Client.open(target, { stream: true, tokens: TOKENS, model: MODEL, system: SYSTEM, prompt });
     times.push(await client.firstWord());
     client.close();
     // Vary the pause, so that requests do not synchronize with the engine's rounds.
