@@ -70,7 +70,7 @@ describe('the tokens of a long prompt', () => {
   });
 
   it('are computed in one piece if a token may span words or match any text', async () => {
-    for (const { read, asked } of [scene('llama', ['of\u2581the']), scene('bert')]) {
+    for (const { read, asked } of [scene('llama', ['of\u2581the']), scene('t5')]) {
       await read(LONG, Infinity);
       expect(asked).toEqual([LONG]);
     }
