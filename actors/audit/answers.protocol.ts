@@ -6,6 +6,9 @@ import type { Ref } from '#runtime/actor/ref.ts';
 
 import type { SeenAnswer } from './answer-check.ts';
 
+/** The longest wait for a statement after its completion has ended, from a device that keeps reporting progress. */
+export const MAX_SIGNING_MS = 120_000;
+
 /** A finished completion, and its device's signed statement. */
 export interface FinishedAnswer {
   /** The id by which the client knows it. */

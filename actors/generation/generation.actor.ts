@@ -1,3 +1,4 @@
+import { MAX_SIGNING_MS } from '#actors/audit/answers.protocol.ts';
 import type { SeenAnswer } from '#actors/audit/answer-check.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
@@ -312,6 +313,7 @@ export const generationActor = defineActor({
       deliver();
       if (signing === undefined) return stop();
       deadline.within(limits.silenceMs, () => {
+        args.services.log.warn({ generation, model, device: signing.attempt.device }, 'a completion was not signed in time');
         signing.attempt.ref.cancelGeneration(signing.attempt.id);
         stop();
       });
@@ -399,6 +401,8 @@ export const generationActor = defineActor({
         requestReplica();
       },
       tokens({ generation: id, sequence, from, tokens, text, logprobs = [], promptTokens }) {
+        // The last step may share its batch with a long prompt.
+        if (phase.name === 'signing' && phase.attempt.id === id) return deadline.prolong(limits.silenceMs, MAX_SIGNING_MS);
         const attempt = attemptOf(id, sequence);
         if (attempt === undefined) return;
         if (promptTokens !== undefined) sink.prompt?.(promptTokens);

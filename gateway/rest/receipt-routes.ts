@@ -1,6 +1,7 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
+import { MAX_SIGNING_MS } from '#actors/audit/answers.protocol.ts';
 import { answerManifestBytes, AnswerStatement, AuditFinding, type AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -9,7 +10,7 @@ import type { AnswerRow } from '#store/answers.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
 
-const ASK = { timeoutMs: 10_000 };
+const ASK = { timeoutMs: MAX_SIGNING_MS + 10_000 };
 /** An id from `x-corpgrid-receipt`, which lists the first 64 choices of a reply, or the id of a completion. */
 export const ById = z.object({ id: z.string().regex(/^[a-z]{0,10}[-_]?[0-9a-f-]{36}$/, 'expected a completion id') });
 const UUID_LENGTH = 36;
@@ -25,7 +26,7 @@ export function receiptRoutes(app: FastifyInstance, { tenants, services, answers
     // Another tenant's receipt is reported as missing, so that its existence is not revealed.
     if (row === null || (scope !== null && row.tenant !== scope)) {
       throw new GridError('NOT_FOUND', `there is no receipt for completion ${id}`, {
-        fix: 'a completion is signed only if it finished normally and its engine reports tokens',
+        fix: 'a completion is signed only if it finished normally and its engine reports tokens; if it has just ended, try again',
       });
     }
     return receiptOf(row, services.key);

@@ -4,8 +4,8 @@ import type { FromHost } from '../host-protocol.ts';
 
 /**
  * Returns the function with which the engine's thread sends its messages, in order. A completion's output waits for two turns of the
- * event loop, or for a message of another kind. By then the next batch has begun, so the engine does not wait for the sending, and the tokens of all streams
- * wake each process on their way only once.
+ * event loop, or for a message of another kind. By then a busy engine has usually begun its next batch, so it does not wait for the
+ * sending, and the tokens of all streams wake each process on their way only once.
  */
 export function createOutbox({ scheduler }: Pick<Host, 'scheduler'>, send: (messages: FromHost[]) => void): (message: FromHost) => void {
   const waiting: FromHost[] = [];

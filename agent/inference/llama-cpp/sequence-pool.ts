@@ -56,7 +56,7 @@ export class SequencePool {
   /** @param fresh reuses no cached tokens, because their rounding depends on how they were batched */
   async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean): Promise<Acquired> {
     // The next turn of a chat may arrive before the sequence that it continues is released.
-    for (const [sequence, released] of this.#finishing)
+    for (const [sequence, released] of fresh ? [] : this.#finishing)
       if (this.#tenants.get(sequence) === tenant && continues(sequence.tokens, commonLength(sequence.tokens, prompt))) await released;
     const { sequence } = this.#choose(fresh ? undefined : this.#bestMatch(prompt, tenant));
     const isForeign = sequence.length > 0 && this.#tenants.get(sequence) !== tenant;

@@ -62,6 +62,22 @@ it('the client gets the end and the slot is free before the device has signed, a
   });
 });
 
+it('a slow device that keeps reporting progress still gets its statement stored', async () => {
+  await withSystem(async (stage) => {
+    const { device, asked, lookUp } = await generated(stage);
+    asked.ref.ending(ENDING);
+    for (let beats = 0; beats < 4; beats++) {
+      await stage.host.advance(LIMITS.silenceMs / 2);
+      asked.ref.tokens({ generation, from: TOKENS.length, tokens: [], text: '' });
+    }
+    asked.ref.ended({ ...ENDING, retryable: false, receipt: statementOf(3) });
+    await stage.host.settle();
+    const found = lookUp();
+    await stage.host.settle();
+    expect([await found, device.cancelled]).toEqual([[generation], []]);
+  });
+});
+
 it.each(['is lost', 'stays silent'])('a device that %s after the end leaves a whole completion without a receipt', async (what) => {
   await withSystem(async (stage) => {
     const { device, play, asked, lookUp } = await generated(stage);
