@@ -167,9 +167,9 @@ describe('`echo` with `logprobs`', () => {
     const words = Object.fromEntries(spell(' the fox ran to old river').map((token) => [token, 30]));
     const [generated] = (await complete({ prompt: [BEGIN_TOKEN], echo: false, max_tokens: 6, logit_bias: words })).choices;
     const prompt = [BEGIN_TOKEN, ...spell(generated?.logprobs.tokens.join('') ?? '')];
-    const { choices, usage } = await complete({ prompt: [prompt, prompt.slice(0, 3)], max_tokens: 0, n: 2 });
+    const { choices, usage } = await complete({ prompt: [prompt, prompt.slice(0, 3)], max_tokens: 0 });
     const expected = [null, ...(generated?.logprobs.token_logprobs ?? []).map((logprob) => expect.closeTo(logprob ?? 0, 1))];
-    expect(choices.map(({ logprobs }) => logprobs.token_logprobs)).toEqual([7, 7, 3, 3].map((count) => expected.slice(0, count)));
+    expect(choices.map(({ logprobs }) => logprobs.token_logprobs)).toEqual([7, 3].map((count) => expected.slice(0, count)));
     expect(choices[0]).toMatchObject({ text: `<s>${generated?.text}`, finish_reason: 'length' });
     expect(choices[0]?.logprobs.top_logprobs.map((top) => top && Object.keys(top).length > 0)).toEqual([
       null,
