@@ -3,6 +3,9 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
+import { VoteLog } from '#agent/session/vote-log.ts';
+import { fenceText } from '#contract/primitives.ts';
+import { logRecord } from '#tests/support/log-record.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { SMALL, writeArchitecture } from '#tests/support/gguf/architectures.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -16,10 +19,13 @@ import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 
 /** A grid is set up and used with a release's own code. Then its coordinator is replaced by the current code, on the same data folder. */
 
-const RELEASE = '89efb181';
+const RELEASES = [
+  { commit: '89efb181', format: 1 },
+  { commit: 'a82aa617', format: 2 },
+];
 const WORDS = 'end\t1\ngrid\t2\nthe\t3\n';
 
-describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () => {
+describe.each(RELEASES)('a grid of release $commit after an upgrade of its coordinator', ({ commit, format }) => {
   let released: string;
   let grid: Grid;
   let oldAgent: AgentProcess;
@@ -56,7 +62,7 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
   }
 
   beforeAll(async () => {
-    released = installRelease(RELEASE);
+    released = installRelease(commit);
     grid = await startGrid({ program: released });
     model = file('tiny.gguf');
     writeTinyLlama(model);
@@ -106,14 +112,14 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
     }
   });
 
-  it('corrects the estimate of a stored model, keeps its context, and serves it with settings from the released agent', async () => {
+  it('has the right estimate of a stored model, keeps its context, and serves it with settings from the released agent', async () => {
     const report = (url = grid.url): Promise<ModelReport> => json(CORPGRID, 'models', 'set', 'windowed', '--url', url);
     // Five of its six layers cache 1,536 instead of 4,096 tokens: 25 MiB less, and 5.4 MiB more to compute.
-    await waitUntil(
-      'its header is read again',
-      async () => ((await report()).needsBytes ?? 0) < (oldModel.needsBytes ?? 0) - 19 * 1024 ** 2,
-    );
-    expect([oldModel.contextSize, (await report()).contextSize]).toEqual([4_096, 4_096]);
+    const isCorrected = async () => ((await report()).needsBytes ?? 0) < (oldModel.needsBytes ?? 0) - 19 * 1024 ** 2;
+    if (format === 1) await waitUntil('its header is read again', isCorrected);
+    else expect((await report()).needsBytes).toBe(oldModel.needsBytes);
+    const context = format === 1 ? 4_096 : 65_536;
+    expect([oldModel.contextSize, (await report()).contextSize]).toEqual([context, context]);
     const { settings } = await json<ModelReport>(
       CORPGRID,
       'models',
@@ -146,13 +152,16 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
     expect(await json(released, 'verify', 'mixed', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
   });
 
-  it('gives the released agent the files of a shard table and no command, and replaces the results of the released CLI', async () => {
+  it('gives the released agent the files of a shard table, and commands if it runs them, and replaces the results of the released CLI', async () => {
     const job = await json<JobSummary>(CORPGRID, 'submit', 'job.json', '--quorum', '2');
     await json(CORPGRID, 'results', job.id, '--out', 'mixed');
     expect((await filesIn('mixed'))['result']).toBe(WORDS);
     expect(await json(released, 'verify', 'mixed', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
-    const command = await json<JobSummary>(CORPGRID, 'run', '--no-workdir', '--array', '1-4', '--', 'echo', '{index}');
-    expect((await grid.client.shardReports(command.id, 0)).map(({ deviceName }) => deviceName)).toEqual(['new', 'new', 'new', 'new']);
+    const quorum = format === 1 ? '1' : '2';
+    const command = await json<JobSummary>(CORPGRID, 'run', '--no-workdir', '--array', '1-4', '--quorum', quorum, '--', 'echo', '{index}');
+    const names = (await grid.client.shardReports(command.id, 0)).map(({ deviceName }) => deviceName);
+    if (format === 1) expect(names).toEqual(['new', 'new', 'new', 'new']);
+    else expect(command).toMatchObject({ state: 'done', votes: 8 });
   });
 
   it('warns of devices of one owner in receipts that the released CLI still fetches and accepts', async () => {
@@ -165,17 +174,24 @@ describe(`a grid of release ${RELEASE} after an upgrade of its coordinator`, () 
     const { id } = await json<JobSummary>(released, 'submit', 'team.json');
     expect(await json(CORPGRID, 'jobs', id)).toMatchObject({ state: 'done', warning: SAME_OWNER_WARNING });
     await json(released, 'results', id, '--out', 'team');
-    expect(await json(released, 'verify', 'team', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, warnings: [] });
+    expect(await json(released, 'verify', 'team', '--grid-key', grid.gridKey)).toMatchObject({
+      valid: 3,
+      warnings: format === 1 ? [] : [SAME_OWNER_WARNING],
+    });
     expect(await json(CORPGRID, 'verify', 'team', '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, warnings: [SAME_OWNER_WARNING] });
     for (const agent of team) await agent.stop();
   });
 
-  it('keeps the identity of an agent that is upgraded on its old state folder', async () => {
+  it('keeps the identity and the votes of an agent that is upgraded on its old state folder', async () => {
     expect(await oldAgent.stop()).toBe(0);
+    const fences = (await readdir(file('old/acknowledged'))).map((name) => name.replace(/^\d+-/, ''));
     const upgraded = await grid.startAgent('old', { models: [model] });
     expect(upgraded.device).toBe(oldAgent.device);
     await untilPresent(grid, [upgraded.device]);
     expect((await chat()).text).toBe(oldChat.text);
+    const { found } = await VoteLog.open(file('old/votes.journal'), logRecord());
+    expect(fences.length).toBeGreaterThan(0);
+    expect(found.map(({ vote }) => fenceText(vote.fence))).toEqual(expect.arrayContaining(fences));
   });
 
   it('can be restored from an export that the release wrote', async () => {
