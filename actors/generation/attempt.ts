@@ -1,8 +1,10 @@
+import type { SeenAnswer } from '#actors/audit/answer-check.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 
 import { AttemptSpeed } from './attempt-speed.ts';
 import { TextBuffer } from './text-buffer.ts';
+import type { TokenLog } from './token-log.ts';
 
 /** One device's part of a generation. */
 export interface Attempt {
@@ -28,4 +30,13 @@ export interface Attempt {
 
 export function newAttempt(start: Omit<Attempt, 'leaving' | 'output' | 'speed' | 'values' | 'reports'>): Attempt {
   return { ...start, leaving: false, output: new TextBuffer(), speed: new AttemptSpeed(), values: 0, reports: 0 };
+}
+
+/** What the coordinator saw of the attempt, which its device's statement must match. */
+export function seenOf(
+  { id, began, device, tokensFrom, textFrom, output }: Attempt,
+  { tokens, earlierText }: TokenLog,
+): Pick<SeenAnswer, 'attempt' | 'began' | 'device' | 'tokens' | 'text' | 'textBefore' | 'tokensFrom' | 'textFrom'> {
+  // Once the attempt is released, the log has its text too.
+  return { attempt: id, began, device, tokens, text: output.text, textBefore: earlierText.slice(0, textFrom), tokensFrom, textFrom };
 }

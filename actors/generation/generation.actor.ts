@@ -8,7 +8,7 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import type { AnyRef } from '#runtime/actor/ref.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 
-import { type Attempt, newAttempt } from './attempt.ts';
+import { type Attempt, newAttempt, seenOf } from './attempt.ts';
 import { Deadline } from './deadline.ts';
 import type { GenerationArgs } from './generation-args.ts';
 import { sealNote } from './generation-note.ts';
@@ -273,13 +273,7 @@ export const generationActor = defineActor({
     /** Passes the device's signed statement to the AnswersActor. `promptTokens` is the number that the device reported. */
     function submitReceipt(attempt: Attempt, receipt: SignedAnswer, end: Pick<SeenAnswer, 'outcome' | 'promptTokens' | 'routes'>): void {
       if (args.answers === null || !('request' in work)) return;
-      const { id, began, device, tokensFrom, textFrom, output } = attempt;
-      // In `signing`, the log has this attempt's text too.
-      const textBefore = log.earlierText.slice(0, textFrom);
-      const seen = {
-        attempt: id, began, device, model: modelFile, request: work.request, tokens: log.tokens, text: output.text, textBefore,
-        tokensFrom, textFrom, contextSize: args.contextSize, ...end,
-      }; // prettier-ignore
+      const seen = { ...seenOf(attempt, log), model: modelFile, request: work.request, contextSize: args.contextSize, ...end };
       const confirmation = quorum === 1 ? {} : { quorum: { devices: quorum, apiKey: args.usage.apiKey, asker: context.self } };
       args.answers.finished({ id: generation, tenant: args.usage.tenant, modelName: model, pool, seen, receipt, ...confirmation });
     }
