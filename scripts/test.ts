@@ -18,12 +18,24 @@ interface VitestReport {
     readonly name: string;
     readonly status: string;
     readonly message: string;
+    readonly startTime: number;
+    readonly endTime: number;
     readonly assertionResults: readonly unknown[];
   }[];
 }
 
 const ROOT = path.dirname(import.meta.dirname);
 const SLOW = 'tests/**/*.slow.test.ts';
+const SLOWEST_SHOWN = 10;
+
+/** A file's time is from the start of its first test to the end of its last, so it lacks imports and the outermost hooks. */
+function printSlowest({ testResults }: VitestReport): void {
+  if (testResults.length <= SLOWEST_SHOWN) return;
+  const files = testResults.map(({ name, startTime, endTime }) => ({ name, ms: endTime - startTime })).sort((a, b) => b.ms - a.ms);
+  process.stdout.write('slowest files:\n');
+  for (const { name, ms } of files.slice(0, SLOWEST_SHOWN))
+    process.stdout.write(`${(ms / 1000).toFixed(1).padStart(7)} s  ${path.relative(ROOT, name)}\n`);
+}
 
 const isFull = process.argv.includes('--full');
 const folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-test-'));
@@ -53,6 +65,7 @@ let failed = unmet.length;
 let skipped = 0;
 if (existsSync(reportFile)) {
   const report = JSON.parse(readFileSync(reportFile, 'utf8')) as VitestReport;
+  printSlowest(report);
   passed = report.numPassedTests;
   skipped = report.numPendingTests;
   // A file that failed to load has no tests to count, but is still a failure.
