@@ -1,0 +1,247 @@
+import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { AnyRef } from '#runtime/actor/ref.ts';
+import type { GridError } from '#runtime/errors.ts';
+
+import { type Attempt, newAttempt } from './attempt.ts';
+import type { GenerationArgs } from './generation-args.ts';
+import type { GenerationEnd } from './generation-end.ts';
+import { sealNote } from './generation-note.ts';
+import { asOlderAgentsDo, type Failure, pauseBefore, requestAt, withoutReasoning } from './generation-work.ts';
+import { isDelivered, isEngineLoss, stepAfterFailure } from './generation.state.ts';
+import type { AttemptState, Generation } from './generation.ts';
+
+type Replica = Pick<Attempt, 'device' | 'ref' | 'pool'>;
+
+/**
+ * Moves a generation between `waiting` and `generating`: finds a replica, starts an attempt on it, and replaces an attempt that is lost or
+ * should leave. At most `moves` attempts follow lost ones, and as many follow attempts that were left.
+ */
+export class Attempts {
+  readonly #generation: Generation;
+  readonly #end: GenerationEnd;
+
+  constructor(generation: Generation, end: GenerationEnd) {
+    this.#generation = generation;
+    this.#end = end;
+  }
+
+  start(): void {
+    const { revived } = this.#generation.args;
+    this.#expectReplica('no replica had free capacity in time');
+    if (revived === undefined) this.#requestReplica();
+    else this.#resume(revived);
+  }
+
+  granted(found: Replica & { readonly file: string }): void {
+    const generation = this.#generation;
+    const { attempt, log, history, args } = generation;
+    generation.replicaRequest.queuedIn(null);
+    const isWanted = !log.lacksTokens && (attempt === undefined ? generation.phase.name === 'waiting' : attempt.leaving !== false);
+    // Another file of the same name can neither continue the output nor audit a completion of this one.
+    const isBoundToFile = log.tokens.length > 0 || log.values > 0 || generation.isAudit;
+    if (!isWanted || (found.file !== generation.modelFile && isBoundToFile)) {
+      found.pool.release({ device: found.device, owner: generation.context.self, tokens: 0, unused: true });
+      if (!isWanted) return;
+      if (attempt !== undefined) return void (attempt.leaving = false);
+      return this.#end.fail('the model was replaced while this completion was running; send the request again');
+    }
+    generation.modelFile = found.file;
+    if (attempt !== undefined) {
+      history.left += 1;
+      this.#logMove({ device: attempt.device, reason: 'left', left: history.left });
+      generation.releaseAttempt('cancel');
+    }
+    this.#begin(history.started === 0 ? args.generation : args.attemptId(), found);
+  }
+
+  /** The pool has no replica apart from the excluded ones. */
+  denied(error: GridError): void {
+    const { phase, history, replicaRequest, limits, deadline, context } = this.#generation;
+    replicaRequest.queuedIn(null);
+    if (phase.name === 'generating') phase.attempt.leaving = false;
+    if (phase.name !== 'waiting') return;
+    const { lastFailure } = history;
+    if (lastFailure === null) return this.#end.failWith(error);
+    if (lastFailure.code === 'UNSUPPORTED') return this.#end.refuse(lastFailure, 0);
+    const pause = pauseBefore(lastFailure, history.lost, context.random());
+    if (pause > limits.waitMs) return this.#end.fail(lastFailure.reason);
+    history.failedOn.clear();
+    deadline.within(pause, () => {
+      this.#expectReplica('no replica was found');
+      history.lastFailure = null;
+      this.#requestReplica();
+    });
+  }
+
+  queued(pool: ModelPoolRef): void {
+    const { replicaRequest, context } = this.#generation;
+    if (replicaRequest.pool === undefined) pool.abandon(context.self);
+    else replicaRequest.queuedIn(pool);
+  }
+
+  gone(ref: AnyRef): void {
+    const { attempt, replicaRequest } = this.#generation;
+    // The DeviceActor's coordinator is probably gone: the actor itself would have reported the loss.
+    if (ref === attempt?.ref) return this.#loseDevice();
+    if (ref !== replicaRequest.pool) return;
+    replicaRequest.queuedIn(null);
+    this.#requestReplica();
+  }
+
+  preempt(): void {
+    const { attempt, replicaRequest, log, context } = this.#generation;
+    if (attempt === undefined) return;
+    if (replicaRequest.pool !== undefined || log.lacksTokens) return void attempt.pool.stays(context.self);
+    this.#generation.releaseAttempt('cancel');
+    this.#expectReplica('it was not scheduled again in time');
+    this.#requestReplica();
+  }
+
+  /** Looks for another replica while the attempt continues. */
+  leave(id: string, leaving: Attempt['leaving']): void {
+    const { attempt, history, limits, log } = this.#generation;
+    if (attempt?.id !== id || history.left >= limits.moves || log.lacksTokens) return;
+    attempt.leaving = leaving;
+    this.#requestReplica();
+  }
+
+  stay(id: string): void {
+    const { attempt, replicaRequest } = this.#generation;
+    if (attempt?.id !== id || attempt.leaving === false) return;
+    attempt.leaving = false;
+    replicaRequest.withdraw();
+  }
+
+  expectOutput(ms: number): void {
+    this.#generation.deadline.within(ms, this.#onSilence);
+  }
+
+  /** The attempt has failed, and another one may succeed. */
+  lose(failure: Failure, state: AttemptState): void {
+    const { phase, attempt, history, log, limits } = this.#generation;
+    if (isDelivered(phase)) return;
+    const { reason } = failure;
+    this.#generation.releaseAttempt(state);
+    history.lastFailure = failure;
+    history.lost += 1;
+    this.#logMove({ device: attempt?.device, reason, moves: history.lost });
+    if (log.lacksTokens)
+      return this.#end.fail(`${reason}, and the completion cannot continue on another device: its engine does not report tokens`);
+    if (history.lost > limits.moves) return this.#end.fail(reason);
+    if (attempt !== undefined) history.failedOn.add(attempt.device);
+    this.#retry(reason);
+  }
+
+  /** The device has reported that the attempt failed. */
+  failed({ device }: Attempt, failure: Failure, retryable: boolean, tooOld: boolean): void {
+    const generation = this.#generation;
+    const { history } = generation;
+    if (isEngineLoss(failure.code)) history.enginesLost += 1;
+    switch (stepAfterFailure(failure.code, retryable, history.enginesLost)) {
+      case 'retry':
+        return this.lose(failure, 'stopped');
+      case 'refuse':
+        return this.#end.refuse(failure, 0);
+      case 'refuse and charge':
+        return this.#end.refuse(failure, generation.completionTokens);
+      case 'too many engines lost':
+        return this.#end.fail(`${history.enginesLost} engines failed while they ran this request; the last: ${failure.reason}`);
+      case 'unfit': {
+        const older = tooOld && generation.log.tokens.length === 0 ? asOlderAgentsDo(generation.work) : null;
+        if (older === null) history.unfit.add(device);
+        else generation.work = older;
+        generation.releaseAttempt('stopped');
+        history.lastFailure ??= failure;
+        return this.#retry(failure.reason);
+      }
+    }
+  }
+
+  readonly #onSilence = (): void => this.lose({ code: 'HOST_SILENT', reason: 'the replica stopped answering', promptTokens: 0 }, 'cancel');
+
+  #loseDevice(): void {
+    this.lose({ code: 'DEVICE_LOST', reason: 'the device was lost', promptTokens: 0 }, 'stopped');
+  }
+
+  #retry(reason: string): void {
+    this.#generation.deadline.within(this.#generation.limits.loadMs, () => this.#end.fail(reason));
+    this.#requestReplica();
+  }
+
+  /** The error is UNREACHABLE because no device has failed: a caller that can wait may find a replica later. */
+  #expectReplica(otherwise: string): void {
+    this.#generation.deadline.within(this.#generation.limits.loadMs, () => this.#end.fail(otherwise, 'UNREACHABLE'));
+  }
+
+  #requestReplica(): void {
+    const { phase, attempt, history, replicaRequest } = this.#generation;
+    if (isDelivered(phase)) return;
+    const admission = replicaRequest.send([...history.excluded, ...(attempt ? [attempt.device] : [])], attempt?.leaving === 'for idle');
+    if (admission === 'accepted' || attempt !== undefined) return;
+    if (admission === 'full') this.#end.fail('the model is overloaded', 'BUSY');
+    else this.#end.fail('no device serves the model any more', 'UNREACHABLE');
+  }
+
+  #enter(id: string, began: number, { device, ref, pool }: Replica): void {
+    const generation = this.#generation;
+    generation.history.started += 1;
+    const position = { tokensFrom: generation.log.tokens.length, textFrom: generation.log.textLength };
+    generation.phase = {
+      name: 'generating',
+      attempt: newAttempt({ id, began, device, ref, unwatch: generation.watch(ref), pool, ...position }),
+    };
+    this.expectOutput(generation.firstTokenTimeoutMs);
+  }
+
+  #begin(id: string, replica: Replica): void {
+    const generation = this.#generation;
+    const { log, args, context } = generation;
+    if (log.tokens.length > 0 && !log.startsWithReasoning) generation.work = withoutReasoning(generation.work);
+    this.#enter(id, context.clock.wall(), replica);
+    // An audit is one device's opinion, so the results of an earlier device do not count.
+    if (generation.isAudit) log.values = 0;
+    args.sink.started(replica.device);
+    const { work } = generation;
+    const order = { generation: id, model: args.model, tenant: args.tenant ?? args.usage.tenant, owner: context.self };
+    const admission =
+      'task' in work
+        ? replica.ref.compute({ ...order, task: work.task })
+        : replica.ref.generate({
+            ...order,
+            request: requestAt(work.request, log.tokens, log.textLength),
+            home: args.pool,
+            receipt: args.answers !== null,
+            announceEnd: args.answers !== null && generation.quorum === 1,
+            ...this.#noteFor(id),
+          });
+    if (admission !== 'accepted') this.#loseDevice();
+  }
+
+  /** Continues an attempt of an earlier coordinator. The note has the output before that attempt, and the device repeats the rest. */
+  #resume({ note, ...replica }: NonNullable<GenerationArgs['revived']>): void {
+    const { history, log, args, context } = this.#generation;
+    history.lost = note.moves;
+    for (const { tokens, text, logprobs = [] } of note.pieces) log.add(tokens, text, logprobs);
+    log.earlierText = note.pieces.map(({ text }) => text).join('');
+    this.#enter(note.attempt, 0, replica);
+    const { device, ref } = replica;
+    replica.pool.adopt({ device, ref, owner: context.self, key: args.usage.apiKey, priority: args.priority });
+    args.sink.started(device);
+    for (const { tokens, text, logprobs = [] } of note.pieces) args.sink.text(text, tokens.length, logprobs);
+  }
+
+  /** The note from which another coordinator can resume the attempt. */
+  #noteFor(attempt: string): { note?: string } {
+    const { args, work, modelFile: file, history, log } = this.#generation;
+    const { generation, model, shown, usage, coordinator } = args;
+    if (shown === undefined || !('request' in work)) return {};
+    const state = { generation, attempt, model, file, coordinator, ...usage, moves: history.lost, pieces: log.pieces, shown };
+    const note = sealNote(args.services.key, state, work.request);
+    return note === undefined ? {} : { note };
+  }
+
+  #logMove(details: object): void {
+    const { args, log } = this.#generation;
+    args.services.log.info({ generation: args.generation, model: args.model, tokens: log.tokens.length, ...details }, 'generation moves');
+  }
+}
