@@ -7,7 +7,7 @@ import { Arrival } from './arrival.ts';
 import { deliveryOf } from './model-delivery.ts';
 import type { ModelHosts } from './model-hosts.ts';
 import type { ModelNeed } from './model-need.ts';
-import type { ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
+import type { Acquirer, ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn } from './no-replica.ts';
 import { awaitedOf, type Entry, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
@@ -74,6 +74,14 @@ export class Replicas {
     return [...this.quarantined, ...this.all.flatMap(({ device }) => (this.#permits(device) ? [] : [device]))];
   }
 
+  /** The devices that must not serve the request. */
+  excludedFor({ exclude: given, notAvoided, images }: Acquirer): readonly string[] {
+    const exclude = images === true ? [...given, ...this.textOnly] : given;
+    const { barred } = this;
+    const avoided = notAvoided === true ? this.avoided : [];
+    return this.withHeads(barred.length + avoided.length === 0 ? exclude : [...exclude, ...barred, ...avoided]);
+  }
+
   /** Adds the heads of the split replicas that have a stage on one of the devices. */
   withHeads(devices: readonly string[]): readonly string[] {
     if (this.#heads.size === 0 || devices.length === 0) return devices;
@@ -86,6 +94,17 @@ export class Replicas {
     return this.all.filter(
       ({ device, state, draining }) => state === 'ready' && !draining && !this.quarantined.includes(device) && this.#permits(device),
     );
+  }
+
+  hasOpen(exclude: readonly string[]): boolean {
+    return this.open.some(({ device }) => !exclude.includes(device));
+  }
+
+  /** Starts or ends the draining of a replica. It is unloaded once its last completion has left. */
+  drain(entry: Entry, on: boolean, coolsDown: boolean): void {
+    entry.draining = on;
+    entry.coolsDown = coolsDown;
+    this.releaseDrained(entry);
   }
 
   /** The replicas that are downloading or loading, and are worth waiting for. */

@@ -1,0 +1,76 @@
+import type { Acquirer, ModelPoolRef } from './model-pool.protocol.ts';
+import {
+  acquireAny,
+  avoidedOf,
+  byAvailability,
+  canServe,
+  excludedAmong,
+  hasFreeSlot,
+  type ReportedPool,
+  reportsOf,
+} from './pool-choice.ts';
+import type { PoolParts } from './pool-parts.ts';
+import { canWait } from './request-queues.ts';
+import type { Slots } from './slots.ts';
+
+/** Passes requests to the model's pools on other coordinators, which it learns from the requests themselves. */
+export class PeerPools {
+  readonly #parts: PoolParts;
+  readonly #slots: Slots;
+  #known = new Set<ModelPoolRef>();
+  #isAsking = false;
+
+  constructor(parts: PoolParts, slots: Slots) {
+    this.#parts = parts;
+    this.#slots = slots;
+  }
+
+  learn({ elsewhere = [], asked = [] }: Acquirer): void {
+    for (const pool of [...elsewhere, ...asked]) if (pool !== this.#parts.context.self) this.#known.add(pool);
+  }
+
+  /** Sends the request to the first live pool. If there is none, its generation is told why it has no replica. */
+  forward(request: Acquirer, pools: readonly ModelPoolRef[]): void {
+    const { context, replicas, splits } = this.#parts;
+    const asked = [...new Set([...(request.asked ?? []), context.self])];
+    const splitFailure = splits.failure ?? request.splitFailure;
+    if (acquireAny({ ...request, asked, splitFailure }, pools) === undefined)
+      request.owner.noReplica(replicas.whyNot(request.images, splits.whyNot(splitFailure)));
+  }
+
+  /** Moves queued requests to other coordinators that have free slots, or that alone could have the model ready soon. */
+  offload(): void {
+    const { context, queues } = this.#parts;
+    if (queues.size === 0 || this.#known.size === 0 || this.#isAsking) return;
+    this.#isAsking = true;
+    context.pipe(reportsOf([...this.#known]), (result) => {
+      this.#isAsking = false;
+      if (!result.ok) return;
+      // A pool that did not reply is dropped until a request names it again.
+      this.#known = new Set(result.value.map(({ pool }) => pool));
+      while (this.#moveOne(result.value));
+    });
+  }
+
+  #moveOne(others: readonly ReportedPool[]): boolean {
+    const { context, queues } = this.#parts;
+    for (const next of queues.inTurn(this.#slots.active, true)) {
+      const exclude = [...excludedAmong(others, next), ...(next.notAvoided === true ? others.flatMap(avoidedOf) : [])];
+      const [best, ...rest] = byAvailability(others, exclude);
+      if (best === undefined || !(hasFreeSlot(best, exclude) || (this.#isStuck(next) && canServe(best, exclude)))) continue;
+      queues.take(next);
+      queues.of(canWait(next)).charge(next.key, 1);
+      best.sent += 1;
+      this.forward(next, [best.pool, ...rest.map(({ pool }) => pool), context.self]);
+      return true;
+    }
+    return false;
+  }
+
+  /** Whether the request is waiting for a machine to cool down, or for a download that is too slow. */
+  #isStuck(request: Acquirer): boolean {
+    const { replicas } = this.#parts;
+    const exclude = replicas.excludedFor(request);
+    return request.readyOnly !== true && !replicas.hasOpen(exclude) && !replicas.comesSoon(exclude);
+  }
+}

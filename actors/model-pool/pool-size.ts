@@ -1,0 +1,84 @@
+import type { Reply } from '#runtime/actor/actor.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { Autoscale, type PoolLoad } from './autoscale.ts';
+import type { PoolParts } from './pool-parts.ts';
+import { type Entry, isComing } from './replica-entry.ts';
+
+/** Adds and removes replicas: by the load, for a device that needs the memory, and for an operator. */
+export class PoolSize {
+  readonly #parts: PoolParts;
+  readonly #autoscale = new Autoscale();
+
+  constructor(parts: PoolParts) {
+    this.#parts = parts;
+  }
+
+  /** Loads a model that is set to be kept loaded. */
+  restoreKept(): void {
+    const { hosts, replicas, splits } = this.#parts;
+    if (replicas.lacksKept && !replicas.grow(1) && !hosts.fitsWhole) splits.grow(true);
+  }
+
+  /** Adds replicas while the queue is long, and removes one after a long time of low use. The devices' ledgers decide whether the memory is free. */
+  scale(): void {
+    const { hosts, replicas, splits, queues } = this.#parts;
+    const scaling = this.#autoscale.decide(this.#load());
+    if (scaling === null) return;
+    if ('shrink' in scaling) return replicas.shrink();
+    const forImages = queues.items.every(({ images }) => images === true);
+    if (!replicas.grow(scaling.grow, forImages ? replicas.textOnly : []) && !forImages && !hosts.fitsWhole) splits.grow(false);
+  }
+
+  /** The device needs the memory of this model. It is told to keep a replica that is needed. */
+  makeRoom(device: string): void {
+    const { context, hosts, replicas, queues } = this.#parts;
+    const entry = replicas.wholeAt(device);
+    // After a crash, the pool does not know the replicas that it had loaded.
+    if (entry === undefined) hosts.serving.get(device)?.ref.unloadModel({ model: hosts.model.name, pool: context.self });
+    else if (entry.active > 0 || isComing(entry) || queues.size > 0 || replicas.isKept(entry)) entry.ref.keepModel(hosts.model.name);
+    else replicas.release(entry);
+  }
+
+  load(device: string | undefined): void {
+    const { context, hosts, replicas, splits } = this.#parts;
+    if (device === undefined && !hosts.fitsWhole && splits.isPossible)
+      return context.answerLater((reply: Reply<void>) => splits.load(reply));
+    replicas.loadOn(device);
+  }
+
+  unload(device: string | undefined): void {
+    const { hosts, replicas, splits, queues } = this.#parts;
+    const { name } = hosts.model;
+    if (device === undefined && hosts.settings.keepLoaded) {
+      throw new GridError('CONFLICT', `model ${name} is set to be kept loaded`, {
+        fix: `turn that off first with \`corpgrid models set ${name} --keep-loaded off\``,
+      });
+    }
+    const wasReady = replicas.all.some(({ state }) => state === 'ready');
+    splits.unloadOn(device);
+    replicas.unloadOn(device);
+    if (wasReady || device !== undefined) return;
+    // Requests that waited for the load would start it again immediately.
+    for (const { owner } of queues.drain()) owner.noReplica(replicas.whyNot(false, splits.whyNot()));
+  }
+
+  #load(): PoolLoad {
+    const { context, replicas, queues } = this.#parts;
+    const now = context.clock.now();
+    const ready = replicas.open;
+    const sum = (of: (entry: Entry) => number): number => ready.reduce((total, entry) => total + of(entry), 0);
+    // Requests with `readyOnly` do not justify another replica.
+    const counted = queues.items.filter(({ readyOnly }) => readyOnly !== true);
+    return {
+      now,
+      waiting: counted.length,
+      oldestMs: counted.reduce((oldest, { since }) => Math.max(oldest, now - since), 0),
+      ready: ready.length,
+      coming: replicas.awaited.length,
+      slots: sum((r) => r.capacity),
+      slotsOfOne: Math.min(...ready.map((r) => r.capacity)),
+      active: sum((r) => r.active),
+    };
+  }
+}

@@ -1,0 +1,70 @@
+import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+
+import { FairQueue } from './fair-queue.ts';
+import type { Acquirer } from './model-pool.protocol.ts';
+import { type Active, runningByKey } from './model-pool.state.ts';
+
+/** The capacity of each queue. When it is full, the key with the most queued requests gets BUSY. */
+const MAX_WAITING = 4_096;
+
+export type Waiting = Acquirer & { readonly since: number };
+
+/** True for batches and other low-priority requests. */
+export const canWait = ({ priority = 0 }: Pick<Acquirer, 'priority'>): boolean => priority < 0;
+
+/**
+ * The requests that wait for a slot. Low-priority requests have a second queue, which is served after the first. Each queue is fair between
+ * API keys and counts usage separately, so a night of batches does not delay a key's interactive requests in the morning.
+ */
+export class RequestQueues {
+  readonly #first = new FairQueue<Waiting>();
+  readonly #later = new FairQueue<Waiting>();
+
+  get size(): number {
+    return this.#first.size + this.#later.size;
+  }
+
+  get items(): Waiting[] {
+    return [...this.#first.items, ...this.#later.items];
+  }
+
+  of(isLowPriority: boolean): FairQueue<Waiting> {
+    return isLowPriority ? this.#later : this.#first;
+  }
+
+  /** Returns the request that a full queue drops, which may be the given one. */
+  push(request: Waiting): Waiting | undefined {
+    const queue = this.of(canWait(request));
+    const dropped = queue.size < MAX_WAITING ? undefined : (queue.dropFor(request.key) ?? request);
+    if (dropped !== request) queue.push(request.key, request, request.priority);
+    return dropped;
+  }
+
+  take(request: Waiting): void {
+    this.of(canWait(request)).take(request.key, request);
+  }
+
+  /** False if the generation has no request here. */
+  remove(owner: GenerationRef): boolean {
+    return [this.#first, this.#later].some((queue) => queue.remove((request) => request.owner === owner));
+  }
+
+  drain(): Waiting[] {
+    return [...this.#first.drain(), ...this.#later.drain()];
+  }
+
+  /** Yields each key's first request and, with `withOthers`, its later requests that exclude different devices. */
+  *inTurn(running: ReadonlyMap<GenerationRef, Active>, withOthers: boolean): Generator<Waiting> {
+    for (const queue of [this.#first, this.#later].filter(({ size }) => size > 0)) {
+      for (const key of queue.keys(runningByKey(running.values(), queue === this.#later))) {
+        const tried = new Set<string>();
+        for (const next of queue.itemsOf(key)) {
+          const not = `${next.exclude.join()} ${next.notAvoided === true} ${next.images === true}`;
+          if (!tried.has(not)) yield next;
+          if (!withOthers) break;
+          tried.add(not);
+        }
+      }
+    }
+  }
+}

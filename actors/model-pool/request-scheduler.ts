@@ -1,0 +1,115 @@
+import { GridError } from '#runtime/errors.ts';
+
+import type { Acquirer, ModelPoolRef } from './model-pool.protocol.ts';
+import { bestFor } from './model-pool.state.ts';
+import type { PeerPools } from './peer-pools.ts';
+import type { PoolParts } from './pool-parts.ts';
+import type { Entry } from './replica-entry.ts';
+import { canWait, type Waiting } from './request-queues.ts';
+import type { Slots } from './slots.ts';
+
+/** Pools whose views of the devices differ could otherwise send a request back and forth. */
+const MAX_REDIRECTS = 3;
+
+/**
+ * Decides what happens to each request: it gets a slot, waits for a slot or a load, or goes to another pool. Simultaneous requests cause one
+ * load, for which all of them wait. When all slots are taken, a waiting request may preempt a running one (`victimOf`).
+ */
+export class RequestScheduler {
+  readonly #parts: PoolParts;
+  readonly #slots: Slots;
+  readonly #peers: PeerPools;
+  /** The pool that has replaced this one after a reload. */
+  #reloadedAs: ModelPoolRef | null = null;
+
+  constructor(parts: PoolParts, slots: Slots, peers: PeerPools) {
+    this.#parts = parts;
+    this.#slots = slots;
+    this.#peers = peers;
+  }
+
+  acquire(request: Acquirer): void {
+    const { context, hosts, replicas, queues } = this.#parts;
+    if (this.#reloadedAs !== null) return this.#peers.forward(request, [this.#reloadedAs, ...(request.elsewhere ?? [])]);
+    this.#peers.learn(request);
+    // When no request is waiting, none can be overtaken.
+    const free = queues.size > 0 ? undefined : bestFor(request.prompt ?? [], replicas.all, replicas.excludedFor(request));
+    if (free !== undefined) {
+      queues.of(canWait(request)).pass(request.key);
+      return this.#admit(request, free);
+    }
+    const waiting = { ...request, since: context.clock.now() };
+    const dropped = queues.push(waiting);
+    dropped?.owner.noReplica(new GridError('BUSY', `too many requests wait for model ${hosts.model.name}`));
+    if (dropped !== waiting) this.serve();
+  }
+
+  /** Serves the waiting requests that can be served now. */
+  serve(): void {
+    while (this.#parts.queues.size > 0 && this.#serveOne());
+  }
+
+  /** Passes the waiting requests to the pool that replaces this one. After a reload, later requests go there too. */
+  handOver(successor: ModelPoolRef, isReload: boolean): void {
+    if (isReload) this.#reloadedAs = successor;
+    for (const next of this.#parts.queues.drain()) this.#peers.forward(next, [successor, ...(next.elsewhere ?? [])]);
+  }
+
+  /** Serves the first key that can be served. False when none can be served now. */
+  #serveOne(): boolean {
+    const { replicas, queues } = this.#parts;
+    let wantsSlot: Acquirer | undefined;
+    const hasFree = bestFor([], replicas.all, replicas.barred) !== undefined;
+    // A request that waits for a machine to cool down starts no load, so it must not block the requests behind it.
+    for (const next of queues.inTurn(this.#slots.active, hasFree || replicas.coolsDown([]))) {
+      const exclude = replicas.excludedFor(next);
+      const entry = bestFor(next.prompt ?? [], replicas.all, exclude);
+      if (entry !== undefined) {
+        queues.take(next);
+        this.#admit(next, entry);
+        return true;
+      }
+      // An audit never preempts a slot, not even a batch's.
+      if (replicas.hasOpen(exclude)) wantsSlot ??= canWait(next) && next.readyOnly === true ? undefined : next;
+      else if (this.#loadOrForward(next, exclude) === 'forwarded') return true;
+    }
+    if (wantsSlot !== undefined) this.#slots.preemptFor(wantsSlot);
+    return false;
+  }
+
+  /** For a request that no ready replica may serve. */
+  #loadOrForward(request: Waiting, exclude: readonly string[]): 'waits' | 'forwarded' {
+    const { context, replicas, queues } = this.#parts;
+    const { elsewhere = [], lastWaits = false, redirects = 0, readyOnly = false } = request;
+    const load = readyOnly ? 'nowhere' : this.#loadFor(request, exclude);
+    if (load === 'loading' || load === 'later') return 'waits';
+    const coolsDown = load === 'nowhere' && !readyOnly && replicas.coolsDown(exclude);
+    // No other replica is left to ask.
+    if (coolsDown && elsewhere.length === 0) return 'waits';
+    queues.take(request);
+    if (load !== 'nowhere')
+      this.#peers.forward({ ...request, redirects: redirects + 1 }, [load, ...elsewhere.filter((pool) => pool !== load)]);
+    else if (coolsDown && !lastWaits) this.#peers.forward({ ...request, lastWaits: true }, [...elsewhere, context.self]);
+    else this.#peers.forward(request, elsewhere);
+    return 'forwarded';
+  }
+
+  /** Starts a load for a waiting request. A pool is returned if a split replica is starting on its coordinator. */
+  #loadFor({ images, redirects = 0 }: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'nowhere' | ModelPoolRef {
+    const { replicas, splits } = this.#parts;
+    const whole = replicas.loadFor(exclude);
+    if (whole !== 'nowhere' || images === true || replicas.coolsDown(exclude)) return whole;
+    const split = splits.loadFor(exclude);
+    return typeof split !== 'string' && redirects >= MAX_REDIRECTS ? 'nowhere' : split;
+  }
+
+  #admit(request: Acquirer, entry: Entry): void {
+    const { context, hosts, queues } = this.#parts;
+    const { owner, prompt } = request;
+    // If the generation has stopped because its client left, it takes no slot.
+    if (owner.replica({ device: entry.device, ref: entry.ref, pool: context.self, file: hosts.model.sha256 }) !== 'accepted') return;
+    if (prompt !== undefined && prompt.length > 0) entry.warm.used(prompt);
+    this.#slots.take(request, entry);
+    queues.of(canWait(request)).charge(request.key, 1);
+  }
+}

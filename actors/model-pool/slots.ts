@@ -1,0 +1,93 @@
+import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+
+import type { Acquirer } from './model-pool.protocol.ts';
+import { type Active, victimOf } from './model-pool.state.ts';
+import type { PoolParts } from './pool-parts.ts';
+import type { Entry } from './replica-entry.ts';
+import { canWait } from './request-queues.ts';
+
+type SlotsArgs = Pick<PoolParts, 'context' | 'replicas' | 'queues'>;
+
+/** Which generation holds a slot on which replica. It charges each key for what its generations have used. */
+export class Slots {
+  readonly #args: SlotsArgs;
+  /** The newest slot of each generation. */
+  readonly active = new Map<GenerationRef, Active>();
+  /** The replicas on which each generation holds a slot (several while it moves), and the function that stops watching it. */
+  readonly #held = new Map<GenerationRef, { readonly replicas: Entry[]; readonly unwatch: () => void }>();
+  /** The pool is closed. It stays alive for its generations, which may still ask for another replica and need a reply. */
+  isClosed = false;
+
+  constructor(args: SlotsArgs) {
+    this.#args = args;
+  }
+
+  get hasOwners(): boolean {
+    return this.#held.size > 0;
+  }
+
+  devicesOf(owner: GenerationRef): string[] {
+    return this.#held.get(owner)?.replicas.map(({ device }) => device) ?? [];
+  }
+
+  /** Records the slot and watches its owner, so that the slot is freed if the generation ends without releasing it. */
+  take({ owner, key, priority }: Pick<Acquirer, 'owner' | 'key' | 'priority'>, entry: Entry): void {
+    const { context } = this.#args;
+    entry.active += 1;
+    this.active.set(owner, { owner, key, device: entry.device, canWait: canWait({ priority }), leaving: false, stays: false });
+    const held = this.#held.get(owner);
+    if (held !== undefined) return void held.replicas.push(entry);
+    // A watch notification overtakes the generation's last messages, so `gone` is queued behind them.
+    this.#held.set(owner, { replicas: [entry], unwatch: context.watch(owner, () => void context.self.gone(owner)) });
+  }
+
+  /** False if the generation has no slot there. `tokens` is null when the slot was not used at all. */
+  release(device: string, owner: GenerationRef, tokens: number | null): boolean {
+    const { context, replicas, queues } = this.#args;
+    const held = this.#held.get(owner);
+    const entry = held?.replicas.find((replica) => replica.device === device);
+    if (held === undefined || entry === undefined) return false;
+    held.replicas.splice(held.replicas.indexOf(entry), 1);
+    entry.active -= 1;
+    entry.usedAt = context.clock.now();
+    // A newer session of the device has slots of its own.
+    if (replicas.at(device) === entry) replicas.releaseDrained(entry);
+    const known = this.active.get(owner);
+    if (known !== undefined && tokens !== null) queues.of(known.canWait).charge(known.key, tokens);
+    if (known?.device === device) {
+      // A generation that declined a new replica keeps running on its old one.
+      const where = held.replicas.at(-1)?.device;
+      if (where === undefined) this.active.delete(owner);
+      else this.active.set(owner, { ...known, device: where });
+    }
+    if (held.replicas.length === 0 && !this.isClosed) {
+      this.#held.delete(owner);
+      held.unwatch();
+    }
+    return true;
+  }
+
+  forget(owner: GenerationRef): void {
+    this.#held.delete(owner);
+  }
+
+  /** Asks a generation to give up its slot for the request, if fairness allows that. */
+  preemptFor(request: Acquirer): void {
+    const { replicas, queues } = this.#args;
+    const waits = canWait(request);
+    const active = [...this.active.values()];
+    const victim = victimOf({ key: request.key, exclude: replicas.excludedFor(request), canWait: waits, queue: queues.of(waits), active });
+    if (victim === undefined) return;
+    victim.leaving = true;
+    victim.owner.preempt();
+  }
+
+  /** The generation cannot give up its slot. False if it has none. */
+  pin(owner: GenerationRef): boolean {
+    const known = this.active.get(owner);
+    if (known === undefined) return false;
+    known.leaving = false;
+    known.stays = true;
+    return true;
+  }
+}
