@@ -182,7 +182,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     const presence = await openPresence({ redisUrl: options.redisUrl, store, host, log, coordinator: coordinatorId });
     stops.push({ part: 'presence', end: () => presence.close() });
     const over = new AbortController();
-    stops.push({ part: 'patience', end: () => over.abort() });
+    stops.push({ part: 'database retries', end: () => over.abort() });
     const retrying = createRetrying({ host, log, over: over.signal });
 
     const tracing = tracingOfProcess();
@@ -349,7 +349,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       randomId: randomUUID,
       randomBytes: (length) => randomBytes(length),
     });
-    stops.push({ part: 'doors', end: () => gateway.close() });
+    stops.push({ part: 'gateway', end: () => gateway.close() });
     const onBack = (): void => {
       jobs.reload();
       jobService.reload();

@@ -10,7 +10,7 @@ import { leadIn, type Place, thinkingParameters, type ReasoningForm } from '../r
  */
 
 export interface PromptPiece {
-  /** `template`: may contain control tokens. `turnPieces`: plain message text. `begin`, `end`: the model's BOS and EOS tokens. */
+  /** `template`: may contain control tokens. `said`: plain message text. `begin`, `end`: the model's BOS and EOS tokens. */
   readonly type: 'template' | 'said' | 'begin' | 'end';
   readonly text: string;
 }
