@@ -37,6 +37,7 @@ import { eventRoutes } from './rest/event-routes.ts';
 import { healthRoutes } from './rest/health-routes.ts';
 import { historyRoutes } from './rest/history-routes.ts';
 import { jobRoutes } from './rest/job-routes.ts';
+import { JobUpdates } from './rest/job-updates.ts';
 import { logRoutes } from './rest/log-routes.ts';
 import { modelRoutes } from './rest/model-routes.ts';
 import { objectRoutes, RELAYED_UPLOAD } from './rest/object-routes.ts';
@@ -107,7 +108,8 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   enrolRoute(app, args);
   joinRoutes(app, args);
   objectRoutes(app, args);
-  jobRoutes(app, args);
+  const jobUpdates = new JobUpdates(args);
+  jobRoutes(app, args, jobUpdates);
   archiveRoutes(app, args);
   deviceRoutes(app, args);
   environmentRoutes(app, args);
@@ -143,7 +145,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
     get port() {
       return port;
     },
-    audience: jobSocket.audience,
+    audience: jobUpdates.observing(jobSocket.audience),
     revive: reviver(args, streams, resumeStream),
     async listen(host, wanted) {
       try {

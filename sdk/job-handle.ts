@@ -6,24 +6,23 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { isOver, JOB_POLL_MS } from './client/follow-job.ts';
-import { follow } from './client/follow.ts';
+import { followJob } from './client/follow-job.ts';
 import type { GridClient } from './client/grid-client.ts';
+import { isOver, jobUpdates } from './client/job-updates.ts';
 import { followLogs, readLogs } from './client/read-logs.ts';
 import { fetchResults, outputOpener, shardReportsOf } from './client/results/fetch-results.ts';
 import { isAccepted, outputBytes } from './client/results/shard-output.ts';
+import { Staging } from './client/results/staging.ts';
 import type { Job, LogChunk, ShardResult } from './job.ts';
 import { verifyReceipt } from './verify.ts';
 
 /** @param reportedKey the grid's key as the coordinator reported it */
 export function jobHandle(client: GridClient, reportedKey: string, id: string, warnings: readonly string[] = []): Job {
-  const untilOver = (poll: () => Promise<JobSummary>, signal: AbortSignal | undefined): Promise<JobSummary> =>
-    follow(poll, isOver, {}, { longestPollMs: JOB_POLL_MS, signal });
-  const status = (): Promise<JobSummary> => client.job(id);
+  const untilOver = (signal: AbortSignal | undefined): Promise<JobSummary> => followJob(client, id, {}, signal);
 
   async function finalReports(signal: AbortSignal | undefined): Promise<ShardReport[]> {
     const reports: ShardReport[] = [];
-    for await (const page of shardReportsOf(client, await untilOver(status, signal))) {
+    for await (const page of shardReportsOf(client, await untilOver(signal))) {
       signal?.throwIfAborted();
       reports.push(...page);
     }
@@ -33,19 +32,16 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
   return {
     id,
     warnings,
-    status,
-    wait: ({ signal } = {}) => untilOver(status, signal),
-    progress: (options = {}) =>
-      iterate<JobSummary>(options.signal, (emit, signal) => {
-        let last = '';
-        return untilOver(async () => {
-          const job = await status();
-          const text = JSON.stringify(job);
-          if (text !== last) await emit(job);
-          last = text;
-          return job;
-        }, signal);
-      }),
+    status: () => client.job(id),
+    wait: ({ signal } = {}) => untilOver(signal),
+    async *progress({ signal } = {}) {
+      let last = '';
+      for await (const { job } of jobUpdates(client, id, { signal })) {
+        const text = JSON.stringify(job);
+        if (text !== last) yield job;
+        last = text;
+      }
+    },
     logs: (options = {}) =>
       iterate<LogChunk>(options.signal, (emit, signal) =>
         (options.follow === true ? followLogs : readLogs)(client, id, { ...options, signal }, ({ shard, attempt, stream, base64 }) => {
@@ -54,17 +50,26 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
         }),
       ),
     results: async ({ signal } = {}) => (await finalReports(signal)).map((report) => resultOf(client, id, report)),
+    async *stream({ signal } = {}) {
+      for await (const { reports } of jobUpdates(client, id, { reports: true, signal }))
+        yield* reports.map((report) => resultOf(client, id, report));
+    },
     async download(given, { signal } = {}) {
-      await untilOver(status, signal);
-      const {
-        folder,
-        outputs,
-        missing = 0,
-      } = await fetchResults(client, id, path.resolve(given), { partial: true, ...(signal && { signal }) });
-      return { folder, outputs, missing };
+      const folder = path.resolve(given);
+      const staging = new Staging(folder);
+      try {
+        for await (const { job, reports } of jobUpdates(client, id, { reports: true, signal })) {
+          if (isOver(job)) break;
+          await staging.addEarly(reports, outputOpener(client, id, signal), signal);
+        }
+        const { outputs, missing = 0 } = await fetchResults(client, id, folder, { partial: true, signal, staging });
+        return { folder, outputs, missing };
+      } finally {
+        await staging.remove();
+      }
     },
     async receipts({ signal } = {}) {
-      await untilOver(status, signal);
+      await untilOver(signal);
       return client.receipts(id);
     },
     async verify({ signal, gridKey = reportedKey } = {}) {

@@ -52,6 +52,12 @@ export interface Job {
   ): AsyncIterable<LogChunk>;
   /** Waits for the end, and returns one result for each shard in order, including failed shards. */
   results(options?: Abortable): Promise<ShardResult[]>;
+  /**
+   * Yields the same results while the job runs, each as soon as all earlier shards have ended. With `trust.maxError` they come at the end.
+   *
+   * @throws GridError CONFLICT after the last one, if a result was replaced after it had been yielded because its device was revoked
+   */
+  stream(options?: Abortable): AsyncIterable<ShardResult>;
   /** Waits for the end, and writes the outputs and receipts to a folder as `corpgrid results --partial` does. It counts shards. */
   download(folder: string, options?: Abortable): Promise<{ readonly folder: string; readonly outputs: number; readonly missing: number }>;
   /** Waits for the end. @throws GridError NOT_FOUND if the job was cancelled or stopped by a failure, and so has none */

@@ -1,17 +1,20 @@
 import path from 'node:path';
 
-import { showJobProgress } from '#bin/terminal/job-progress.ts';
+import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, failureLines, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
-import { LogPrinter, safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
-import { note, printJson } from '#bin/terminal/print.ts';
+import { LogPrinter } from '#bin/terminal/log-printer.ts';
+import { OutputPrinter } from '#bin/terminal/output-printer.ts';
+import { EXIT, note, printError, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
+import { retrying } from '#sdk/client/follow.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
+import { ResultsChanged } from '#sdk/client/job-updates.ts';
 import { followLogs } from '#sdk/client/read-logs.ts';
 import { type FetchedResults, fetchResults, outputOpener, shardReportsOf } from '#sdk/client/results/fetch-results.ts';
-import { isAccepted, type OpenOutput, outputBytes } from '#sdk/client/results/shard-output.ts';
+import { Staging } from '#sdk/client/results/staging.ts';
 
 import { interruptible } from './interruptible.ts';
 
@@ -31,17 +34,33 @@ export async function finishRun(
 ): Promise<void> {
   if (!options.wait) return options.json === true ? printJson(submitted) : printJob(submitted);
   note(`job ${submitted.id}${submitted.shards === 1 ? '' : `; live output: corpgrid logs ${submitted.id} --follow`}`);
+  const folder = path.resolve(options.out ?? DEFAULT_OUT);
+  const prints = submitted.hasOutputs !== true && options.json !== true;
+  const staging = !prints || options.out !== undefined ? new Staging(folder) : undefined;
   await interruptible(async (signal) => {
-    const job = await followOrCancel(client, submitted, signal);
-    const hasResults = job.counts.provisional + job.counts.sealed > 0;
-    const prints = job.hasOutputs !== true && options.json !== true;
-    if (prints && hasResults) await printOutputs(shardReportsOf(client, job), outputOpener(client, job.id, signal));
-    const saves = (!prints || options.out !== undefined) && (hasResults || job.shards > 1);
-    const results = saves ? await download(client, job, path.resolve(options.out ?? DEFAULT_OUT), signal) : undefined;
-    const failures = await failureLines(job, shardReportsOf(client, job));
-    for (const line of [...jobLines(job), ...failures, ...(results === undefined ? [] : resultsLines(results))]) note(line);
-    if (options.json === true) printJson({ ...job, results });
-    exitFor(job);
+    const open = outputOpener(client, submitted.id, signal);
+    const printer = prints ? new OutputPrinter((shard) => retrying(() => open(shard), signal)) : undefined;
+    async function onReports(reports: readonly ShardReport[], job: JobSummary): Promise<void> {
+      await printer?.print(reports);
+      if (!isOver(job)) await staging?.addEarly(reports, open, signal);
+    }
+    try {
+      const followed = await followOrCancel(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
+      const job = followed instanceof ResultsChanged ? followed.job : followed;
+      const saves = staging !== undefined && (job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
+      const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
+      const failures = await failureLines(job, shardReportsOf(client, job));
+      for (const line of [...jobLines(job), ...failures, ...(results === undefined ? [] : resultsLines(results))]) note(line);
+      if (options.json === true) printJson({ ...job, results });
+      exitFor(job);
+      // Saved files are always those of the seal, but printed output cannot be taken back.
+      if (prints && followed instanceof ResultsChanged) {
+        printError(followed);
+        process.exitCode = EXIT.failed;
+      }
+    } finally {
+      await staging?.remove();
+    }
   });
 }
 
@@ -52,21 +71,26 @@ export function download(
   folder: string,
   signal: AbortSignal,
   partial = true,
+  staging?: Staging,
 ): Promise<FetchedResults> {
   return withProgress((progress) =>
     fetchResults(client, job.id, folder, {
       partial,
+      staging,
       signal,
       onOutput: (number, total) => progress.update(`fetching output ${number} of ${total}`),
     }),
   );
 }
 
-async function followOrCancel(client: GridClient, job: JobSummary, signal: AbortSignal): Promise<JobSummary> {
+type Following = ProgressOptions & { readonly signal: AbortSignal };
+
+async function followOrCancel(client: GridClient, job: JobSummary, options: Following): Promise<JobSummary | ResultsChanged> {
   try {
-    return job.shards === 1 ? await followWithLogs(client, job, signal) : await showJobProgress(client, job.id, { signal });
+    return job.shards === 1 ? await followWithLogs(client, job, options) : await showJobProgress(client, job.id, options);
   } catch (error) {
-    if (!signal.aborted) throw error;
+    if (error instanceof ResultsChanged) return error;
+    if (!options.signal.aborted) throw error;
     const now = await client.control(job.id, 'cancel').catch(() => client.job(job.id));
     note(
       isOver(now)
@@ -78,27 +102,14 @@ async function followOrCancel(client: GridClient, job: JobSummary, signal: Abort
 }
 
 /** A single shard shows its messages as a local program would. Its stdout is among them unless that is the result. */
-async function followWithLogs(client: GridClient, job: JobSummary, signal: AbortSignal): Promise<JobSummary> {
+async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports }: Following): Promise<JobSummary> {
   const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
   const selection = { stream: job.hasOutputs === true ? undefined : ('stderr' as const), signal };
   const [summary] = await Promise.all([
     showJobProgress(client, job.id, { signal, onlyWaiting: true }),
     followLogs(client, job.id, selection, (entry) => printer.print(entry)),
   ]);
+  // After its messages, so that the two do not mix on a terminal.
+  for await (const page of shardReportsOf(client, summary)) await onReports?.(page, summary);
   return summary;
-}
-
-/** Prints the standard output of the shards that have a result, in their order. */
-export async function printOutputs(
-  pages: AsyncIterable<readonly ShardReport[]> | Iterable<readonly ShardReport[]>,
-  open: OpenOutput,
-): Promise<void> {
-  const decoder = new TextDecoder();
-  for await (const page of pages) {
-    for (const report of page.filter(isAccepted)) {
-      for await (const chunk of outputBytes(report, open)) {
-        await writeTo(process.stdout, process.stdout.isTTY ? safeForTerminal(decoder.decode(chunk, { stream: true })) : chunk);
-      }
-    }
-  }
 }

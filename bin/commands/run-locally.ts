@@ -9,6 +9,7 @@ import type { DriverResult, Layer } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
+import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, printJson } from '#bin/terminal/print.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
@@ -23,7 +24,7 @@ import { realHost } from '#runtime/host.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 
-import { DEFAULT_OUT, printOutputs, type RunDelivery } from './finish-run.ts';
+import { DEFAULT_OUT, type RunDelivery } from './finish-run.ts';
 import { installBubblewrap } from './install-bubblewrap.ts';
 import { interruptible } from './interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
@@ -44,7 +45,7 @@ export async function runLocally(job: PackedJob, { out, json }: RunDelivery, gri
       const report = reportOf(job, row, result, result.ok ? { sha256: await hashFile(outputPath), size: result.size } : null);
       const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(outputPath));
       const prints = job.spec.outputs === undefined && json !== true;
-      if (prints) await printOutputs([[report]], open);
+      if (prints) await new OutputPrinter(open).print([report]);
       if (result.ok && (!prints || out !== undefined)) {
         const target = path.resolve(out ?? DEFAULT_OUT);
         const { files } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });

@@ -21,7 +21,7 @@ export interface GridOptions {
 }
 
 export function clientOf(options: GridOptions): GridClient {
-  return createGridClient({ ...connectionOf(options), getWith: nodeRequest });
+  return createGridClient({ ...connectionOf(options), jsonWith: nodeRequest });
 }
 
 export function pinOption(options: Pick<GridOptions, 'pin'>): string | undefined {

@@ -1,6 +1,6 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
-import { followJob, isOver } from '#sdk/client/follow-job.ts';
+import { followJob, isOver, type JobListener } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { createBuildLog } from './build-log.ts';
@@ -33,18 +33,28 @@ export interface ProgressOptions {
   readonly signal?: AbortSignal;
   /** Shows only why the job waits, because something else writes to the terminal while it runs. */
   readonly onlyWaiting?: boolean;
+  /** The progress line is erased before each call. */
+  readonly onReports?: JobListener['onReports'];
+  /** Whether the progress line would overwrite an unfinished line of output. */
+  readonly isMidLine?: () => boolean;
 }
 
 /** Follows a job to its end, and shows its progress and its warning on stderr. */
 export function showJobProgress(
   client: GridClient,
   id: string,
-  { signal, onlyWaiting = false }: ProgressOptions = {},
+  { signal, onlyWaiting = false, onReports, isMidLine }: ProgressOptions = {},
 ): Promise<JobSummary> {
   return withProgress(async (progress) => {
     let warning: string | undefined;
     const buildLog = createBuildLog(client, () => progress.end());
-    const listener: Parameters<typeof followJob>[2] = {
+    const listener: JobListener = {
+      onReports:
+        onReports &&
+        ((reports, job) => {
+          progress.clear();
+          return onReports(reports, job);
+        }),
       onProgress({ job, why }) {
         buildLog.update(job);
         if (job.warning !== warning && !isOver(job)) {
@@ -52,9 +62,9 @@ export function showJobProgress(
           note(`warning: ${(warning = job.warning)}`);
         }
         if (onlyWaiting && why === null) progress.end();
-        else progress.update(progressLine(job, why));
+        else if (isMidLine?.() !== true) progress.update(progressLine(job, why));
       },
-      onUnreachable: () => progress.update('the grid does not answer, trying again ...'),
+      onUnreachable: () => (isMidLine?.() === true ? undefined : progress.update('the grid does not answer, trying again ...')),
     };
     try {
       const job = await followJob(client, id, listener, signal);

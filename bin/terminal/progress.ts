@@ -6,6 +6,8 @@ export interface Progress {
   update(text: string): void;
   /** Finishes the line. A later update starts a new one. */
   end(): void;
+  /** Erases the line on a terminal, to make room for other output. */
+  clear(): void;
 }
 
 /** The minimum interval between progress lines when the output is not a terminal. */
@@ -36,6 +38,11 @@ export function createProgress(
       open = true;
       if (stream.isTTY) stream.write(`\r\x1b[2K${text.slice(0, Math.max(20, (stream.columns || 80) - 1))}`);
       else if (now() - writtenAt >= LINE_EVERY_MS) line();
+    },
+    clear() {
+      if (!open || !stream.isTTY) return;
+      stream.write('\r\x1b[2K');
+      [open, last] = [false, ''];
     },
     end() {
       if (!open) return;

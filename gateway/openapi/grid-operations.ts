@@ -65,6 +65,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /api/jobs': { id: 'submitJob', summary: 'Submit a job', description: SUBMIT, body: Submission, status: 201, response: JobSummary },
     'GET /api/jobs': { id: 'listJobs', summary: 'List jobs, newest first', query: jobs.Listing, response: z.array(JobSummary) },
     'GET /api/jobs/:id': { id: 'getJob', summary: 'Get the state of a job', ...job, response: JobSummary },
+    'GET /api/jobs/:id/updates': { id: 'awaitJobUpdate', summary: 'Wait for a change of a job, and get its next results', ...job, query: jobs.Updates },
     'DELETE /api/jobs/:id': { id: 'deleteJob', summary: 'Delete a job that has ended', ...job },
     'POST /api/jobs/:id/pause': { id: 'pauseJob', summary: 'Pause a job', ...job, response: JobSummary },
     'POST /api/jobs/:id/resume': { id: 'resumeJob', summary: 'Resume a paused job', ...job, response: JobSummary },

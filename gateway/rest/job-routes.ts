@@ -4,6 +4,7 @@ import type { FastifyInstance, FastifyReply } from 'fastify';
 import { z } from 'zod';
 
 import { LogStream } from '#contract/agent/attempt-report.ts';
+import { MAX_UPDATE_WAIT_MS } from '#contract/api/job-update.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS, type ObjectRef } from '#contract/primitives.ts';
@@ -11,7 +12,8 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { jsonArray } from '../http/json-array.ts';
-import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
+import { authenticate, bearerOf, parse, tenantScope, whenClosed } from '../http/requests.ts';
+import type { JobUpdates } from './job-updates.ts';
 
 export const ById = z.object({ id: JobId });
 export const ByShard = z.object({ id: JobId, index: z.coerce.number().int().min(0).max(MAX_SHARDS) });
@@ -35,6 +37,12 @@ export const ShardPage = z.object({
   limit: z.coerce.number().int().min(1).max(MAX_SHARD_REPORTS).default(MAX_SHARD_REPORTS),
 });
 
+export const Updates = z.object({
+  seen: z.string().max(100).optional(),
+  waitMs: z.coerce.number().int().min(0).max(MAX_UPDATE_WAIT_MS).default(MAX_UPDATE_WAIT_MS),
+  from: ShardPage.shape.from.unwrap().optional(),
+});
+
 export const Logs = z.object({
   shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),
   stream: LogStream.optional(),
@@ -43,7 +51,7 @@ export const Logs = z.object({
 });
 
 /** Jobs, their outputs and receipts. */
-export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, randomId }: GatewayArgs): void {
+export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, randomId }: GatewayArgs, updates: JobUpdates): void {
   const { objects } = services;
 
   app.post('/api/jobs', async (request, reply) => {
@@ -61,6 +69,13 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, rando
   app.get('/api/jobs/:id', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     return jobs.summary(parse(ById, request.params).id, tenantScope(by));
+  });
+
+  app.get('/api/jobs/:id/updates', async (request, reply) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const left = new AbortController();
+    whenClosed(reply.raw, () => left.abort());
+    return updates.next(parse(ById, request.params).id, tenantScope(by), parse(Updates, request.query), left.signal);
   });
 
   app.delete('/api/jobs/:id', async (request) => {

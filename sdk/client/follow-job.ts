@@ -1,13 +1,15 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
 
-import { follow, type FollowListener } from './follow.ts';
+import { type FollowListener, retrying } from './follow.ts';
 import type { GridClient } from './grid-client.ts';
+import { isOver, jobUpdates } from './job-updates.ts';
+
+export { isOver };
 
 /** A new job waits briefly anyway, so the reason is requested only after this time. */
 const EXPLAIN_AFTER_MS = 2_000;
 const EXPLAIN_EVERY_MS = 1_000;
-/** The end of a short job is noticed this soon. */
-export const JOB_POLL_MS = 200;
 
 export interface JobProgress {
   readonly job: JobSummary;
@@ -15,8 +17,9 @@ export interface JobProgress {
   readonly why: string | null;
 }
 
-export function isOver(job: JobSummary): boolean {
-  return job.state === 'done' || job.state === 'failed' || job.state === 'cancelled';
+export interface JobListener extends FollowListener<JobProgress> {
+  /** Receives the reports of all shards in order, in batches, while the job runs and after its end. */
+  readonly onReports?: ((reports: readonly ShardReport[], job: JobSummary) => Promise<void>) | undefined;
 }
 
 /** A shard whose attempt was released still counts as leased. Only `waiting` shows that it does not run. */
@@ -33,22 +36,22 @@ export async function whyWaiting(client: Pick<GridClient, 'why'>, job: JobSummar
   return shard === null && job.counts.pending + job.counts.blocked === 0 ? null : text;
 }
 
-/** Waits until a job is done, failed or cancelled, and returns its last summary. Errors are those of `follow`. */
-export async function followJob(
-  client: GridClient,
-  id: string,
-  listener?: FollowListener<JobProgress>,
-  signal?: AbortSignal,
-): Promise<JobSummary> {
+/** Waits until a job is done, failed or cancelled, and returns its last summary. Errors are those of `jobUpdates`. */
+export async function followJob(client: GridClient, id: string, listener: JobListener = {}, signal?: AbortSignal): Promise<JobSummary> {
+  const { onProgress, onReports, onUnreachable } = listener;
+  const explains = (job: JobSummary): boolean => onProgress !== undefined && isWaiting(job);
+  const waitMs = (job: JobSummary): number | undefined => (explains(job) ? EXPLAIN_EVERY_MS : undefined);
   let waitingSince = Number.POSITIVE_INFINITY;
-  let explained: { readonly why: string | null; readonly at: number } | null = null;
-  const poll = async (): Promise<JobProgress> => {
-    const job = await client.job(id);
-    waitingSince = isWaiting(job) ? Math.min(waitingSince, Date.now()) : Number.POSITIVE_INFINITY;
-    if (Date.now() - waitingSince < EXPLAIN_AFTER_MS) explained = null;
-    else if (explained === null || Date.now() - explained.at >= EXPLAIN_EVERY_MS)
-      explained = { why: await whyWaiting(client, job), at: Date.now() };
-    return { job, why: explained?.why ?? null };
-  };
-  return (await follow(poll, ({ job }) => isOver(job), listener, { longestPollMs: JOB_POLL_MS, signal })).job;
+  let explained: { readonly why: string | null; readonly at: number } | undefined;
+  let last: JobSummary | undefined;
+  for await (const { job, reports } of jobUpdates(client, id, { reports: onReports !== undefined, waitMs, onUnreachable, signal })) {
+    waitingSince = explains(job) ? Math.min(waitingSince, Date.now()) : Number.POSITIVE_INFINITY;
+    if (Date.now() - waitingSince < EXPLAIN_AFTER_MS) explained = undefined;
+    else if (explained === undefined || Date.now() - explained.at >= EXPLAIN_EVERY_MS)
+      explained = { why: await retrying(() => whyWaiting(client, job), signal, onUnreachable), at: Date.now() };
+    if (reports.length > 0) await onReports?.(reports, job);
+    onProgress?.({ job, why: explained?.why ?? null });
+    last = job;
+  }
+  return last ?? client.job(id);
 }

@@ -40,6 +40,7 @@ export async function follow<T>(
       listener.onProgress?.(state);
       if (isOver(state)) return state;
     } catch (error) {
+      signal?.throwIfAborted();
       if (!(error instanceof GridError) || error.status < 500) throw error;
       lostAt ??= Date.now();
       if (Date.now() - lostAt > MAX_OUTAGE_MS) throw error;
@@ -47,4 +48,9 @@ export async function follow<T>(
     }
     await sleep(pause);
   }
+}
+
+/** Repeats one request through an outage of the grid, as `follow` does. */
+export function retrying<T>(request: () => Promise<T>, signal?: AbortSignal, onUnreachable?: () => void): Promise<T> {
+  return follow(request, () => true, { ...(onUnreachable && { onUnreachable }) }, { signal });
 }

@@ -1,7 +1,8 @@
 import type { ClusterReport } from '#contract/api/cluster-report.ts';
 import type { EnvironmentSummary } from '#contract/api/environments.ts';
+import type { JobUpdate, UpdateQuery } from '#contract/api/job-update.ts';
 import type { DeviceSummary, JobSummary, ShardDetail } from '#contract/api/live.ts';
-import type { ShardReport } from '#contract/api/shard-reports.ts';
+import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { TrustReport } from '#contract/api/trust-report.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
@@ -19,7 +20,7 @@ import type { Receipt } from '#contract/receipts/receipt.ts';
 
 /** Sends authenticated requests, and rejects for a status other than 2xx. `grid-client.ts` has Node's, and the web UI has the browser's. */
 export interface Transport {
-  get(path: string): Promise<unknown>;
+  get(path: string, signal?: AbortSignal): Promise<unknown>;
   post(path: string, body?: unknown): Promise<unknown>;
   /** A GET whose body the caller reads. */
   open(path: string, signal?: AbortSignal): Promise<Response>;
@@ -32,6 +33,9 @@ export interface GridApi {
   retry(id: string, again?: string, failedOnly?: boolean): Promise<JobSummary>;
   jobs(limit?: number): Promise<JobSummary[]>;
   job(id: string): Promise<JobSummary>;
+  /** Waits for a change if the query has `seen`. A released coordinator answers NOT_FOUND. */
+  jobUpdate(id: string, query: UpdateQuery, signal?: AbortSignal): Promise<JobUpdate>;
+  logs(id: string, query: Query): Promise<LogPage>;
   shard(id: string, index: number): Promise<ShardDetail>;
   why(id: string, index?: number): Promise<WhyPending>;
   control(id: string, action: 'pause' | 'resume' | 'cancel'): Promise<JobSummary>;
@@ -43,6 +47,8 @@ export interface GridApi {
   result(id: string): Promise<Response>;
   receipt(id: string, index: number): Promise<Receipt>;
   receipts(id: string): Promise<Receipt[]>;
+  /** The same JSON, unparsed. */
+  openReceipts(id: string): Promise<Response>;
   environments(): Promise<EnvironmentSummary[]>;
   environment(id: string): Promise<EnvironmentSummary>;
   environmentLock(id: string): Promise<EnvironmentLock>;
@@ -65,8 +71,17 @@ export interface GridApi {
   usage(span: { readonly from: number; readonly to: number }): Promise<UsageReport[]>;
 }
 
+/** The parameters of a request. Those that are undefined are left out. */
+type Query = Readonly<Record<string, string | number | boolean | undefined>>;
+
+function queryText(query: Query): string {
+  return new URLSearchParams(
+    Object.entries(query).flatMap(([name, value]): [string, string][] => (value === undefined ? [] : [[name, String(value)]])),
+  ).toString();
+}
+
 export function createGridApi(transport: Transport): GridApi {
-  const get = <T>(path: string): Promise<T> => transport.get(path) as Promise<T>;
+  const get = <T>(path: string, signal?: AbortSignal): Promise<T> => transport.get(path, signal) as Promise<T>;
   const post = <T>(path: string, body?: unknown): Promise<T> => transport.post(path, body) as Promise<T>;
   const job = (id: string): string => `/api/jobs/${encodeURIComponent(id)}`;
   const device = (id: string): string => `/api/devices/${encodeURIComponent(id)}`;
@@ -77,6 +92,8 @@ export function createGridApi(transport: Transport): GridApi {
       post(`${job(id)}/retry`, again === undefined && !failedOnly ? undefined : { id: again, ...(failedOnly && { failed: true }) }),
     jobs: (limit = 100) => get(`/api/jobs?limit=${limit}`),
     job: (id) => get(job(id)),
+    jobUpdate: (id, query, signal) => get(`${job(id)}/updates?${queryText({ ...query })}`, signal),
+    logs: (id, query) => get(`${job(id)}/logs?${queryText(query)}`),
     shard: (id, index) => get(`${job(id)}/shards/${index}`),
     why: (id, index) => get(`${job(id)}/${index === undefined ? '' : `shards/${index}/`}why`),
     control: (id, action) => post(`${job(id)}/${action}`),
@@ -86,6 +103,7 @@ export function createGridApi(transport: Transport): GridApi {
     result: (id) => transport.open(`${job(id)}/result`),
     receipt: (id, index) => get(`${job(id)}/shards/${index}/receipt`),
     receipts: (id) => get(`${job(id)}/receipts`),
+    openReceipts: (id) => transport.open(`${job(id)}/receipts`),
     environments: () => get('/api/environments'),
     environment: (id) => get(`/api/environments/${encodeURIComponent(id)}`),
     environmentLock: (id) => get(`/api/environments/${encodeURIComponent(id)}/lock`),

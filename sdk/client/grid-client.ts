@@ -46,7 +46,7 @@ export interface GridClient extends GridApi {
   remove(path: string): Promise<unknown>;
 }
 
-type Ask<R extends Reply> = (url: URL, init: RequestInit) => Promise<R>;
+type Fetch<R extends Reply> = (url: URL, init: RequestInit) => Promise<R>;
 
 const TIMERS: Pick<Host['scheduler'], 'after'> = {
   after(ms, run) {
@@ -125,19 +125,17 @@ export interface GridClientOptions {
   readonly key: string | undefined;
   /** Pins the grid's TLS certificate, for every connection of this process to these URLs: `sha256//…`, as `corpgrid up` prints it. */
   readonly pin?: string | undefined;
-  /** Sends the GET requests for JSON. The default, `fetch`, follows the settings of the SDK's user. */
-  readonly getWith?: Ask<Reply>;
+  /** Sends the GET and POST requests for JSON. The default, `fetch`, follows the settings of the SDK's user. */
+  readonly jsonWith?: Fetch<Reply>;
   readonly scheduler?: Pick<Host['scheduler'], 'after'>;
 }
 
-export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, scheduler = TIMERS }: GridClientOptions): GridClient {
+export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch, scheduler = TIMERS }: GridClientOptions): GridClient {
   const urls = checkGridUrls(given);
   pinOrigins(urls, pin);
   let [url] = urls;
 
-  const send = (path: string, init: RequestInit, timeoutMs = TIMEOUT_MS): Promise<Response> => sendWith(pinnedFetch, path, init, timeoutMs);
-
-  async function sendWith<R extends Reply>(ask: Ask<R>, path: string, init: RequestInit, timeoutMs: number): Promise<R> {
+  function withKey(init: RequestInit): RequestInit {
     if (key === undefined) {
       throw new GridError('UNAUTHENTICATED', 'no key was given', {
         path: '--key',
@@ -151,31 +149,31 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
       });
     }
     const headers = { authorization: `Bearer ${key}`, ...(typeof init.body === 'string' ? { 'content-type': 'application/json' } : {}) };
-    return reach(path, { ...init, headers }, timeoutMs, ask);
+    return { ...init, headers };
   }
 
   /** Sends a request to the coordinator that responded last, and fails over to the others in turn. */
-  async function reach<R extends Reply>(at: string, init: RequestInit, timeoutMs: number, ask: Ask<R>): Promise<R> {
+  async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, timeoutMs = TIMEOUT_MS): Promise<R> {
     const others = urls.filter((one) => one !== url);
     for (;;) {
-      const answer = await reachOne(at, init, timeoutMs, ask);
+      const answer = await sendOnce(fetch, at, init, timeoutMs);
       if (!(answer instanceof GridError)) return answer;
-      const next = isForOthers(answer.cause, init) ? others.shift() : undefined;
+      const next = init.signal?.aborted !== true && isForOthers(answer.cause, init) ? others.shift() : undefined;
       if (next === undefined) throw answer;
       url = next;
     }
   }
 
   /** Returns the error instead of throwing it if the coordinator is unreachable. */
-  async function reachOne<R extends Reply>(at: string, init: RequestInit, timeoutMs: number, ask: Ask<R>): Promise<R | GridError> {
+  async function sendOnce<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, timeoutMs: number): Promise<R | GridError> {
     const timeout = new AbortController();
     const timer = scheduler.after(timeoutMs, () => {
       const fix = 'it may be busy and may still carry out the request: check before you retry';
       timeout.abort(new GridError('UNREACHABLE', `the grid at ${url} has not answered for ${timeoutMs / 1_000} s`, { fix }));
     });
     const signal = init.signal ? AbortSignal.any([timeout.signal, init.signal]) : timeout.signal;
-    const asked = ask(new URL(at, url), { ...init, signal }).finally(() => timer.cancel());
-    const response = await asked.catch((error: unknown): GridError => {
+    const sent = fetch(new URL(at, url), { ...init, signal }).finally(() => timer.cancel());
+    const response = await sent.catch((error: unknown): GridError => {
       const late: unknown = timeout.signal.reason;
       if (late instanceof GridError) return late;
       if (isSilence(error)) throw brokenOff(error);
@@ -191,16 +189,14 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
     return response;
   }
 
-  async function get<T>(path: string): Promise<T> {
-    return jsonOf(await sendWith(getWith, path, {}, TIMEOUT_MS));
+  async function json<T>(fetch: Fetch<Reply>, path: string, init: RequestInit, timeoutMs?: number): Promise<T> {
+    return jsonOf(await send(fetch, path, withKey(init), timeoutMs));
   }
 
-  async function post<T>(path: string, body?: unknown, signal: AbortSignal | null = null): Promise<T> {
-    const init = body === undefined ? { method: 'POST', signal } : { method: 'POST', signal, body: JSON.stringify(body) };
-    return jsonOf(await send(path, init));
-  }
-
-  const open = (path: string, signal?: AbortSignal): Promise<Response> => send(path, signal === undefined ? {} : { signal });
+  const get = (path: string, signal: AbortSignal | null = null): Promise<unknown> => json(jsonWith, path, { signal });
+  const post = <T>(path: string, body?: unknown, signal: AbortSignal | null = null): Promise<T> =>
+    json(jsonWith, path, { method: 'POST', signal, ...(body !== undefined && { body: JSON.stringify(body) }) });
+  const open = async (path: string, signal: AbortSignal | null = null): Promise<Response> => send(pinnedFetch, path, withKey({ signal }));
 
   return {
     ...createGridApi({ get, post, open }),
@@ -218,19 +214,18 @@ export function createGridClient({ url: given, key, pin, getWith = pinnedFetch, 
         signal: signal ?? null,
         ...('bytes' in source ? {} : STREAMED_BODY),
       };
-      const response = await reach(put.url, init, LONG_TIMEOUT_MS, pinnedFetch);
+      const response = await send(pinnedFetch, put.url, init, LONG_TIMEOUT_MS);
       await response.body?.cancel();
       return true;
     },
     get,
     post: (path, body) => post(path, body),
-    postLong: async (path, body) =>
-      jsonOf(await sendWith(nodeRequest, path, { method: 'POST', body: JSON.stringify(body) }, LONG_TIMEOUT_MS)),
-    postForm: async (path, form) => jsonOf(await send(path, { method: 'POST', body: form }, LONG_TIMEOUT_MS)),
-    postStream: (path, body, signal) => send(path, { method: 'POST', body: JSON.stringify(body), signal }),
+    postLong: (path, body) => json(nodeRequest, path, { method: 'POST', body: JSON.stringify(body) }, LONG_TIMEOUT_MS),
+    postForm: (path, form) => json(pinnedFetch, path, { method: 'POST', body: form }, LONG_TIMEOUT_MS),
+    postStream: async (path, body, signal) => send(pinnedFetch, path, withKey({ method: 'POST', body: JSON.stringify(body), signal })),
     open,
-    put: async (path, body) => jsonOf(await send(path, { method: 'PUT', body: JSON.stringify(body) })),
-    remove: async (path) => jsonOf(await send(path, { method: 'DELETE' })),
+    put: (path, body) => json(pinnedFetch, path, { method: 'PUT', body: JSON.stringify(body) }),
+    remove: (path) => json(pinnedFetch, path, { method: 'DELETE' }),
   };
 }
 

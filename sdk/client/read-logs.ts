@@ -1,12 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
-import type { LogEntry, LogPage } from '#contract/api/shard-reports.ts';
+import type { LogEntry } from '#contract/api/shard-reports.ts';
 
-import { isOver } from './follow-job.ts';
-import { follow } from './follow.ts';
+import { retrying } from './follow.ts';
 import type { GridClient } from './grid-client.ts';
+import { isOver, jobUpdates } from './job-updates.ts';
 
+/** The feed does not announce log entries, so they are read this often. */
 const POLL_MS = 200;
 /** Attempts that the end of a job stops send their last report after that end. */
 const LAST_REPORTS_MS = 1_000;
@@ -17,14 +18,14 @@ export interface LogSelection {
   readonly stream?: LogStream | undefined;
 }
 
-function pager(client: Pick<GridClient, 'get'>, job: string, { shard, stream }: LogSelection, order: 'shard' | 'arrival') {
-  const query = new URLSearchParams({ order, ...(shard !== undefined && { shard: String(shard) }), ...(stream && { stream }) });
+function pager(client: Pick<GridClient, 'logs'>, job: string, { shard, stream }: LogSelection, order: 'shard' | 'arrival') {
+  let after: string | undefined;
   /** Passes on all entries that have not been passed on before. */
   return async (onEntry: (entry: LogEntry) => void | Promise<void>): Promise<void> => {
     for (;;) {
-      const { entries, next } = (await client.get(`/api/jobs/${encodeURIComponent(job)}/logs?${query.toString()}`)) as LogPage;
+      const { entries, next } = await client.logs(job, { order, shard, stream, after });
       if (entries.length === 0) return;
-      query.set('after', next);
+      after = next;
       for (const entry of entries) await onEntry(entry);
     }
   };
@@ -48,13 +49,11 @@ export async function followLogs(
   onEntry: (entry: LogEntry) => void | Promise<void>,
 ): Promise<void> {
   const readOn = pager(client, job, selection, 'arrival');
-  const poll = async (): Promise<Awaited<ReturnType<GridClient['job']>>> => {
-    const summary = await client.job(job);
+  const { signal } = selection;
+  for await (const { job: summary } of jobUpdates(client, job, { waitMs: () => POLL_MS, signal })) {
+    await retrying(() => readOn(onEntry), signal);
+    if (!isOver(summary) || summary.state === 'done' || summary.counts.leased + summary.counts.voting === 0) continue;
+    await sleep(LAST_REPORTS_MS);
     await readOn(onEntry);
-    return summary;
-  };
-  const { state, counts } = await follow(poll, isOver, {}, { longestPollMs: POLL_MS, signal: selection.signal });
-  if (state === 'done' || counts.leased + counts.voting === 0) return;
-  await sleep(LAST_REPORTS_MS);
-  await readOn(onEntry);
+  }
 }

@@ -1,12 +1,15 @@
-import { readFile, writeFile } from 'node:fs/promises';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { connect } from '#sdk/index.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { CORPGRID } from '#tests/support/run-corpgrid.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 
 let grid: Grid;
@@ -86,4 +89,28 @@ it('runs a command for a program that uses the SDK', async () => {
   const job = await client.run({ run: ['echo', 'hello'], workdir: false });
   expect(await (await job.results())[0]?.text()).toBe('hello\n');
   expect(await job.verify()).toMatchObject({ ok: true });
+});
+
+it('delivers results in shard order while a later shard still runs, and the rest after the end', async () => {
+  const env = { ...process.env, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+  const { folder } = await userFolder(grid);
+  const script = 'test {index} = 2 && sleep 600; echo {index}';
+  const args = ['run', '--name', 'early', '--no-workdir', '--array', '1-3', '--out', 'out', '--', 'sh', '-c', script];
+  const cli = spawn(process.execPath, [CORPGRID, ...args], { cwd: folder, env, stdio: ['ignore', 'pipe', 'ignore'] });
+  onTestFinished(() => void cli.kill());
+  const closed = once(cli, 'close');
+  const printed = cli.stdout.setEncoding('utf8')[Symbol.asyncIterator]();
+  expect((await printed.next()).value).toBe('1\n');
+
+  const job = await (await connect({ url: grid.url, key: grid.adminKey })).jobs.get('early');
+  for await (const { counts } of job.progress()) if (counts.provisional === 2) break;
+  const streamed: string[] = [];
+  for await (const result of job.stream()) {
+    streamed.push(result.ok ? await result.text() : 'none');
+    if (result.shard === 0) expect(await job.cancel()).toMatchObject({ state: 'cancelled' });
+  }
+  expect(streamed).toEqual(['1\n', 'none', '3\n']);
+  expect((await printed.next()).value).toBe('3\n');
+  expect(await closed).toEqual([1, null]);
+  expect((await readdir(path.join(folder, 'out'))).sort()).toEqual(['partial.json', 'shard-000000', 'shard-000002', 'shards.json']);
 });

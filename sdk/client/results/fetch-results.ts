@@ -4,8 +4,10 @@ import { partialRecord } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { bytesOf, type GridClient } from '../grid-client.ts';
+import { currentUpdate } from '../job-updates.ts';
 import { type ResultSource, type SavedResults, saveResults } from './save-results.ts';
 import type { OpenOutput } from './shard-output.ts';
+import type { Staging } from './staging.ts';
 
 export interface FetchedResults extends Partial<Pick<SavedResults, 'files' | 'relocated' | 'empty'>> {
   readonly folder: string;
@@ -23,7 +25,9 @@ export interface FetchOptions {
   readonly partial?: boolean;
   /** Called before each download. `number` counts from 1. */
   readonly onOutput?: (number: number, total: number) => void;
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
+  /** Outputs that were downloaded while the job ran. */
+  readonly staging?: Staging | undefined;
 }
 
 /** The reports of all shards of a job, a page at a time. */
@@ -35,28 +39,14 @@ export function outputOpener(client: GridClient, job: string, signal?: AbortSign
   return async (shard) => bytesOf(await client.output(job, shard), signal);
 }
 
-/** Whether the job has receipts: it is done, or it ran to its end past failed shards. */
-async function isSealed(client: GridClient, job: JobSummary): Promise<boolean> {
-  const { pending, leased, voting, provisional } = job.counts;
-  if (job.state !== 'failed' || pending + leased + voting > 0 || provisional === 0) return job.state === 'done';
-  try {
-    await (await client.open(`/api/jobs/${job.id}/receipts`)).body?.cancel();
-    return true;
-  } catch (error) {
-    if (error instanceof GridError && error.code === 'NOT_FOUND') return false;
-    throw error;
-  }
-}
-
 /**
  * Downloads the results of a job into a folder; `saveResults` says what happens to the files that are there.
  *
  * @throws GridError CONFLICT while the job has no final results, UNREACHABLE, and BAD_REQUEST if the folder cannot be written
  */
 export async function fetchResults(client: GridClient, id: string, folder: string, options: FetchOptions = {}): Promise<FetchedResults> {
-  const job = await client.job(id);
+  const { job, sealed: hasReceipts } = await currentUpdate(client, id);
   const hasEnded = job.state === 'failed' || job.state === 'cancelled';
-  const hasReceipts = await isSealed(client, job);
   if (!hasReceipts && !(options.partial === true && hasEnded)) {
     throw new GridError('CONFLICT', `job ${id} is ${job.state}: results are final once it is done`, {
       fix: hasEnded
@@ -64,9 +54,9 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
         : '`corpgrid jobs ID` shows its progress',
     });
   }
-  const { signal } = options;
+  const { signal, staging } = options;
   async function* receipts(): AsyncGenerator<Uint8Array> {
-    yield* bytesOf(await client.open(`/api/jobs/${job.id}/receipts`), signal);
+    yield* bytesOf(await client.openReceipts(job.id), signal);
   }
   const source: ResultSource = {
     job: job.id,
@@ -81,6 +71,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
   const total = job.counts.provisional + job.counts.sealed;
   const { outputs, missing, replaced, ...files } = await saveResults(folder, source, {
     signal,
+    staging,
     onOutput: (number) => options.onOutput?.(number, total),
   });
   return {

@@ -1,27 +1,18 @@
-import { lstat, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { lstatSync } from 'node:fs';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
-import {
-  RECORDS,
-  type SavedFile,
-  shardElement,
-  type ShardEntry,
-  shardEntryOf,
-  STAGING_PREFIX,
-  stdoutName,
-} from '#contract/jobs/results-layout.ts';
+import { RECORDS, type SavedFile, shardElement, type ShardEntry, shardEntryOf, stdoutName } from '#contract/jobs/results-layout.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
-import { mapBounded } from '#runtime/map-bounded.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { type EarlierResults, fileExistsError, readEarlierResults, removeEarlierResults } from './earlier-results.ts';
 import { jsonArrayLines } from './json-array-file.ts';
 import { FreePlaces, outputPlacer } from './place-outputs.ts';
-import { isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
-
-const PARALLEL_DOWNLOADS = 8;
+import type { OpenOutput } from './shard-output.ts';
+import { Staging } from './staging.ts';
 
 export interface ResultSource {
   readonly job: string;
@@ -41,6 +32,8 @@ export interface SaveOptions {
   /** Called before each shard's download. `number` counts from 1. */
   readonly onOutput?: ((number: number) => void) | undefined;
   readonly signal?: AbortSignal | undefined;
+  /** Outputs that were downloaded while the job ran. */
+  readonly staging?: Staging | undefined;
 }
 
 export interface SavedResults {
@@ -71,11 +64,11 @@ export async function saveResults(folder: string, source: ResultSource, options:
   try {
     await mkdir(folder, { recursive: true });
     const earlier = await readEarlierResults(folder);
-    const staging = await mkdtemp(path.join(folder, STAGING_PREFIX));
+    const staging = options.staging ?? new Staging(folder);
     try {
-      return await install({ folder, staging, earlier }, source, await download(staging, source, options));
+      return await install({ folder, staging: await staging.folder(), earlier }, source, await download(staging, source, options));
     } finally {
-      await rm(staging, { recursive: true, force: true });
+      await staging.remove();
     }
   } catch (cause) {
     if (Refusal.is(cause) || !(cause instanceof Error && 'syscall' in cause)) throw cause;
@@ -87,30 +80,19 @@ export async function saveResults(folder: string, source: ResultSource, options:
   }
 }
 
-async function download(staging: string, { pages, open, mergeShard }: ResultSource, { onOutput, signal }: SaveOptions): Promise<Staged[]> {
-  let [names, started] = [0, 0];
-  const stage = (): string => path.join(staging, String((names += 1)));
-  const failures: unknown[] = [];
-
-  async function stageShard(report: ShardReport): Promise<Staged> {
-    const entry = shardEntryOf(report);
-    if (!isAccepted(report) || failures.length > 0) return { entry };
-    signal?.throwIfAborted();
-    onOutput?.((started += 1));
-    if (report.outputPatterns !== undefined) return { entry, files: await stageFiles(report, open, stage) };
-    const staged = stage();
-    await writeFile(staged, outputBytes(report, open), { flag: 'wx' });
-    return { entry, stdout: { name: stdoutName(report.shard, report.shard === mergeShard), staged } };
-  }
-
+async function download(staging: Staging, { pages, open, mergeShard }: ResultSource, { onOutput, signal }: SaveOptions): Promise<Staged[]> {
   const shards: Staged[] = [];
+  let started = 0;
   for await (const page of pages) {
-    // All downloads end before a failure is thrown, so none writes into the staging folder while it is being removed.
-    const staged = await mapBounded(page, PARALLEL_DOWNLOADS, (report) =>
-      stageShard(report).catch((error: unknown) => void failures.push(error)),
-    );
-    if (failures.length > 0) throw failures[0];
-    shards.push(...staged.filter((shard) => shard !== undefined));
+    const outputs = await staging.add(page, open, { signal, onOutput: () => onOutput?.((started += 1)) });
+    for (const [n, report] of page.entries()) {
+      const { stdout, files } = outputs[n] ?? {};
+      shards.push({
+        entry: shardEntryOf(report),
+        ...(stdout !== undefined && { stdout: { name: stdoutName(report.shard, report.shard === mergeShard), staged: stdout } }),
+        ...(files && { files: [...files] }),
+      });
+    }
   }
   return shards;
 }
@@ -141,7 +123,7 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
     if (!made.has(path.dirname(target))) await mkdir(path.dirname(target), { recursive: true });
     made.add(path.dirname(target));
     // Names that differ only in letter case can be one file here.
-    if ((await lstat(target).catch(() => null)) !== null) throw fileExistsError(folder, name);
+    if (lstatSync(target, { throwIfNoEntry: false }) !== undefined) throw fileExistsError(folder, name);
     await rename(staged, target);
   }
   if (record !== undefined) await rename(path.join(staging, RECORDS[record.name]), path.join(folder, RECORDS[record.name]));

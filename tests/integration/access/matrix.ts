@@ -102,6 +102,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs/:id/log': { ...job, query: { shard: '0', limit: '10', trouble: 'false' } },
   'GET /api/jobs/:id/logs': { ...job, query: { shard: '0', stream: 'stderr', order: 'shard', after: '' } },
   'GET /api/jobs/:id/shards': { ...job, query: { from: '0', limit: '10' } },
+  'GET /api/jobs/:id/updates': { ...job, query: { from: '0' } },
   'GET /api/jobs/:id/why': job,
   'GET /api/jobs/:id/lock': { ...job, status: 409 },
   'GET /api/jobs/:id/shards/:index': job,

@@ -1,0 +1,30 @@
+import type { JobSummary } from './live.ts';
+import type { ShardReport } from './shard-reports.ts';
+
+/** The request and the response of `GET /api/jobs/ID/updates`, a long poll. */
+
+export const MAX_UPDATE_WAIT_MS = 30_000;
+
+export interface UpdateQuery {
+  /** The `version` of the previous update. The response then waits for another, for at most `waitMs`. */
+  readonly seen?: string | undefined;
+  readonly waitMs?: number | undefined;
+  /** The first shard whose report is wanted. Without it, `reports` is empty. */
+  readonly from?: number | undefined;
+}
+
+export interface JobUpdate {
+  readonly job: JobSummary;
+  readonly version: string;
+  /** Whether the job has receipts: it is done, or it ran to its end past failed shards. */
+  readonly sealed: boolean;
+  /** Consecutive shards starting at `from`. While the job runs, only those that have failed or that a fixed quorum has accepted. */
+  readonly reports: readonly ShardReport[];
+  /** With the last reports of a sealed job: the SHA-256 of the `outputLine` of all its shards, in order. */
+  readonly outputsDigest?: string;
+}
+
+/** What a shard adds to `outputsDigest`. */
+export function outputLine(shard: number, output: { readonly sha256: string } | null): string {
+  return output === null ? '' : `${shard} ${output.sha256}\n`;
+}

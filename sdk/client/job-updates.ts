@@ -1,0 +1,72 @@
+import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { retrying } from './follow.ts';
+import type { GridApi } from './grid-api.ts';
+import { nullIfNotFound, pollJob } from './legacy/poll-job.ts';
+
+/** Also the longest delay if the coordinator misses a notification from another. */
+const WAIT_MS = 5_000;
+
+export interface UpdateOptions {
+  /** Also yields the report of every shard, in order and as early as the coordinator has it. */
+  readonly reports?: boolean;
+  /** The longest time until the update after this one, if nothing changes. */
+  readonly waitMs?: (job: JobSummary) => number | undefined;
+  readonly onUnreachable?: (() => void) | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export function isOver(job: JobSummary): boolean {
+  return job.state === 'done' || job.state === 'failed' || job.state === 'cancelled';
+}
+
+/** A job was sealed with other outputs than those that were reported while it ran. */
+export class ResultsChanged extends GridError {
+  readonly job: JobSummary;
+
+  constructor(job: JobSummary) {
+    super('CONFLICT', `a result of job ${job.id} was replaced after it had been delivered, for example because its device was revoked`, {
+      fix: `discard the delivered output: \`corpgrid results ${job.id}\` downloads the final one`,
+    });
+    this.job = job;
+  }
+}
+
+/** The job as it is now. */
+export async function currentUpdate(client: GridApi, id: string): Promise<JobUpdate> {
+  return (await client.jobUpdate(id, {}).catch(nullIfNotFound)) ?? pollJob(client, id, {});
+}
+
+/**
+ * Yields a job now and whenever it has changed, until it has ended. The next request is sent when the consumer asks for it.
+ *
+ * @throws the errors of `follow`; ResultsChanged after the last report
+ */
+export async function* jobUpdates(client: GridApi, id: string, options: UpdateOptions = {}): AsyncGenerator<JobUpdate> {
+  const { signal, onUnreachable } = options;
+  // Not an import: short commands that only need `isOver` would take twice as long.
+  const reported = process.getBuiltinModule('node:crypto').createHash('sha256');
+  let query: UpdateQuery = { from: options.reports === true ? 0 : undefined };
+  let hasRoute = true;
+
+  async function next(): Promise<JobUpdate> {
+    const update = hasRoute ? await client.jobUpdate(id, query, signal).catch(nullIfNotFound) : null;
+    hasRoute = update !== null;
+    return update ?? pollJob(client, id, query);
+  }
+
+  for (;;) {
+    const update = await retrying(next, signal, onUnreachable);
+    const { job, version, reports, outputsDigest } = update;
+    yield update;
+    reported.update(reports.map(({ shard, output }) => outputLine(shard, output)).join(''));
+    if (outputsDigest !== undefined && outputsDigest !== reported.digest('hex')) throw new ResultsChanged(job);
+    const from = query.from === undefined ? undefined : query.from + reports.length;
+    if (isOver(job) && (reports.length === 0 || from === job.shards)) return;
+    const isBehind = isOver(job) || reports.length === MAX_SHARD_REPORTS;
+    query = isBehind ? { from } : { from, seen: version, waitMs: options.waitMs?.(job) ?? WAIT_MS };
+  }
+}

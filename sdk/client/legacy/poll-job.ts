@@ -1,0 +1,29 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import type { JobUpdate, UpdateQuery } from '#contract/api/job-update.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { GridApi } from '../grid-api.ts';
+
+/** Released coordinators have no `GET /api/jobs/ID/updates`. These functions get the same answers from their routes. */
+
+const POLL_MS = 200;
+
+/** For `catch`: null if the route, or what it names, does not exist. */
+export function nullIfNotFound(error: unknown): null {
+  if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
+  throw error;
+}
+
+/** Reports come only once the job has ended. */
+export async function pollJob(client: GridApi, id: string, { seen, from }: UpdateQuery): Promise<JobUpdate> {
+  if (seen !== undefined) await sleep(POLL_MS);
+  const job = await client.job(id);
+  const { pending, leased, voting, provisional } = job.counts;
+  const ranToEnd = job.state === 'failed' && pending + leased + voting === 0 && provisional > 0;
+  const receipts = ranToEnd ? await client.openReceipts(id).catch(nullIfNotFound) : null;
+  await receipts?.body?.cancel();
+  const hasEnded = job.state === 'done' || job.state === 'failed' || job.state === 'cancelled';
+  const reports = hasEnded && from !== undefined && from < job.shards ? await client.shardReports(id, from) : [];
+  return { job, version: '', sealed: job.state === 'done' || receipts !== null, reports };
+}

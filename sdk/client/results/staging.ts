@@ -1,0 +1,78 @@
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
+import type { FileEntry } from '#runtime/files/file-set.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+
+import { type AcceptedShard, isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
+
+const PARALLEL_DOWNLOADS = 8;
+
+/** The verified output of a shard: the file with its standard output, or its declared files. */
+export interface StagedOutput {
+  readonly sha256: string;
+  readonly stdout?: string;
+  readonly files?: readonly (FileEntry & { readonly staged: string })[];
+}
+
+export interface StageOptions {
+  /** Called before each shard's output is staged. */
+  readonly onOutput?: (() => void) | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** A hidden folder inside a results folder, where outputs wait until they are moved into place. It is created at its first use. */
+export class Staging {
+  readonly #parent: string;
+  readonly #outputs = new Map<number, StagedOutput>();
+  #folder: Promise<string> | null = null;
+  #names = 0;
+
+  constructor(parent: string) {
+    this.#parent = parent;
+  }
+
+  folder(): Promise<string> {
+    return (this.#folder ??= mkdir(this.#parent, { recursive: true }).then(() => mkdtemp(path.join(this.#parent, STAGING_PREFIX))));
+  }
+
+  /** Downloads the outputs that are not staged yet, or were staged with other bytes. Returns the output of each report that has one. */
+  async add(reports: readonly ShardReport[], open: OpenOutput, options: StageOptions = {}): Promise<(StagedOutput | undefined)[]> {
+    const failures: unknown[] = [];
+    // All downloads end before a failure is thrown, so none writes into the folder while it is being removed.
+    const staged = await mapBounded(reports, PARALLEL_DOWNLOADS, async (report) =>
+      isAccepted(report) && failures.length === 0
+        ? this.#stage(report, open, options).catch((error: unknown) => void failures.push(error))
+        : undefined,
+    );
+    if (failures.length > 0) throw failures[0];
+    return staged;
+  }
+
+  /** Like `add`, for a job that still runs. It never rejects: the download after the job's end tries again and reports the error. */
+  async addEarly(reports: readonly ShardReport[], open: OpenOutput, signal?: AbortSignal): Promise<void> {
+    await this.add(reports, open, { signal }).catch(() => {});
+  }
+
+  async remove(): Promise<void> {
+    const folder = await this.#folder?.catch(() => undefined);
+    if (folder !== undefined) await rm(folder, { recursive: true, force: true });
+  }
+
+  async #stage(report: AcceptedShard, open: OpenOutput, { onOutput, signal }: StageOptions): Promise<StagedOutput> {
+    signal?.throwIfAborted();
+    onOutput?.();
+    const { sha256 } = report.output;
+    const known = this.#outputs.get(report.shard);
+    if (known?.sha256 === sha256) return known;
+    const folder = await this.folder();
+    const newFile = (): string => path.join(folder, String((this.#names += 1)));
+    const output: StagedOutput =
+      report.outputPatterns === undefined ? { sha256, stdout: newFile() } : { sha256, files: await stageFiles(report, open, newFile) };
+    if (output.stdout !== undefined) await writeFile(output.stdout, outputBytes(report, open), { flag: 'wx' });
+    this.#outputs.set(report.shard, output);
+    return output;
+  }
+}
