@@ -1,6 +1,7 @@
 import type { Host } from '#runtime/actor/host.ts';
 import { createSystem, type System } from '#runtime/actor/system.ts';
-import { createCluster, type Cluster, type ClusterTimes } from '#runtime/cluster/cluster.ts';
+import type { ClusterTimes } from '#runtime/cluster/cluster-options.ts';
+import { createCluster, type Cluster } from '#runtime/cluster/cluster.ts';
 import { hostEntities } from '#runtime/cluster/entities.ts';
 import type { EntityHost } from '#runtime/cluster/entity-host.ts';
 import { createMemoryCluster, type MemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
